@@ -8,6 +8,7 @@ pub(crate) mod data;
 pub(crate) mod document;
 pub(crate) mod kv;
 pub(crate) mod lease;
+pub(crate) mod operator;
 pub(crate) mod shard;
 pub(crate) mod sql;
 pub(crate) mod ts;
@@ -27,6 +28,7 @@ use self::data::{ExportArgs, ImportArgs};
 use self::document::{DocCommand, ExplainArgs, IndexCommand};
 use self::kv::KvCommand;
 use self::lease::LeaseArgs;
+use self::operator::{Discover, DoctorArgs, TopArgs};
 use self::shard::{OneShard, ShardCommand};
 use self::sql::SqlArgs;
 use self::ts::TsCommand;
@@ -41,7 +43,8 @@ Exit codes:
   4  denied: the ticket lacks the right
   5  unknown outcome: the write may have been applied
 
-Diagnostics: set ASPEN_LOG to error, warn, info, debug or trace.";
+Diagnostics: set ASPEN_LOG to error, warn, info, debug or trace. With TRACEPARENT, requests continue
+that trace.";
 
 /// Aspen: an ordered, transactional, replicated key-value store.
 #[derive(Debug, Parser)]
@@ -62,6 +65,13 @@ pub(crate) struct GlobalArgs {
     /// A file that holds the ticket; wins over --ticket and ASPEN_TICKET.
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) ticket_file: Option<PathBuf>,
+    /// Find the cluster by its cookie instead of a ticket, with all rights. It takes a second or
+    /// two: `aspen --discover lan ticket` prints a ticket for later commands.
+    #[arg(long, global = true, value_name = "WHERE")]
+    pub(crate) discover: Option<Discover>,
+    /// The file with the cluster's cookie, for --discover; else ASPEN_COOKIE_FILE or ASPEN_COOKIE.
+    #[arg(long, global = true, value_name = "PATH")]
+    pub(crate) cookie_file: Option<PathBuf>,
     /// The relay server through which to reach the cluster (`https://…`), when the ticket names
     /// none or another one is nearer.
     #[arg(long, global = true, value_name = "URL", env = "ASPEN_RELAY_URL")]
@@ -124,6 +134,11 @@ pub(crate) enum Command {
     Lock(LockArgs),
     /// Stand for election and lead until an interrupt, or watch who leads.
     Elect(ElectArgs),
+    /// Watch nodes, groups, shards and keys in the terminal.
+    Top(TopArgs),
+    /// Look for problems of a cluster or a data directory, and say what to do.
+    #[command(after_help = self::operator::DOCTOR_EXIT_CODES)]
+    Doctor(DoctorArgs),
     /// Show and change the cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -152,6 +167,11 @@ pub(crate) enum Command {
     Restore(RestoreArgs),
     /// Measure the cluster with closed-loop clients.
     Bench(BenchArgs),
+    /// Write the manual pages into a directory.
+    Manual {
+        /// The directory.
+        dir: PathBuf,
+    },
     /// Print a completion script for a shell.
     Completions {
         /// The shell.

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use aspen_client::ConnectError;
 use aspen_client::txn::TransactionError;
+use aspen_client::{ConnectError, DiscoveryError};
 use aspen_core::{
     Applied, ControlError, ErrorKind, InvalidRequest, ReadError, SqlError, WatchError, WriteError,
 };
@@ -24,6 +24,8 @@ pub(crate) enum ExitStatus {
     Denied,
     /// The write may have happened.
     Unknown,
+    /// `aspen doctor` has found warnings, and nothing worse.
+    Warnings,
     /// The exit code of a command that ran under a lock.
     Command(u8),
 }
@@ -36,6 +38,7 @@ impl ExitStatus {
             Self::Negative => 3,
             Self::Denied => 4,
             Self::Unknown => 5,
+            Self::Warnings => 6,
             Self::Command(code) => code,
         }
     }
@@ -62,6 +65,9 @@ pub(crate) enum CliError {
     /// The answer is no; it was printed already.
     #[error("the answer is no")]
     Negative,
+    /// There are warnings; they were printed already.
+    #[error("there are warnings")]
+    Warnings,
     /// The reader of standard output has closed the pipe.
     #[error("the pipe is closed")]
     PipeClosed,
@@ -71,6 +77,8 @@ pub(crate) enum CliError {
     Failed(String),
     #[error(transparent)]
     Connect(#[from] ConnectError),
+    #[error(transparent)]
+    Discovery(#[from] DiscoveryError),
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error(transparent)]
@@ -116,6 +124,8 @@ impl CliError {
         match self {
             Self::Invalid(_) => ExitStatus::Invalid,
             Self::Negative => ExitStatus::Negative,
+            Self::Warnings => ExitStatus::Warnings,
+            Self::Discovery(error) => ExitStatus::of_kind(error.kind()),
             Self::PipeClosed | Self::Io { .. } | Self::Failed(_) => ExitStatus::Failed,
             Self::Connect(error) => ExitStatus::of_kind(error.kind()),
             Self::Read(error) => ExitStatus::of_kind(error.kind()),
@@ -141,7 +151,7 @@ impl CliError {
     /// The message to print; `None` when it was printed already or nobody reads it.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
-            Self::Negative | Self::PipeClosed | Self::Command(_) => None,
+            Self::Warnings | Self::Negative | Self::PipeClosed | Self::Command(_) => None,
             Self::At { source, .. } => source.message().map(|_| self.to_string()),
             other => Some(other.to_string()),
         }

@@ -16,6 +16,7 @@
 
 mod args;
 mod bench;
+mod cluster_sample;
 mod commands;
 mod exit;
 mod export;

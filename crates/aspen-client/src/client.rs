@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
-    Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards,
-    TransactionOutcome, WriteCommand, WriteError,
+    NodeReport, Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest,
+    ShardId, Shards, TransactionOutcome, WriteCommand, WriteError,
 };
 use aspen_net::Ticket;
 #[cfg(not(madsim))]
@@ -100,6 +100,17 @@ impl Client {
         match self.control(ControlRequest::Status).await? {
             ControlResponse::Status(status) => Ok(*status),
             other => Err(ControlError::Bug(format!("unexpected answer to Status: {other:?}"))),
+        }
+    }
+
+    /// The load and latencies of every node that answers, by id.
+    ///
+    /// # Errors
+    /// See [`ControlError`]; `Unavailable` also when all nodes run version 0.1.0.
+    pub async fn node_reports(&self) -> Result<Vec<NodeReport>, ControlError> {
+        match self.control(ControlRequest::NodeReports).await? {
+            ControlResponse::NodeReports(reports) => Ok(reports),
+            other => Err(ControlError::Bug(format!("unexpected answer to NodeReports: {other:?}"))),
         }
     }
 

@@ -37,6 +37,8 @@ fn route(request: &ControlRequest) -> (GroupId, Affinity) {
         ControlRequest::Status
         | ControlRequest::Ticket { .. }
         | ControlRequest::Shards
+        | ControlRequest::NodeReports
+        | ControlRequest::ConnectPeer { .. }
         | ControlRequest::ShardEras => (GroupId::META, Affinity::Any),
         ControlRequest::Metrics { group }
         | ControlRequest::Init { group, .. }
@@ -63,6 +65,8 @@ fn is_repeatable(request: &ControlRequest) -> bool {
             | ControlRequest::Shards
             | ControlRequest::ShardEras
             | ControlRequest::Resize(_)
+            | ControlRequest::NodeReports
+            | ControlRequest::ConnectPeer { .. }
     )
 }
 

@@ -86,7 +86,9 @@ pub use aspen_core::LeaseGuard;
 pub use aspen_sharding as sharding;
 pub use aspen_txn as txn;
 
-pub use aspen_net::{CallError, Grant, PeerAddress, Reach, Ticket};
+#[cfg(all(feature = "discovery", not(madsim)))]
+pub use aspen_net::discovery::{DiscoveryError, find_on_lan};
+pub use aspen_net::{CallError, Cookie, Grant, PeerAddress, Reach, Ticket};
 pub use channel::Channel;
 pub use client::Client;
 pub use error::ConnectError;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The upper bounds of the buckets, inclusive, in microseconds: from a read in memory to the
 /// longest wait of a request. Longer durations are in one more bucket without a bound.
-const BOUNDS_US: [u64; 18] = [
+pub(crate) const BOUNDS_US: [u64; 18] = [
     50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000, 2_500_000, 5_000_000, 10_000_000, 30_000_000,
 ];

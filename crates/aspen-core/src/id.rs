@@ -133,7 +133,7 @@ impl fmt::Display for GroupId {
     }
 }
 
-fn parse_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
+pub(crate) fn parse_hex<const LEN: usize>(text: &str) -> Option<[u8; LEN]> {
     let bytes = data_encoding::HEXLOWER.decode(text.as_bytes()).ok()?;
     bytes.try_into().ok()
 }

@@ -35,7 +35,7 @@
 //!   [`MemoryStore`] is the reference model that every other implementation is compared with.
 //! * A shard is a [`Participant`] in transactions over several shards, whose [`CommitStep`]s are
 //!   replicated like everything else; a store of several shards offers them through [`Shards`].
-//! * [`DurationHistogram`] is what the other crates measure with.
+//! * [`DurationHistogram`] and [`trace`] are what the other crates measure with.
 //! * [`Transport`] moves messages between nodes; [`runtime`] is the only access to clocks, tasks,
 //!   threads and randomness, so that a simulator can take its place.
 //!
@@ -43,6 +43,7 @@
 
 pub mod codec;
 pub mod runtime;
+pub mod trace;
 
 mod cluster;
 mod command;
@@ -52,8 +53,11 @@ mod id;
 mod key;
 mod key_value;
 mod lease;
+mod memory_controller;
 mod memory_store;
+mod node_report;
 mod participant;
+mod peer_text;
 mod pin;
 mod position;
 mod protocol;
@@ -97,8 +101,11 @@ pub use lease::{
     LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN, LeaseGrant, LeaseGuard, LeaseRequest, LeaseResponse,
     LeaseRevocation, LeaseStatus, Leases, validate_ttl,
 };
+pub use memory_controller::MemoryController;
 pub use memory_store::{MemoryStore, SqlEngine};
+pub use node_report::{GroupLoad, LatencyCounts, NodeReport};
 pub use participant::{Participant, ReadAt, Shards, Validation};
+pub use peer_text::InvalidPeer;
 pub use pin::{PIN_COUNT_MAX, Pins};
 pub use position::Position;
 pub use protocol::{

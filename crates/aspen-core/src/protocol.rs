@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::codec::bounded::bounded_by;
 use crate::{
     ClusterId, ClusterStatus, Command, ControlError, EndpointKey, GroupId, GroupMetrics,
-    LeaseRequest, LeaseResponse, NodeId, NodeRecord, PartsReply, PartsRequest, ReadConflict,
-    ReadError, ReadReply, ReadRequest, Reply, ResizeRequest, ResizeStatus, SHARD_ERAS_MAX,
-    ScanPage, ScanRequest, SessionStamp, ShardEra, ShardId, ShardMap, SqlError, SqlReply,
-    SqlRequest, TRANSACTION_OPERATIONS_MAX, Validation, WatchPoll, WatchPollError, WatchReply,
-    WriteError,
+    LeaseRequest, LeaseResponse, NodeId, NodeRecord, NodeReport, PartsReply, PartsRequest,
+    ReadConflict, ReadError, ReadReply, ReadRequest, Reply, ResizeRequest, ResizeStatus,
+    SHARD_ERAS_MAX, ScanPage, ScanRequest, SessionStamp, ShardEra, ShardId, ShardMap, SqlError,
+    SqlReply, SqlRequest, TRANSACTION_OPERATIONS_MAX, Validation, WatchPoll, WatchPollError,
+    WatchReply, WriteError, WriteFailure,
 };
 
 bounded_by!(reads_bound, TRANSACTION_OPERATIONS_MAX);
@@ -89,6 +89,28 @@ pub enum ClientRequest {
         /// The query.
         request: SqlRequest,
     },
+}
+
+impl ClientRequest {
+    /// The answer that refuses this request, with the one of the errors that fits its kind.
+    pub fn refusal(
+        &self,
+        read: ReadError,
+        write: WriteFailure,
+        control: ControlError,
+    ) -> ClientResponse {
+        match self {
+            Self::Read { .. } => ClientResponse::Read(Err(read)),
+            Self::Scan { .. } => ClientResponse::Scan(Err(read)),
+            Self::Propose { .. } => ClientResponse::Propose(Err(WriteError::not_applied(write))),
+            Self::Control(_) => ClientResponse::Control(Err(control)),
+            Self::Watch { .. } => ClientResponse::Watch(Err(read.into())),
+            Self::Lease { .. } => ClientResponse::Lease(Err(read)),
+            Self::Sql { .. } | Self::SqlAllShards { .. } => ClientResponse::Sql(Err(read.into())),
+            Self::Validate { .. } => ClientResponse::Validate(Err(read)),
+            Self::Parts { .. } => ClientResponse::Parts(Err(read)),
+        }
+    }
 }
 
 /// The answer to a [`ClientRequest`], of the matching variant; `SqlAllShards` is answered as `Sql`.
@@ -192,6 +214,15 @@ pub enum ControlRequest {
     /// The shards, and those that there were before their number changed, as long as their history
     /// can be read.
     ShardEras,
+    /// The load and latencies of every node that answers. A node that does not know this request
+    /// ends its stream, so it must be alone in its batch.
+    NodeReports,
+    /// Tells every node that answers to look for a member at these addresses too. It needs no
+    /// majority, and lasts until the nodes stop.
+    ConnectPeer {
+        /// The member.
+        peer: NodeRecord,
+    },
 }
 
 /// The answer to a [`ControlRequest`].
@@ -211,6 +242,8 @@ pub enum ControlResponse {
     Resize(Option<Box<ResizeStatus>>),
     /// To `ShardEras`: the earliest first, the present one last.
     ShardEras(#[serde(with = "eras_bound")] Vec<ShardEra>),
+    /// To `NodeReports`, by node.
+    NodeReports(Vec<NodeReport>),
 }
 
 /// What a client may do.

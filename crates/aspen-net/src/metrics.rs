@@ -48,3 +48,12 @@ pub struct PeerMetrics {
     /// The round trip in microseconds, when a connection is open.
     pub rtt_us: Option<u64>,
 }
+
+/// The requests that were refused because their ticket was over a rate limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RateLimited {
+    /// Those over the limit of operations.
+    pub operations: u64,
+    /// Those over the limit of bytes.
+    pub bytes: u64,
+}

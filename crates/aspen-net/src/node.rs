@@ -2,7 +2,9 @@
 
 pub(crate) mod call_service;
 pub(crate) mod call_stream;
+mod client_connection;
 pub(crate) mod net;
 pub(crate) mod peer_transport;
+pub(crate) mod rate_limit;
 pub(crate) mod serve;
 pub(crate) mod streams;

@@ -4,6 +4,7 @@
 //! stream of its own. Field and variant order is the wire format.
 
 use aspen_core::codec::bounded::bounded_by;
+use aspen_core::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Lane, MESSAGE_BYTES_MAX, PeerRejection, PeerRequest,
 };
@@ -122,7 +123,14 @@ pub(crate) enum ClientService {
     /// keep each below the message limit.
     #[rpc(tx = mpsc::Sender<Vec<ClientResponse>>)]
     Batch(BatchCall),
+    /// One request that is part of a trace, answered as a batch of one.
+    #[rpc(tx = mpsc::Sender<Vec<ClientResponse>>)]
+    Traced(TracedCall),
 }
+
+/// A request with the context of its trace.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TracedCall(pub(crate) TraceContext, pub(crate) Box<ClientRequest>);
 
 impl Request for ClientService {
     fn is_whole_stream(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Who can reach the endpoint. Nothing is ever published to a public directory.
+/// Who can reach the endpoint. No reach publishes anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {

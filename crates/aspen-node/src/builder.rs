@@ -57,7 +57,7 @@ impl NodeBuilder {
         self
     }
 
-    /// How many shards the new cluster has, 1 to 256; by default one. The number stays.
+    /// How many shards the new cluster has, 1 to 256; by default one.
     #[must_use]
     pub fn shards(mut self, count: u16) -> Self {
         self.config.shards = Some(count);
@@ -75,6 +75,21 @@ impl NodeBuilder {
     #[must_use]
     pub fn join(mut self, ticket: impl Into<String>) -> Self {
         self.config.join = Some(ticket.into());
+        self
+    }
+
+    /// Announce the node on the local network and find the others there, so that it joins without
+    /// a ticket. A node that would listen on loopback listens on all addresses.
+    #[cfg(feature = "discovery")]
+    #[must_use]
+    pub fn discover_lan(mut self) -> Self {
+        self.config.discover = crate::DiscoverSetting::Lan;
+        if self.config.reach == ReachSetting::Loopback {
+            self.config.reach = ReachSetting::Lan;
+        }
+        if self.config.listen.ip().is_loopback() {
+            self.config.listen.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
+        }
         self
     }
 

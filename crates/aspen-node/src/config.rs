@@ -9,10 +9,13 @@ mod settings;
 #[cfg(all(test, feature = "program"))]
 mod tests;
 mod validate;
+mod values;
 
 pub use error::ConfigError;
 #[cfg(feature = "program")]
 pub use layers::Layers;
-pub use settings::{AddressList, Config, LogFormat, ReachSetting, SecretText, Setting, settings};
+pub use settings::{Config, Setting, settings};
 #[cfg(feature = "program")]
 use settings::{Kind, SETTINGS};
+pub(crate) use values::list_items;
+pub use values::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};

@@ -1,18 +1,20 @@
 //! State that the services and tasks of a running node share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::runtime::Instant;
 use aspen_core::{
-    ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord, NotLeader,
-    Rights,
+    Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
+    NotLeader, Rights,
 };
 use aspen_net::{ClusterUnknown, Ticket};
 use aspen_raft::{Group, Listener, RaftHost};
 use aspen_sharding::Topology;
 use aspen_sharding::placement::Zone;
+use aspen_storage::RedbLogStore;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -20,6 +22,7 @@ use crate::compose::{GroupSource, Links};
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
 use crate::placement::{PlacementResult, PlacementSettings};
+use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
@@ -38,6 +41,9 @@ pub(crate) struct Core {
     pub(crate) meta: Arc<Group>,
     /// The source of the logs and state machines of further groups.
     pub(crate) source: Arc<dyn GroupSource>,
+    /// For its metrics. Whoever has composed the node owns it.
+    pub(crate) log: Weak<RedbLogStore>,
+    pub(crate) started: Instant,
     pub(crate) directory: Directory,
     /// The registry as this node's replica of the meta group had it a moment ago.
     pub(crate) registry: RwLock<Arc<Registry>>,
@@ -70,6 +76,17 @@ impl Core {
     /// This node as others reach it.
     pub(crate) fn record(&self) -> NodeRecord {
         self.links.record()
+    }
+
+    /// Whether the caller is another node of the cluster.
+    pub(crate) fn is_other_node(&self, caller: Caller) -> bool {
+        caller.endpoint != self.endpoint && self.directory.is_node(caller.endpoint)
+    }
+
+    /// The nodes to which a request for all nodes is passed on: none if it comes from one of them.
+    pub(crate) fn nodes_to_ask(&self, caller: Caller) -> Vec<NodeId> {
+        let all = if self.is_other_node(caller) { Vec::new() } else { self.directory.all() };
+        all.into_iter().map(|record| record.id).filter(|node| *node != self.node).collect()
     }
 
     /// Whether this node leads the meta group.
@@ -164,29 +181,5 @@ impl Core {
         let online = |node: &&NodeId| self.links.peer_online(**node);
         let leader = others.clone().find(online).or_else(|| others.next()).copied();
         Some(self.directory.locate(NotLeader { group, leader, address: None }))
-    }
-}
-
-/// How many writes were received, by group.
-#[derive(Default)]
-pub(crate) struct ProposalCounters(RwLock<BTreeMap<GroupId, Arc<AtomicU64>>>);
-
-impl ProposalCounters {
-    /// Begins to count for a group.
-    pub(crate) fn begin(&self, group: GroupId) {
-        self.0.write().entry(group).or_default();
-    }
-
-    /// Counts received writes; those for groups that are not here are not counted.
-    pub(crate) fn add(&self, group: GroupId, count: usize) {
-        if let Some(counter) = self.0.read().get(&group) {
-            counter.fetch_add(count as u64, Ordering::Relaxed);
-        }
-    }
-
-    /// How many so far.
-    #[cfg(not(madsim))]
-    pub(crate) fn get(&self, group: GroupId) -> u64 {
-        self.0.read().get(&group).map_or(0, |counter| counter.load(Ordering::Relaxed))
     }
 }

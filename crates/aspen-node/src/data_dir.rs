@@ -24,6 +24,11 @@ pub(crate) use removed_groups::RemovedGroups;
 /// The name of the log's file.
 pub(crate) const LOG_FILE: &str = "log.redb";
 
+/// The directory of a group's state in a data directory.
+pub(crate) fn group_dir(dir: &Path, group: GroupId) -> PathBuf {
+    dir.join(group.to_string())
+}
+
 /// A locked data directory. No other process can open it until it is dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
@@ -121,7 +126,7 @@ impl DataDir {
 
     /// The state of one group.
     pub(crate) fn group_dir(&self, group: GroupId) -> PathBuf {
-        self.path.join(group.to_string())
+        group_dir(&self.path, group)
     }
 
     /// The states of groups that are being removed.

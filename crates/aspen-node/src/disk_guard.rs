@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use aspen_core::{Command, Operation, WriteError, WriteFailure};
+use aspen_core::{Command, GroupId, Operation, WriteError, WriteFailure};
 
 /// How many bytes a transaction that deletes may store on a full disk. Layers mark what they remove
 /// first, and keep counts.
@@ -30,6 +30,11 @@ pub trait DiskProbe: Send + Sync + 'static {
     /// When they cannot be told; the metrics lack them then.
     fn usage(&self) -> std::io::Result<Option<DiskUsage>> {
         Ok(None)
+    }
+
+    /// What the state of a group takes, in bytes; 0 when that is unknown.
+    fn state_bytes(&self, _group: GroupId) -> u64 {
+        0
     }
 
     /// Writes a few bytes durably, to find out whether the disk takes them. By default it does.
@@ -77,6 +82,10 @@ impl DiskProbe for FileSystemProbe {
 
     fn usage(&self) -> std::io::Result<Option<DiskUsage>> {
         file_system::usage(&self.path).map(Some)
+    }
+
+    fn state_bytes(&self, group: GroupId) -> u64 {
+        file_system::state_bytes(&self.path, group)
     }
 
     fn try_write(&self) -> std::io::Result<()> {
@@ -140,7 +149,6 @@ impl DiskGuard {
     }
 
     /// What tells the state of the disk.
-    #[cfg(not(madsim))]
     pub(crate) fn probe(&self) -> Arc<dyn DiskProbe> {
         self.probe.clone()
     }

@@ -38,6 +38,8 @@ impl LocalChannel {
                         | ControlRequest::Ticket { .. }
                         | ControlRequest::Shards
                         | ControlRequest::ShardEras
+                        | ControlRequest::NodeReports
+                        | ControlRequest::ConnectPeer { .. }
                 )
             )
     }

@@ -52,7 +52,8 @@ pub enum StartError {
     /// The directory is new, and nothing says what to do with it.
     #[error(
         "the data directory is empty and nothing says which cluster it is for; start a new cluster \
-         with --bootstrap, or join one with --join TICKET or --join-file FILE"
+         with --bootstrap, or join one with --join TICKET, --join-file FILE, --peer ID@KEY@ADDRESS \
+         or --discover lan"
     )]
     NoCluster,
     /// The cluster did not let the node in.

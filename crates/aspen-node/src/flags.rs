@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use aspen_node::{Setting, settings};
 use clap::{Arg, ArgAction, ArgMatches, Command as Program};
+use clap_complete::Shell;
 
 /// What the person asked for.
 pub(crate) struct Flags {
@@ -21,6 +22,13 @@ pub(crate) enum Command {
     Serve,
     /// Print the effective configuration.
     PrintConfig,
+    /// Print a completion script.
+    Completions(Shell),
+    /// Write the manual pages.
+    Manual {
+        /// Their directory.
+        dir: PathBuf,
+    },
     /// Check a data directory.
     Check {
         /// The directory.
@@ -49,12 +57,18 @@ impl Flags {
                 dir: path(recover, "dir").unwrap_or_default(),
                 yes: recover.get_flag("yes"),
             },
+            Some(("completions", given)) => {
+                Command::Completions(given.get_one("shell").copied().unwrap_or(Shell::Bash))
+            }
+            Some(("manual", given)) => {
+                Command::Manual { dir: path(given, "dir").unwrap_or_default() }
+            }
             _ if matches.get_flag("print-config") => Command::PrintConfig,
             _ => Command::Serve,
         };
         let given = settings().iter().filter_map(|setting| {
-            let text = matches.get_one::<String>(setting.name())?;
-            Some((setting.name(), text.clone()))
+            let texts: Vec<String> = matches.get_many(setting.name())?.cloned().collect();
+            Some((setting.name(), texts.join(",")))
         });
         Ok(Self { command, config: path(&matches, "config"), settings: given.collect() })
     }
@@ -64,7 +78,8 @@ fn path(matches: &ArgMatches, name: &str) -> Option<PathBuf> {
     matches.get_one::<PathBuf>(name).cloned()
 }
 
-fn program() -> Program {
+/// The definition of the command line.
+pub(crate) fn program() -> Program {
     let path = clap::value_parser!(PathBuf);
     let dir = Arg::new("dir").long("dir").required(true).value_parser(path.clone());
     let dir = dir.help("The node's data directory");
@@ -97,6 +112,7 @@ fn program() -> Program {
         .args_conflicts_with_subcommands(true)
         .subcommand(check)
         .subcommand(recover)
+        .subcommands(generators())
         .arg(
             Arg::new("config")
                 .long("config")
@@ -114,6 +130,15 @@ fn program() -> Program {
         .args(settings().iter().map(argument))
 }
 
+fn generators() -> [Program; 2] {
+    let shell = Arg::new("shell").required(true).value_parser(clap::value_parser!(Shell));
+    let dir = Arg::new("dir").required(true).value_parser(clap::value_parser!(PathBuf));
+    [
+        Program::new("completions").about("Print a completion script for a shell").arg(shell),
+        Program::new("manual").about("Write the manual pages into a directory").arg(dir),
+    ]
+}
+
 fn argument(setting: &Setting) -> Arg {
     let argument = Arg::new(setting.name())
         .long(setting.flag())
@@ -121,6 +146,7 @@ fn argument(setting: &Setting) -> Arg {
         .help(setting.doc());
     match setting.is_flag() {
         true => argument.num_args(0..=1).require_equals(true).default_missing_value("true"),
+        false if setting.is_list() => argument.action(ArgAction::Append),
         false => argument.allow_hyphen_values(true),
     }
 }

@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A join that failed; trying again with the same settings would fail again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinFailure {
-    /// The ticket's text is no ticket.
+    /// The ticket's text is no ticket, or discovery has found none.
     #[error("ticket to join with: {0}")]
     Ticket(String),
     /// The file that should hold the ticket does not.
@@ -68,7 +68,17 @@ pub async fn ask_to_join(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let request = JoinRequest { node: links.record(), cluster: Some(cluster) };
+    join_through(links, peers, Some(cluster), timeout).await
+}
+
+/// The same; without a `cluster`, the node joins whichever the peers belong to.
+pub(crate) async fn join_through(
+    links: &dyn Links,
+    peers: &[PeerAddress],
+    cluster: Option<ClusterId>,
+    timeout: Duration,
+) -> Result<Entry, JoinFailure> {
+    let request = JoinRequest { node: links.record(), cluster };
     let mut backoff = Backoff::new(timeout);
     loop {
         let last = match ask_any(links, peers, &request).await {

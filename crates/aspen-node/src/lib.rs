@@ -58,6 +58,7 @@ mod embedded;
 mod join;
 mod lease_homes;
 mod placement;
+mod proposal_counters;
 mod registry;
 mod remote;
 mod request_metrics;
@@ -98,7 +99,8 @@ pub use check::{Findings, check_dir};
 pub use config::Layers;
 #[cfg(not(madsim))]
 pub use config::{
-    AddressList, Config, ConfigError, LogFormat, ReachSetting, SecretText, Setting, settings,
+    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList, ReachSetting,
+    SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
 pub use data_dir::DataDirError;
@@ -109,7 +111,7 @@ pub use node::Node;
 #[cfg(not(madsim))]
 pub use recovery::{GroupReport, Recovery, RecoveryError, RecoveryReport};
 #[cfg(all(feature = "program", not(madsim)))]
-pub use telemetry::start_logging;
+pub use telemetry::{flush_traces, start_logging};
 
 /// Runs the examples of the page that a registry shows.
 #[cfg(doctest)]

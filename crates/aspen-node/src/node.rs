@@ -40,7 +40,7 @@ impl Node {
         match started.bring_up(probe).await {
             Ok(composed) => {
                 let (node, cluster) = (composed.id(), composed.cluster());
-                tracing::info!(%node, %cluster, "node is up");
+                tracing::info!(%node, %cluster, peer = %composed.record(), "node is up");
                 Ok(Self { composed, started })
             }
             Err(error) => {

@@ -1,12 +1,13 @@
 //! Commands of the program `aspen-node`.
 
+use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
 use aspen_core::runtime::worker_threads;
-use aspen_node::{Config, Layers, check_dir};
+use aspen_node::{Config, Layers, check_dir, flush_traces};
 
-use crate::flags::{Command, Flags};
+use crate::flags::{Command, Flags, program};
 use crate::recover_command::recover;
 use crate::serve::serve;
 
@@ -35,11 +36,23 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
                 print!("{}", config(&flags)?.to_toml()?);
                 Ok(ExitCode::SUCCESS)
             }
+            Command::Completions(shell) => {
+                let mut script = Vec::new();
+                clap_complete::generate(*shell, &mut program(), "aspen-node", &mut script);
+                std::io::stdout().write_all(&script)?;
+                Ok(ExitCode::SUCCESS)
+            }
+            Command::Manual { dir } => {
+                std::fs::create_dir_all(dir)?;
+                clap_mangen::generate_to(program(), dir)?;
+                Ok(ExitCode::SUCCESS)
+            }
             Command::Serve => serve(config(&flags)?).await,
         }
     });
     // A blocking call that hangs, on a dead disk for instance, must not keep the process.
     runtime.shutdown_background();
+    flush_traces();
     code
 }
 

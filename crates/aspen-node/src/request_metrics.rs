@@ -6,13 +6,13 @@ mod tests;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-#[cfg(not(madsim))]
-use aspen_core::DurationCounts;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     ClientRequest, ClientResponse, DurationHistogram, ErrorKind, ReadError, Rejection, Reply,
     SqlError, Validation, WatchPollError, WriteError, WriteFailure,
 };
+#[cfg(not(madsim))]
+use aspen_core::{DurationCounts, LatencyCounts};
 
 /// The kinds of requests, as labels.
 const REQUESTS: [&str; 9] =
@@ -30,6 +30,16 @@ pub(crate) enum RequestLabel {
     Sql,
     Validate,
     Parts,
+}
+
+/// The kinds that wait for events, so that their durations say nothing of the node.
+const WAITING: [usize; 2] = [RequestLabel::Control as usize, RequestLabel::Watch as usize];
+
+impl RequestLabel {
+    /// Its name, if it is a request for data.
+    pub(crate) fn data_name(self) -> Option<&'static str> {
+        (!WAITING.contains(&(self as usize))).then(|| REQUESTS[self as usize])
+    }
 }
 
 impl From<&ClientRequest> for RequestLabel {
@@ -106,6 +116,12 @@ impl RequestMetrics {
     pub(crate) fn record_timeout(&self, request: RequestLabel, waited: Duration) {
         self.durations[request as usize][1].record(waited);
         self.errors[request as usize][ErrorLabel::Timeout as usize].fetch_add(1, Relaxed);
+    }
+
+    /// The durations of the requests for data.
+    pub(crate) fn data_latencies(&self) -> LatencyCounts {
+        let kinds = self.durations.iter().enumerate().filter(|(kind, _)| !WAITING.contains(kind));
+        kinds.flat_map(|(_, outcomes)| outcomes).map(|it| LatencyCounts::from(it.snapshot())).sum()
     }
 
     /// The durations by kind of request and outcome.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aspen_core::runtime;
 use aspen_node::{Config, Node, StartError, start_logging};
+use sd_notify::NotifyState;
 
 use crate::program::{FAILED, Failure};
 use crate::signals::Signals;
@@ -53,12 +54,22 @@ fn report(error: &StartError) {
     tracing::error!(%error, again_after = ?START_AGAIN_AFTER, "the node cannot start yet");
 }
 
+/// Does nothing in a process that systemd has not started.
+fn notify_systemd(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        tracing::warn!(%error, "systemd cannot be notified");
+    }
+}
+
 fn stopped_while_down(signal: &str) -> ExitCode {
     tracing::info!(signal, "stopped before the node was up");
     ExitCode::SUCCESS
 }
 
 async fn serve_once(node: Node, signals: &mut Signals) -> ServiceEnd {
+    // Not only once the groups have leaders: the first node of a cluster that restarts has none
+    // until the others are started.
+    notify_systemd(NotifyState::Ready);
     let reason = tokio::select! {
         biased;
         name = signals.next() => Some(name),
@@ -68,6 +79,7 @@ async fn serve_once(node: Node, signals: &mut Signals) -> ServiceEnd {
         }
     };
     if let Some(name) = reason {
+        notify_systemd(NotifyState::Stopping);
         tracing::info!(signal = name, "stopping; a second signal stops at once");
     }
     tokio::select! {

@@ -3,12 +3,16 @@
 mod admission;
 pub(crate) mod all_shards_sql;
 mod closed_shard;
+mod connect_peer;
 mod control;
 mod data;
+mod node_reports;
 mod owners;
 mod refusal;
 mod rights;
+mod slow_requests;
 mod status;
+mod stranded_watches;
 #[cfg(test)]
 mod tests;
 mod wait_for_members;
@@ -21,6 +25,8 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use self::all_shards_sql::AllShardsSql;
+use self::slow_requests::SlowLog;
+use self::stranded_watches::StrandedWatches;
 use crate::core::Core;
 
 /// The node's request handler.
@@ -29,12 +35,19 @@ pub(crate) struct Service {
     /// Reads the shards through a client that uses this service, so the two must not keep each
     /// other.
     all_shards: OnceLock<Weak<AllShardsSql>>,
+    slow_log: SlowLog,
+    stranded: StrandedWatches,
 }
 
 impl Service {
     /// A service of a node.
     pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self { core, all_shards: OnceLock::new() }
+        Self {
+            core,
+            all_shards: OnceLock::new(),
+            slow_log: SlowLog::default(),
+            stranded: StrandedWatches::default(),
+        }
     }
 
     /// Sets what answers queries over all shards.
@@ -48,6 +61,7 @@ impl Service {
 impl RequestHandler for Service {
     async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse> {
         let began = runtime::now();
+        let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let mut others = Vec::new();
         let registry = self.core.registry();
@@ -80,7 +94,7 @@ impl RequestHandler for Service {
                 }
             }
         }
-        let responses = batch.run(self, caller, others).await;
+        let responses = timer.timeline.scope(batch.run(self, caller, others)).await;
         self.core.requests.record(began, &responses);
         responses
     }

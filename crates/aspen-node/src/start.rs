@@ -1,6 +1,8 @@
 //! Start of a node in stages, and its stop in the opposite order.
 
 mod cluster;
+#[cfg(feature = "discovery")]
+mod discovery;
 mod ignored_settings;
 mod network;
 mod peer_files;
@@ -64,6 +66,8 @@ impl Started {
         let log = storage.log();
         let net = network::bind(&self.config, &self.dir).await?;
         let net = self.net.insert(net).clone();
+        #[cfg(feature = "discovery")]
+        discovery::start_lookups(&self.config, net.clone()).await?;
         let parts = compose::Parts {
             links: net.clone(),
             transport: net.transport(),
@@ -87,6 +91,8 @@ impl Started {
         }
         node.start_tasks(Some(files));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
+        #[cfg(feature = "discovery")]
+        discovery::announce(&self.config, net, &node);
         self.start_ops(&node, log).await?;
         Ok(node)
     }

@@ -104,7 +104,8 @@ impl ClosedReplica {
             match &entry.payload {
                 Payload::Blank => {}
                 Payload::Normal(batch) => {
-                    let batch: ProposalBatch = codec::decode(&batch.0).map_err(Malformed::from)?;
+                    let batch: ProposalBatch =
+                        codec::decode(&batch.bytes).map_err(Malformed::from)?;
                     status.last_write_ms = status.last_write_ms.max(Some(batch.time_ms));
                 }
                 Payload::Membership(membership) => {
@@ -189,5 +190,5 @@ fn batch_of(commands: Vec<Command>) -> Result<Option<Payload>, Malformed> {
     let proposals = commands.into_iter().map(|command| Proposal { session: None, command });
     let time_ms = runtime::unix_time_ms();
     let batch = codec::encode(&ProposalBatch { time_ms, proposals: proposals.collect() })?;
-    Ok(Some(Payload::Normal(EncodedBatch(batch))))
+    Ok(Some(Payload::Normal(EncodedBatch::new(batch))))
 }

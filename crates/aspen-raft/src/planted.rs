@@ -26,10 +26,10 @@ pub(crate) async fn write_impatiently(replica: &Replica, batch: &EncodedBatch) -
 }
 
 fn unstamped(batch: &EncodedBatch) -> EncodedBatch {
-    let decoded = codec::decode::<ProposalBatch>(&batch.0);
+    let decoded = codec::decode::<ProposalBatch>(&batch.bytes);
     let encoded = decoded.ok().and_then(|mut decoded| {
         decoded.proposals.iter_mut().for_each(|proposal| proposal.session = None);
         codec::encode(&decoded).ok()
     });
-    encoded.map_or_else(|| batch.clone(), EncodedBatch)
+    encoded.map_or_else(|| batch.clone(), EncodedBatch::new)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod applied_index;
 pub(crate) mod batcher;
+pub(crate) mod entry_timelines;
 pub(crate) mod in_flight;
 pub(crate) mod proposer;
 pub(crate) mod waiting_proposals;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{GroupId, NodeId, Rights, ShardId};
+use aspen_core::{GroupId, NodeId, NodeRecord, Rights, ShardId};
 use clap::{Args, Subcommand};
 
 use super::parse_duration;
@@ -45,6 +45,12 @@ pub(crate) enum ClusterCommand {
         /// Let it hold shards again.
         #[arg(long)]
         undo: bool,
+    },
+    /// Tell running nodes where a member is that has moved. It needs no majority.
+    Connect {
+        /// The member, as it logs itself when it is up.
+        #[arg(long, value_name = "ID@KEY@ADDRESS", required = true, value_delimiter = ',')]
+        peer: Vec<NodeRecord>,
     },
     /// Transfer the leadership of a group to another voter.
     Transfer {
@@ -117,11 +123,12 @@ fn parse_rights(text: &str) -> Result<Rights, String> {
     }
 }
 
+/// Parses a group as the status shows it: after a resize with its generation, as `shard-0.2`.
 fn parse_group(text: &str) -> Result<GroupId, String> {
-    let shard = text.strip_prefix("shard-").and_then(|number| number.parse::<u16>().ok());
-    match (text, shard) {
-        ("meta", _) => Ok(GroupId::META),
-        (_, Some(shard)) => Ok(GroupId::shard(ShardId::new(shard))),
-        _ => Err("expected `meta` or `shard-N`".to_owned()),
-    }
+    let shard = text.strip_prefix("shard-").and_then(|name| {
+        let (shard, generation) = name.split_once('.').unwrap_or((name, "0"));
+        GroupId::of_generation(generation.parse().ok()?, ShardId::new(shard.parse().ok()?))
+    });
+    let meta = (text == "meta").then_some(GroupId::META);
+    meta.or(shard).ok_or_else(|| "expected `meta` or `shard-N`".to_owned())
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::cluster_view;
 use crate::args::cluster::{ClusterCommand, NodeCommand};
+use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -19,7 +20,16 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), CliError> {
     match command {
-        ClusterCommand::Status => cluster_view::status(&client.status().await?, output),
+        ClusterCommand::Status => {
+            let sample = ClusterSample::take(client).await?;
+            cluster_view::status(&sample.status, sample.growth(), output)
+        }
+        ClusterCommand::Connect { peer: peers } => {
+            for peer in peers {
+                expect_done(client.control(ControlRequest::ConnectPeer { peer }).await?)?;
+            }
+            done(output)
+        }
         ClusterCommand::Init { nodes, group } => {
             let members = records(&client.status().await?, &nodes)?;
             change(client, ControlRequest::Init { group, members }, output).await
@@ -32,12 +42,23 @@ pub(super) async fn run(
             change(client, ControlRequest::DrainNode { node: id, drain: !undo }, output).await
         }
         ClusterCommand::Transfer { to, group } => {
+            let group = present_group(client, group).await?;
             change(client, ControlRequest::TransferLeader { group, to }, output).await
         }
         ClusterCommand::Snapshot { group } => {
+            let group = present_group(client, group).await?;
             change(client, ControlRequest::TriggerSnapshot { group }, output).await
         }
     }
+}
+
+/// The group that `shard-N` stands for: each change of the number of shards makes new ones.
+async fn present_group(client: &Client, named: GroupId) -> Result<GroupId, CliError> {
+    let Some(shard) = named.shard_id().filter(|_| named.generation() == 0) else {
+        return Ok(named);
+    };
+    let mut shards = client.status().await?.shards.into_iter().flat_map(|map| map.shards);
+    Ok(shards.find(|it| it.shard == shard).map_or(named, |it| it.group))
 }
 
 pub(super) async fn run_node(

@@ -4,6 +4,7 @@ mod placement;
 pub(super) mod resize;
 mod shards;
 
+use aspen_client::sharding::placement::GrowthAdvice;
 use aspen_core::{ClusterStatus, GroupMetrics, GroupRole, LogIndex, NodeId, NodeState, NodeStatus};
 use serde_json::{Map, Value as Json, json};
 
@@ -13,19 +14,27 @@ use crate::output::Output;
 pub(super) use shards::{shard, shards};
 
 const NODE_COLUMNS: &[&str] = &["node", "state", "address", "version", "disk", "zone", "leads"];
-const GROUP_COLUMNS: &[&str] =
+pub(super) const GROUP_COLUMNS: &[&str] =
     &["group", "leader", "term", "revision", "applied", "voters", "learners", "lag"];
 
 /// The whole cluster.
-pub(super) fn status(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
+pub(super) fn status(
+    status: &ClusterStatus,
+    growth: Option<GrowthAdvice>,
+    output: &mut Output,
+) -> Result<(), CliError> {
     if output.is_json() {
-        return output.json(&status_json(status));
+        let mut json = status_json(status);
+        json["growth"] =
+            json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
+        return output.json(&json);
     }
     output.line(format!("cluster {}", status.cluster))?;
     nodes_table(status, output)?;
     shards::table(status, output)?;
     output.table(GROUP_COLUMNS, status.groups.iter().map(|group| group_row(&group.metrics)))?;
-    placement::lines(status, output)
+    placement::lines(status, output)?;
+    growth.map_or(Ok(()), |advice| output.line(format!("growth: {advice}")))
 }
 
 /// The nodes alone.
@@ -94,7 +103,7 @@ fn node_row(node: &NodeStatus, status: &ClusterStatus) -> Vec<String> {
     ]
 }
 
-fn group_row(group: &GroupMetrics) -> Vec<String> {
+pub(super) fn group_row(group: &GroupMetrics) -> Vec<String> {
     let lag =
         group.replication.iter().map(|(node, progress)| format!("{node}:{}", progress.lag_entries));
     vec![
@@ -113,11 +122,11 @@ fn unknown() -> String {
     "?".to_owned()
 }
 
-fn ids(nodes: &[NodeId]) -> String {
+pub(super) fn ids(nodes: &[NodeId]) -> String {
     nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn state(state: NodeState) -> &'static str {
+pub(super) fn state(state: NodeState) -> &'static str {
     match state {
         NodeState::Online => "online",
         NodeState::Offline => "offline",

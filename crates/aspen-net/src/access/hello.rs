@@ -65,6 +65,8 @@ pub(crate) struct Admitted {
     pub(crate) rights: Rights,
     /// Until when, in Unix milliseconds.
     pub(crate) expires_ms: Option<u64>,
+    /// The nonce of its grant; `None` for a member.
+    pub(crate) nonce: Option<[u8; 16]>,
 }
 
 /// Why a hello is refused.
@@ -133,7 +135,7 @@ fn authenticate(
     match hello.credential {
         Credential::Nothing => denied("the ticket holds no grant; ask for one of a client"),
         Credential::Member { node } if members.node_of(caller) == Some(node) => {
-            Ok(Admitted { rights: Rights::Admin, expires_ms: None })
+            Ok(Admitted { rights: Rights::Admin, expires_ms: None, nonce: None })
         }
         Credential::Member { node } => {
             Err(Refusal { code: CloseCode::NotMember, reason: not_member(node) })
@@ -152,7 +154,7 @@ fn check_grant(is_proved: bool, claims: &GrantClaims) -> Result<Admitted, Refusa
     if claims.is_expired() {
         return denied("the grant has expired; ask for a new ticket");
     }
-    Ok(Admitted { rights: claims.rights, expires_ms: claims.expires_ms })
+    Ok(Admitted { rights: claims.rights, expires_ms: claims.expires_ms, nonce: Some(claims.nonce) })
 }
 
 fn denied(reason: impl Into<String>) -> Result<Admitted, Refusal> {

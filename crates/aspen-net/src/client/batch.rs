@@ -9,16 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
+use aspen_core::trace::TraceContext;
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, Consistency, LeaseRequest, MESSAGE_BYTES_MAX,
+    ClientRequest, ClientResponse, Command, Consistency, ControlRequest, LeaseRequest,
+    MESSAGE_BYTES_MAX,
 };
 use tokio::sync::Semaphore;
 
-use crate::CallError;
 use crate::client::encoded_size::request_bytes_max;
 use crate::client::lane::{BatchLane, EAGER_BATCHES, exchange_one, not_sent};
 use crate::connection::deadline::{deadline_after, within};
 use crate::connection::slot::ConnectionSlot;
+use crate::{CallError, propagation};
 
 /// How many requests one batch holds. A longer batch costs less per request; in a shorter one a
 /// request waits for fewer others.
@@ -35,8 +37,8 @@ pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
 pub const QUEUE_REQUESTS_MAX: usize = 4096;
 
 /// How many unbatched calls, such as polls of watches, may wait at one node; further ones wait for
-/// room. A client has one or two.
-const UNBATCHED_CALLS_MAX: usize = 64;
+/// room. A client that watches has one or two polls in each shard, and traced requests beside them.
+const UNBATCHED_CALLS_MAX: usize = 768;
 
 const _: () = assert!(BATCH_REQUESTS_MAX * BATCHES_IN_FLIGHT_MAX <= QUEUE_REQUESTS_MAX);
 const _: () = assert!(BATCH_BYTES_MAX < MESSAGE_BYTES_MAX);
@@ -124,24 +126,29 @@ impl Batcher {
         if bytes > MESSAGE_BYTES_MAX {
             return Err(CallError::TooLarge { len: bytes });
         }
-        let waits_long = matches!(
+        let goes_alone = matches!(
             request,
             ClientRequest::Watch { .. }
                 | ClientRequest::Sql { .. }
                 | ClientRequest::SqlAllShards { .. }
+                | ClientRequest::Control(
+                    ControlRequest::NodeReports | ControlRequest::ConnectPeer { .. }
+                )
         );
-        if waits_long {
-            return self.call_unbatched(request, deadline_after(timeout)).await;
+        let (_span, trace) = propagation::outgoing().unzip();
+        if goes_alone || trace.is_some() {
+            return self.call_unbatched(request, trace, deadline_after(timeout)).await;
         }
         let lane = &self.lanes[LaneKind::of(&request) as usize];
         lane.call(request, bytes, deadline_after(timeout)).await
     }
 
     /// Sends a request in a batch of its own and outside of the lanes: its answer may wait for an
-    /// event, or take long.
+    /// event, take long, be traced, or be unknown to an older node.
     async fn call_unbatched(
         &self,
         request: ClientRequest,
+        trace: Option<TraceContext>,
         deadline: Instant,
     ) -> Result<ClientResponse, CallError> {
         let room = within(deadline, self.unbatched.acquire()).await;
@@ -150,7 +157,7 @@ impl Batcher {
             None => return Err(not_sent()),
             Some(connection) => connection?,
         };
-        within(deadline, exchange_one(&connection, request))
+        within(deadline, exchange_one(&connection, request, trace))
             .await
             .unwrap_or(Err(CallError::Timeout))
     }

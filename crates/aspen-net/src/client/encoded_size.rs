@@ -109,6 +109,22 @@ pub(crate) fn response_bytes_max(response: &ClientResponse) -> usize {
         }
 }
 
+/// The bytes of a request that count towards a rate limit.
+pub(crate) fn request_data_bytes(request: &ClientRequest) -> usize {
+    request_bytes_max(request) - MESSAGE
+}
+
+/// The bytes of a response that count towards a rate limit; those of errors do not.
+pub(crate) fn response_data_bytes(response: &ClientResponse) -> usize {
+    match response {
+        ClientResponse::Read(Ok(_))
+        | ClientResponse::Scan(Ok(_))
+        | ClientResponse::Propose(Ok(Reply::Transaction(_)))
+        | ClientResponse::Sql(Ok(_)) => response_bytes_max(response) - MESSAGE,
+        _ => 0,
+    }
+}
+
 fn read_conflict(read: &ReadConflict) -> usize {
     ITEM + match read {
         ReadConflict::Key { key, .. } => key.as_bytes().len(),
@@ -198,6 +214,7 @@ fn record(record: &NodeRecord) -> usize {
 fn control_request(request: &ControlRequest) -> usize {
     match request {
         ControlRequest::Init { members, .. } => members.iter().map(record).sum(),
+        ControlRequest::ConnectPeer { peer } => record(peer),
         ControlRequest::ChangeMembership { voters } => voters.len() * ITEM,
         _ => 0,
     }
@@ -217,6 +234,7 @@ fn control_response(response: &ControlResponse) -> usize {
                 + status.shards.as_ref().map_or(0, shard_map)
                 + status.placement.as_ref().map_or(0, placement)
         }
+        ControlResponse::NodeReports(reports) => reports.iter().map(node_report).sum(),
         ControlResponse::Shards(map) => shard_map(map),
         ControlResponse::ShardEras(eras) => eras.iter().map(|era| ITEM + shard_map(&era.map)).sum(),
         ControlResponse::Resize(status) => status.as_ref().map_or(0, |status| {
@@ -224,6 +242,11 @@ fn control_response(response: &ControlResponse) -> usize {
             2 * ITEM + status.sources.len() * ITEM + problem
         }),
     }
+}
+
+fn node_report(report: &aspen_core::NodeReport) -> usize {
+    let peers = report.disconnected_peers.len() + report.relayed_peers.len();
+    2 * MESSAGE + (peers + report.groups.len()) * ITEM
 }
 
 fn placement(status: &aspen_core::PlacementStatus) -> usize {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use aspen_core::runtime::{self, Instant};
+use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse};
 use futures_util::FutureExt;
 use irpc::Client;
@@ -19,7 +20,7 @@ use crate::connection::deadline::within;
 use crate::connection::dial::DialError;
 use crate::connection::rpc::RpcConnection;
 use crate::connection::slot::ConnectionSlot;
-use crate::protocol::{BatchCall, ClientService};
+use crate::protocol::{BatchCall, ClientService, TracedCall};
 
 /// How many batches most lanes have in flight however few requests wait. More shortens the wait of
 /// a request while others are in flight; fewer makes fuller batches under a medium load.
@@ -221,8 +222,12 @@ fn take_end(answers: &mut mpsc::Receiver<Vec<ClientResponse>>) {
 pub(crate) async fn exchange_one(
     connection: &iroh::endpoint::Connection,
     request: ClientRequest,
+    trace: Option<TraceContext>,
 ) -> Result<ClientResponse, CallError> {
-    let mut answers = send_batch(connection, vec![request]).await?;
+    let mut answers = match trace {
+        Some(trace) => send_traced(connection, TracedCall(trace, Box::new(request))).await?,
+        None => send_batch(connection, vec![request]).await?,
+    };
     match answers.recv().await {
         Ok(Some(mut responses)) => {
             take_end(&mut answers);
@@ -238,13 +243,28 @@ async fn send_batch(
     connection: &iroh::endpoint::Connection,
     requests: Vec<ClientRequest>,
 ) -> Result<mpsc::Receiver<Vec<ClientResponse>>, CallError> {
-    let client = Client::<ClientService>::boxed(RpcConnection::new(connection.clone()));
-    match client.server_streaming(BatchCall(requests), 1).await {
-        Ok(answers) => Ok(answers),
-        Err(irpc::Error::Request { .. }) => {
-            Err(DialError::from_closed(connection, "the connection has ended").into())
+    let sent = rpc_client(connection).server_streaming(BatchCall(requests), 1);
+    sent.await.map_err(|error| send_failed(connection, &error))
+}
+
+async fn send_traced(
+    connection: &iroh::endpoint::Connection,
+    call: TracedCall,
+) -> Result<mpsc::Receiver<Vec<ClientResponse>>, CallError> {
+    let sent = rpc_client(connection).server_streaming(call, 1);
+    sent.await.map_err(|error| send_failed(connection, &error))
+}
+
+fn rpc_client(connection: &iroh::endpoint::Connection) -> Client<ClientService> {
+    Client::boxed(RpcConnection::new(connection.clone()))
+}
+
+fn send_failed(connection: &iroh::endpoint::Connection, error: &irpc::Error) -> CallError {
+    match error {
+        irpc::Error::Request { .. } => {
+            DialError::from_closed(connection, "the connection has ended").into()
         }
-        Err(error) => Err(lost_connection(connection, &error)),
+        error => lost_connection(connection, error),
     }
 }
 

@@ -45,6 +45,7 @@ impl ClientNet {
             timings: options.timings,
             connections: Arc::clone(&connections),
             members: Arc::default(),
+            hints: Mutex::default(),
             identity: Identity::Client { cluster: ticket.cluster, grant: ticket.grant.clone() },
         });
         Ok(Arc::new(Self { endpoint, connections, batchers: Batchers::new(dialer) }))

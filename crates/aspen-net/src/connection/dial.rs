@@ -1,12 +1,14 @@
 //! Outbound connections: the handshake and the hello, within a deadline.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aspen_core::runtime;
+use aspen_core::{EndpointKey, runtime};
 use iroh::endpoint::{
     ConnectError, ConnectOptions, ConnectingError, Connection, ConnectionError, QuicTransportConfig,
 };
 use iroh::{Endpoint, EndpointAddr, RelayUrl};
+use parking_lot::Mutex;
 
 use crate::access::hello::{Credential, Hello, Identity, say_hello};
 use crate::access::members::Members;
@@ -31,6 +33,8 @@ pub(crate) struct Dialer {
     pub(crate) connections: Arc<Connections>,
     pub(crate) members: Arc<Members>,
     pub(crate) identity: Identity,
+    /// Addresses at which to try a key, beside those that the caller knows.
+    pub(crate) hints: Mutex<BTreeMap<EndpointKey, PeerAddress>>,
 }
 
 /// A connection that could not be opened.
@@ -103,7 +107,8 @@ impl Dialer {
         if peer.endpoint == endpoint_key(self.endpoint.id()) {
             return Err(DialError::unreachable("that is this process itself"));
         }
-        let address = endpoint_addr(peer, self.relay.as_ref())
+        let address = self
+            .address_of(peer)
             .ok_or_else(|| DialError::unreachable("the peer's key is no Ed25519 key"))?;
         if address.is_empty() {
             let detail = match peer.relay() {
@@ -124,6 +129,17 @@ impl Dialer {
                 Err(error) => return Err(DialError::unreachable(format_args!("{error:#}"))),
             }
         }
+    }
+
+    /// Tries the peer at these addresses too, instead of those of an earlier call.
+    pub(crate) fn look_also_at(&self, peer: PeerAddress) {
+        self.hints.lock().insert(peer.endpoint, peer);
+    }
+
+    fn address_of(&self, peer: &PeerAddress) -> Option<EndpointAddr> {
+        let relay = self.relay.as_ref();
+        let hint = self.hints.lock().get(&peer.endpoint).and_then(|it| endpoint_addr(it, relay));
+        Some(endpoint_addr(peer, relay)?.with_addrs(hint.into_iter().flat_map(|hint| hint.addrs)))
     }
 
     async fn handshake(

@@ -105,6 +105,14 @@ impl Connections {
         open.filter_map(|open| rtt_us(&open.connection)).min()
     }
 
+    /// Whether a connection with the peer goes through a relay.
+    pub(crate) fn is_relayed(&self, peer: EndpointKey) -> bool {
+        let table = self.table.lock();
+        table.open.values().filter(|open| open.connects_to(peer)).any(|open| {
+            open.connection.paths().iter().any(|path| path.is_selected() && path.is_relay())
+        })
+    }
+
     /// Counts a connection that was refused.
     pub(crate) fn count_rejected(&self) {
         self.rejected.fetch_add(1, Ordering::Relaxed);

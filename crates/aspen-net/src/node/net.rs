@@ -27,10 +27,12 @@ use crate::connection::endpoint;
 use crate::connection::receive_window::WindowBudget;
 use crate::connection::registry::Connections;
 use crate::node::peer_transport::PeerTransport;
+use crate::node::rate_limit::{RateLimiter, RateLimits};
 use crate::node::serve::{Budgets, Limits, Server};
 use crate::protocol::Protocol;
 use crate::{
     BindError, CallError, Grant, JoinError, NetMetrics, NodeNetOptions, PeerAddress, PeerMetrics,
+    RateLimited,
 };
 
 /// How often lost connections to members are reopened.
@@ -42,13 +44,14 @@ const KEEP_CONNECTED_INTERVAL: Duration = Duration::from_millis(500);
 /// accepts no connection. Members stay connected from then on, so that [`NodeNet::peer_online`] is
 /// accurate to the second and the first vote finds open connections.
 pub struct NodeNet {
-    options: NodeNetOptions,
+    pub(crate) options: NodeNetOptions,
     endpoint: Endpoint,
     members: Arc<Members>,
     connections: Arc<Connections>,
-    dialer: Arc<Dialer>,
+    pub(crate) dialer: Arc<Dialer>,
     transport: Arc<PeerTransport>,
     batchers: Batchers,
+    rate_limiter: Arc<RateLimiter>,
     nodes: Mutex<BTreeMap<NodeId, EndpointKey>>,
     serving: AtomicBool,
     /// The tasks of [`NodeNet::serve`] end when this is dropped.
@@ -72,11 +75,13 @@ impl NodeNet {
             connections: Arc::clone(&connections),
             members: Arc::clone(&members),
             identity: Identity::Node(options.node),
+            hints: Mutex::default(),
         });
         Ok(Arc::new(Self {
             transport: Arc::new(PeerTransport::new(options.node, Arc::clone(&dialer))),
             batchers: Batchers::new(Arc::clone(&dialer)),
             nodes: Mutex::default(),
+            rate_limiter: Arc::default(),
             serving: AtomicBool::new(false),
             alive: watch::Sender::new(()),
             options,
@@ -128,10 +133,25 @@ impl NodeNet {
         self.members.set_cluster(cluster);
     }
 
-    /// Adds addresses at which to try members, from the next [`NodeNet::set_peers`] on: their
-    /// records may date from before they moved.
+    /// Adds addresses at which to try members: their records may date from before they moved.
     pub fn look_also_at(&self, peers: &[PeerAddress]) {
-        self.transport.look_also_at(peers);
+        peers.iter().for_each(|peer| self.dialer.look_also_at(peer.clone()));
+    }
+
+    /// Limits what each ticket may ask, on connections that are opened afterwards.
+    pub fn set_rate_limits(&self, limits: RateLimits) {
+        self.rate_limiter.set_limits(limits);
+    }
+
+    /// How many requests the rate limits have refused.
+    pub fn rate_limited(&self) -> RateLimited {
+        self.rate_limiter.refused()
+    }
+
+    /// Whether a connection with the node goes through a relay.
+    pub fn is_relayed(&self, node: NodeId) -> bool {
+        let endpoint = self.nodes.lock().get(&node).copied();
+        endpoint.is_some_and(|endpoint| self.connections.is_relayed(endpoint))
     }
 
     /// Replaces the list of members, which may include this node: the keys that may connect as
@@ -173,6 +193,7 @@ impl NodeNet {
             peers,
             requests,
             limits: Limits::new(self.options.connections_max),
+            rate_limiter: Arc::clone(&self.rate_limiter),
             window_budget: WindowBudget::default(),
         });
         runtime::spawn(server.run(self.alive.subscribe()));

@@ -1,14 +1,13 @@
 //! [`Transport`] over two connections for each peer, and warnings about peers that do not answer.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{
-    EndpointKey, Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest,
-    Transport, TransportError, runtime,
+    Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest, Transport,
+    TransportError, runtime,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -30,8 +29,6 @@ pub(crate) struct PeerTransport {
     node: NodeId,
     dialer: Arc<Dialer>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
-    /// Addresses at which to try a key, beside those of its record.
-    more_addresses: RwLock<BTreeMap<EndpointKey, Vec<SocketAddr>>>,
 }
 
 /// How long an outage lasts before it is logged. A restart is over by then.
@@ -68,7 +65,7 @@ impl Peer {
         tracing::warn!(
             %node, addresses = ?self.address.sockets().collect::<Vec<_>>(),
             relay = self.address.relay(),
-            "this member does not answer; if it has moved, `--join` with its new ticket says where"
+            "this member does not answer; if it has moved, `aspen cluster connect` says where"
         );
     }
 
@@ -94,23 +91,7 @@ impl Peer {
 impl PeerTransport {
     /// A transport without peers.
     pub(crate) fn new(node: NodeId, dialer: Arc<Dialer>) -> Self {
-        Self { node, dialer, peers: RwLock::default(), more_addresses: RwLock::default() }
-    }
-
-    /// Adds addresses at which to try these peers, from the next [`PeerTransport::set_peers`] on.
-    pub(crate) fn look_also_at(&self, peers: &[PeerAddress]) {
-        let mut more_addresses = self.more_addresses.write();
-        more_addresses.extend(peers.iter().map(|peer| (peer.endpoint, peer.addresses.clone())));
-    }
-
-    /// The addresses at which to try a node: the additional ones, then those of its record.
-    fn address(&self, record: &NodeRecord) -> PeerAddress {
-        let known = PeerAddress::from(record);
-        let mut addresses =
-            self.more_addresses.read().get(&known.endpoint).cloned().unwrap_or_default();
-        let more = known.addresses.iter().filter(|address| !addresses.contains(address));
-        addresses.extend(more.copied().collect::<Vec<_>>());
-        PeerAddress { addresses, ..known }
+        Self { node, dialer, peers: RwLock::default() }
     }
 
     /// Replaces the peers; connections to those that remain stay open.
@@ -118,7 +99,7 @@ impl PeerTransport {
         let mut peers = self.peers.write();
         let mut before = std::mem::take(&mut *peers);
         for record in records.iter().filter(|record| record.id != self.node) {
-            let address = self.address(record);
+            let address = PeerAddress::from(record);
             let known = before.remove(&record.id);
             let peer = match known.filter(|peer| peer.address.endpoint == address.endpoint) {
                 Some(peer) => {

@@ -2,28 +2,25 @@
 
 use std::sync::Arc;
 
-use aspen_core::{
-    Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, NodeId, PeerHandler,
-    ReadError, RequestHandler, WriteError, WriteFailure, runtime,
-};
+use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming};
 use irpc::WithChannels;
-use irpc::channel::mpsc;
 use tokio::sync::{Semaphore, watch};
 
 use crate::access::hello::{Admitted, receive_hello};
 use crate::access::join::receive_join;
 use crate::access::members::Members;
-use crate::client::encoded_size::response_bytes_max;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::endpoint::endpoint_key;
 use crate::connection::receive_window::{self, WindowBudget};
 use crate::connection::registry::Connections;
 use crate::node::call_service;
+use crate::node::client_connection::ClientConnection;
 use crate::node::peer_transport::PeerTransport;
+use crate::node::rate_limit::RateLimiter;
 use crate::node::streams::{InboundBudget, serve_streams};
-use crate::protocol::{ClientMessage, ClientService, PeerMessage, PeerService, Protocol};
+use crate::protocol::{ClientService, PeerMessage, PeerService, Protocol};
 use crate::{Cookie, NetTimings};
 
 /// How many handshakes may run at a time; further connections are refused, which their callers
@@ -32,12 +29,6 @@ const HANDSHAKES_MAX: usize = 256;
 
 /// How many joins may run at a time, including those of peers that have not proved the cookie yet.
 const JOINS_MAX: usize = 16;
-
-/// A message of responses is sent once it has this many bytes: well below the message limit,
-/// so that one more response of any usual size still fits.
-const RESPONSE_BYTES_TARGET: usize = 4 * 1024 * 1024;
-
-const _: () = assert!(RESPONSE_BYTES_TARGET < MESSAGE_BYTES_MAX);
 
 /// The state that all inbound connections share.
 pub(crate) struct Server {
@@ -51,6 +42,7 @@ pub(crate) struct Server {
     pub(crate) peers: Arc<dyn PeerHandler>,
     pub(crate) requests: Arc<dyn RequestHandler>,
     pub(crate) limits: Limits,
+    pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) window_budget: WindowBudget,
 }
 
@@ -189,6 +181,7 @@ impl Server {
             connection: connection.clone(),
             connections: Arc::clone(&self.connections),
             handler: Arc::clone(&self.requests),
+            budget: admitted.nonce.and_then(|nonce| self.rate_limiter.budget(nonce)),
         });
         serve_streams::<ClientService, _, _>(connection, &self.budgets.client, move |message| {
             Arc::clone(&client).answer(message)
@@ -222,80 +215,4 @@ async fn answer_peer(handler: Arc<dyn PeerHandler>, from: NodeId, message: PeerM
             call_service::serve_calls(handler, from, rx, tx).await;
         }
     }
-}
-
-/// One client's connection.
-struct ClientConnection {
-    caller: Caller,
-    connection: Connection,
-    connections: Arc<Connections>,
-    handler: Arc<dyn RequestHandler>,
-}
-
-impl ClientConnection {
-    async fn answer(self: Arc<Self>, message: ClientMessage) {
-        let ClientMessage::Batch(WithChannels { inner, tx, .. }) = message;
-        let requests = inner.0;
-        if self.caller.expires_ms.is_some_and(|expires_ms| runtime::unix_time_ms() >= expires_ms) {
-            let reason = "the grant has expired; ask for a new ticket";
-            return close(&self.connection, CloseCode::Denied, reason);
-        }
-        self.connections.count_batch(requests.len());
-        // A query whose caller has gone would only take time from others.
-        let only_queries = requests
-            .iter()
-            .all(|it| matches!(it, ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. }));
-        let handling = self.handler.handle(self.caller, requests);
-        let responses = tokio::select! {
-            biased;
-            responses = handling => responses,
-            () = tx.closed(), if only_queries => return,
-        };
-        send_responses(&tx, responses).await;
-    }
-}
-
-/// Sends the responses, in as many messages as their sizes need.
-async fn send_responses(tx: &mpsc::Sender<Vec<ClientResponse>>, responses: Vec<ClientResponse>) {
-    let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
-    for response in responses {
-        let (response, len) = within_limit(response);
-        if bytes + len > RESPONSE_BYTES_TARGET && !message.is_empty() {
-            if tx.send(std::mem::take(&mut message)).await.is_err() {
-                return;
-            }
-            bytes = 0;
-        }
-        bytes += len;
-        message.push(response);
-    }
-    // The client may have stopped waiting.
-    let _ = tx.send(message).await;
-}
-
-/// The response and its length, or an error instead when it does not fit in a message.
-fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
-    let len = response_bytes_max(&response);
-    if len <= MESSAGE_BYTES_MAX {
-        return (response, len);
-    }
-    let limit = InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len);
-    let response = match response {
-        ClientResponse::Read(_) => ClientResponse::Read(Err(ReadError::Invalid(limit))),
-        ClientResponse::Scan(_) => ClientResponse::Scan(Err(ReadError::Invalid(limit))),
-        // The write was applied; only its results do not fit.
-        ClientResponse::Propose(_) => {
-            ClientResponse::Propose(Err(WriteError::maybe_applied(WriteFailure::Invalid(limit))))
-        }
-        ClientResponse::Watch(_) => ClientResponse::Watch(Err(ReadError::Invalid(limit).into())),
-        ClientResponse::Control(_) => {
-            ClientResponse::Control(Err(aspen_core::ControlError::Invalid(limit.to_string())))
-        }
-        ClientResponse::Lease(_) => ClientResponse::Lease(Err(ReadError::Invalid(limit))),
-        ClientResponse::Sql(_) => ClientResponse::Sql(Err(limit.into())),
-        ClientResponse::Validate(_) => ClientResponse::Validate(Err(ReadError::Invalid(limit))),
-        ClientResponse::Parts(_) => ClientResponse::Parts(Err(ReadError::Invalid(limit))),
-    };
-    let len = response_bytes_max(&response);
-    (response, len)
 }

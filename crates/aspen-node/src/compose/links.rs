@@ -5,7 +5,9 @@ use std::time::Duration;
 use aspen_core::{
     ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
-use aspen_net::{CallError, ClusterUnknown, Grant, JoinError, NetMetrics, PeerAddress};
+use aspen_net::{
+    CallError, ClusterUnknown, Grant, JoinError, NetMetrics, PeerAddress, RateLimited,
+};
 use async_trait::async_trait;
 
 /// A node's connections with other nodes, and the addresses and grants that it hands out.
@@ -26,7 +28,7 @@ pub trait Links: Send + Sync + 'static {
     /// and where to reach them.
     fn set_peers(&self, peers: Vec<NodeRecord>);
 
-    /// Looks for members also at these addresses, from the next [`Links::set_peers`] on.
+    /// Looks for members also at these addresses.
     fn look_also_at(&self, _peers: &[PeerAddress]) {}
 
     /// Sends a client's request to another node, with all rights, and waits for the answer, at most
@@ -60,4 +62,14 @@ pub trait Links: Send + Sync + 'static {
 
     /// The metrics of the network.
     fn metrics(&self) -> NetMetrics;
+
+    /// Whether the connection with a node goes through a relay.
+    fn is_relayed(&self, _node: NodeId) -> bool {
+        false
+    }
+
+    /// How many requests the rate limits of tickets have refused.
+    fn rate_limited(&self) -> RateLimited {
+        RateLimited::default()
+    }
 }

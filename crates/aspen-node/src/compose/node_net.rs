@@ -5,7 +5,9 @@ use std::time::Duration;
 use aspen_core::{
     ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
-use aspen_net::{CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress};
+use aspen_net::{
+    CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress, RateLimited,
+};
 use async_trait::async_trait;
 
 use super::Links;
@@ -52,5 +54,13 @@ impl Links for NodeNet {
 
     fn metrics(&self) -> NetMetrics {
         NodeNet::metrics(self)
+    }
+
+    fn is_relayed(&self, node: NodeId) -> bool {
+        NodeNet::is_relayed(self, node)
+    }
+
+    fn rate_limited(&self) -> RateLimited {
+        NodeNet::rate_limited(self)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use aspen_core::{ClusterId, GroupId, NodeRecord, Transport};
+use aspen_core::{ClusterId, GroupId, NodeRecord, Transport, runtime};
 use aspen_raft::{Group, OpenError, RaftHost, RaftOptions};
 use aspen_sharding::placement::Zone;
 use aspen_storage::{LogError, RedbLogStore};
@@ -13,10 +13,11 @@ use tokio::sync::Notify;
 
 use super::running::Running;
 use super::{ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, Links};
-use crate::core::{Core, ProposalCounters};
+use crate::core::Core;
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
 use crate::placement::PlacementSettings;
+use crate::proposal_counters::ProposalCounters;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
 use crate::watches::Watches;
@@ -111,6 +112,8 @@ impl OpenNode {
             _registry_listener: self.meta.listen(),
             meta: self.meta,
             source: self.source,
+            log: Arc::downgrade(&self.log),
+            started: runtime::now(),
             registry: RwLock::default(),
             directory: Directory::new(entry.nodes),
             guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),

@@ -86,7 +86,11 @@ impl Layers {
     ///
     /// # Errors
     /// None that [`Layers::file`] and the others have not reported before.
-    pub fn build(self) -> Result<Config, ConfigError> {
+    pub fn build(mut self) -> Result<Config, ConfigError> {
+        if self.merged.get("discover").and_then(Value::as_str) == Some("lan") {
+            self.merged.entry("reach").or_insert("lan".into());
+            self.merged.entry("listen").or_insert("0.0.0.0:0".into());
+        }
         Config::deserialize(self.merged).map_err(|error| ConfigError::Value {
             origin: "configuration".into(),
             name: "?".into(),
@@ -149,7 +153,7 @@ fn known(name: &str) -> Option<&'static Setting> {
 
 fn parse(kind: Kind, text: &str) -> Option<Value> {
     match kind {
-        Kind::Text => Some(Value::String(text.to_owned())),
+        Kind::Text | Kind::List => Some(Value::String(text.to_owned())),
         Kind::Integer => text.replace('_', "").parse().ok().map(Value::Integer),
         Kind::Flag => match text {
             "true" | "1" => Some(Value::Boolean(true)),
@@ -161,7 +165,7 @@ fn parse(kind: Kind, text: &str) -> Option<Value> {
 
 fn expected(kind: Kind) -> &'static str {
     match kind {
-        Kind::Text => "text",
+        Kind::Text | Kind::List => "text",
         Kind::Integer => "a whole number",
         Kind::Flag => "`true` or `false`",
     }

@@ -1,6 +1,6 @@
 //! Output of the effective configuration as TOML.
 
-use super::settings::SecretText;
+use super::SecretText;
 use super::{Config, ConfigError};
 
 impl Config {

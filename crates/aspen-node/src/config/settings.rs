@@ -1,6 +1,5 @@
 //! The table of settings: names, types, defaults and what each trades.
 
-use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -8,6 +7,8 @@ use aspen_raft::RaftOptions;
 use aspen_sharding::placement::{MOVES_AT_ONCE_DEFAULT, REPLACE_AFTER_DEFAULT};
 use aspen_storage::state::HEAD_BYTES_DEFAULT;
 use serde::{Deserialize, Serialize};
+
+use super::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};
 
 /// A setting as the layers see it.
 #[derive(Clone, Copy, Debug)]
@@ -44,10 +45,15 @@ impl Setting {
         self.kind == Kind::Flag
     }
 
+    /// Whether its flag may be given several times.
+    pub fn is_list(&self) -> bool {
+        self.kind == Kind::List
+    }
+
     /// What stands for its value in a help text.
     pub fn placeholder(&self) -> &'static str {
         match self.kind {
-            Kind::Text => "TEXT",
+            Kind::Text | Kind::List => "TEXT",
             Kind::Integer => "NUMBER",
             Kind::Flag => "BOOL",
         }
@@ -58,12 +64,15 @@ impl Setting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Text,
+    /// Text with commas, which several flags add to.
+    List,
     Integer,
     Flag,
 }
 
 /// The libraries log every step at the level that Aspen uses for events.
-const LOG_FILTER_DEFAULT: &str = "info,openraft=warn,iroh=warn,noq=warn";
+const LOG_FILTER_DEFAULT: &str =
+    "info,openraft=warn,iroh=warn,noq=warn,swarm_discovery=error,n0_mainline=warn";
 
 /// A name with dashes, as flags have it, at compile time.
 const fn dashed<const N: usize>(name: &str) -> [u8; N] {
@@ -137,14 +146,30 @@ settings! {
     /// The relay server to use with `reach = "relay"`. There is no default: a public one needs no
     /// work but sees who talks to whom, an own one has to be run.
     relay_url: Option<String> = None, Text;
+    /// `lan` announces the node by mDNS and finds the other nodes with its cookie there: to join
+    /// without a ticket, and after addresses have changed. Unless they are set, `reach` is `lan` and
+    /// `listen` is 0.0.0.0:0 then. `off` shows nothing to the network.
+    discover: DiscoverSetting = DiscoverSetting::Off, Text;
+    /// Other nodes as `ID@KEY@ADDRESS`, separated by commas or in several flags: to join through
+    /// when the data directory is empty, and otherwise to look for members that have moved.
+    peer: PeerList = PeerList::default(), List;
+    /// With `reach = "relay"`, the domain in which to look up the relays of members by DNS. Nothing
+    /// is published there.
+    lookup_dns: Option<String> = None, Text;
+    /// With `reach = "relay"`, the URL of a pkarr relay at which to publish this node's relay and
+    /// to look up those of members.
+    lookup_pkarr: Option<String> = None, Text;
+    /// With `reach = "relay"`, a DHT for the same: `public` for BitTorrent's, which needs no server
+    /// and which anybody can read, or nodes of your own as `host:port`, separated by commas.
+    lookup_dht: Option<String> = None, Text;
     /// Start a new cluster, when the data directory is empty. Of all nodes exactly one may.
     bootstrap: bool = false, Flag;
     /// How many shards a new cluster has, 1 to 256; 1 when not set. Only the node that founds the
-    /// cluster needs it, once: the number stays. More spread the load over more nodes and cores;
-    /// with one, a revision is one of the whole store.
+    /// cluster needs it, once; `aspen shard resize` changes it. More spread the load over more
+    /// nodes and cores; with one, a revision is one of the whole store.
     shards: Option<u16> = None, Integer;
-    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. Chosen once, as
-    /// `shards` is. More bear the loss of more nodes, and every write waits for more of them.
+    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. Chosen once, for
+    /// good. More bear the loss of more nodes, and every write waits for more of them.
     replication: Option<u8> = None, Integer;
     /// A ticket of the cluster to join, when the data directory is empty.
     join: Option<String> = None, Text;
@@ -177,6 +202,12 @@ settings! {
     /// How many writes of one group may be in flight; more are refused as overloaded. Higher takes
     /// larger bursts; lower bounds their memory and waiting time.
     operations_in_flight_max: usize = RaftOptions::default().operations_in_flight_max, Integer;
+    /// How many requests each ticket may send to this node in a second; no limit when not set.
+    /// Lower leaves more for other tickets; clients that are over it wait and try again.
+    ticket_operations_per_s_max: Option<u64> = None, Integer;
+    /// How many bytes each ticket may write and read at this node in a second; no limit when not
+    /// set. The trade is the same.
+    ticket_bytes_per_s_max: Option<u64> = None, Integer;
     /// For how many milliseconds past revisions stay readable. Longer lets slow scans and watches
     /// finish; shorter keeps less on disk.
     history_ms: u64 = RaftOptions::default().history_ms, Integer;
@@ -213,80 +244,7 @@ settings! {
     log_filter: String = LOG_FILTER_DEFAULT.to_owned(), Text;
     /// How to log: `text` for people, `json` for programs.
     log_format: LogFormat = LogFormat::Text, Text;
-}
-
-/// How a node can be reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ReachSetting {
-    /// From this machine only.
-    #[default]
-    Loopback,
-    /// At its socket addresses; no help from outside.
-    Lan,
-    /// Also through a relay.
-    Relay,
-}
-
-/// The form of log lines.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// For people.
-    #[default]
-    Text,
-    /// One JSON object a line.
-    Json,
-}
-
-/// Socket addresses, as text separated by commas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct AddressList(pub Vec<SocketAddr>);
-
-impl TryFrom<String> for AddressList {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-        let parse = |part: &str| {
-            part.parse::<SocketAddr>()
-                .map_err(|_| format!("`{part}` is no address with a port, such as 10.0.0.1:4000"))
-        };
-        parts.map(parse).collect::<Result<_, _>>().map(Self)
-    }
-}
-
-impl From<AddressList> for String {
-    fn from(list: AddressList) -> Self {
-        list.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-    }
-}
-
-/// Text that is never shown.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct SecretText(String);
-
-impl SecretText {
-    /// Wraps the text.
-    pub fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
-    }
-
-    /// Whether there is no text.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The text itself.
-    pub fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for SecretText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_empty() { "(empty)" } else { "(redacted)" })
-    }
+    /// Where to send the spans of traced requests, by OTLP over HTTP, such as
+    /// `http://localhost:4318/v1/traces`; nowhere when not set. Needs the feature `otlp`.
+    otlp_url: Option<String> = None, Text;
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aspen_sharding::ShardCount;
 
-use super::{Config, ConfigError, ReachSetting};
+use super::{Config, ConfigError, DiscoverSetting, ReachSetting, list_items};
 use crate::compose::Founding;
 
 /// Ports that other services commonly hold: HTTP alternates and the default of a known game server.
@@ -24,7 +24,9 @@ impl Config {
         self.validate_dir()?;
         self.validate_start()?;
         self.founding()?;
+        self.validate_discovery()?;
         self.validate_network()?;
+        self.validate_urls()?;
         self.validate_zone()?;
         self.validate_timings()?;
         self.validate_disk()?;
@@ -133,6 +135,48 @@ impl Config {
         }
     }
 
+    fn validate_discovery(&self) -> Result<(), ConfigError> {
+        let (lan, relay) =
+            (self.reach != ReachSetting::Loopback, self.reach == ReachSetting::Relay);
+        let switches = [
+            ("discover", self.discover == DiscoverSetting::Lan, lan, "lan"),
+            ("lookup_dns", self.lookup_dns.is_some(), relay, "relay"),
+            ("lookup_pkarr", self.lookup_pkarr.is_some(), relay, "relay"),
+            ("lookup_dht", self.lookup_dht.is_some(), relay, "relay"),
+        ];
+        for (name, _, has_reach, reach) in switches.into_iter().filter(|switch| switch.1) {
+            if !cfg!(feature = "discovery") {
+                return Err(ConfigError::invalid(
+                    name,
+                    "needs a build with the feature `discovery`",
+                ));
+            }
+            if !has_reach {
+                return Err(ConfigError::invalid(name, format!("needs reach = \"{reach}\"")));
+            }
+        }
+        match self.lookup_dht.as_deref() {
+            Some(nodes) if nodes != "public" && !are_hosts_with_ports(nodes) => {
+                let detail = "must be `public`, or nodes as host:port separated by commas";
+                Err(ConfigError::invalid("lookup_dht", detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn validate_urls(&self) -> Result<(), ConfigError> {
+        let is_http = |url: &String| url.starts_with("http://") || url.starts_with("https://");
+        for (name, url) in [("lookup_pkarr", &self.lookup_pkarr), ("otlp_url", &self.otlp_url)] {
+            if !url.as_ref().is_none_or(is_http) {
+                return Err(ConfigError::invalid(name, "must begin with http:// or https://"));
+            }
+        }
+        if self.otlp_url.is_some() && !cfg!(feature = "otlp") {
+            return Err(ConfigError::invalid("otlp_url", "needs a build with the feature `otlp`"));
+        }
+        Ok(())
+    }
+
     fn validate_timings(&self) -> Result<(), ConfigError> {
         let positive = [
             ("heartbeat_ms", self.heartbeat_ms),
@@ -143,6 +187,8 @@ impl Config {
             ("disk_check_ms", self.disk_check_ms),
             ("drain_ms", self.drain_ms),
             ("replace_after_ms", self.replace_after_ms),
+            ("ticket_operations_per_s_max", self.ticket_operations_per_s_max.unwrap_or(1)),
+            ("ticket_bytes_per_s_max", self.ticket_bytes_per_s_max.unwrap_or(1)),
             ("moves_at_once", self.moves_at_once as u64),
             ("operations_in_flight_max", self.operations_in_flight_max as u64),
         ];
@@ -202,4 +248,9 @@ impl Config {
         }
         warnings
     }
+}
+
+fn are_hosts_with_ports(list: &str) -> bool {
+    let has_port = |node: &str| node.rsplit_once(':').is_some_and(|it| it.1.parse::<u16>().is_ok());
+    list_items(list).next().is_some() && list_items(list).all(has_port)
 }

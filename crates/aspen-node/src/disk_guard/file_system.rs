@@ -5,8 +5,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+use aspen_core::GroupId;
+
 use super::DiskUsage;
-use crate::data_dir::LOG_FILE;
+use crate::data_dir::{LOG_FILE, group_dir};
 
 /// The file that [`try_write`] overwrites.
 const CHECK_FILE: &str = "disk-check";
@@ -26,6 +28,12 @@ pub(super) fn usage(dir: &Path) -> io::Result<DiskUsage> {
         log_bytes,
         state_bytes: files_bytes(dir).saturating_sub(log_bytes),
     })
+}
+
+/// What the state of a group takes, without the snapshots in the directory below it.
+pub(super) fn state_bytes(dir: &Path, group: GroupId) -> u64 {
+    let entries = std::fs::read_dir(group_dir(dir, group)).into_iter().flatten().flatten();
+    entries.flat_map(|entry| entry.metadata()).map(|file| allocated(&file)).sum()
 }
 
 /// What the files below a directory take. One that vanishes meanwhile takes nothing.

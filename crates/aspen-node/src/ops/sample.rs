@@ -108,7 +108,9 @@ impl Monitor {
         families
     }
 
-    fn request_metrics(&self) -> [Family; 2] {
+    fn request_metrics(&self) -> [Family; 3] {
+        let limited = self.core.links.rate_limited();
+        let limited = [("operations", limited.operations), ("bytes", limited.bytes)];
         let requests = &self.core.requests;
         let label = |kind: &str, name, value: &str| {
             vec![("kind", kind.to_owned()), (name, value.to_owned())]
@@ -123,6 +125,11 @@ impl Monitor {
                 "aspen_request_errors",
                 "Requests of clients that failed, by kind and error.",
                 requests.errors().map(|(kind, it, value)| (label(kind, "error", it), value)),
+            ),
+            Family::counters(
+                "aspen_requests_rate_limited",
+                "Requests that were refused because their ticket was over a rate limit.",
+                limited.map(|(limit, value)| (vec![("limit", limit.to_owned())], value)),
             ),
         ]
     }

@@ -17,8 +17,8 @@ use aspen_core::{
 
 use aspen_sharding::placement::{DesiredMembers, MoveRequest};
 
-use super::status;
 use super::wait_for_members::{wait_for_members, wait_for_shard_members};
+use super::{connect_peer, node_reports, status};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
 use crate::resize;
@@ -58,6 +58,12 @@ pub(super) async fn run(core: &Core, caller: Caller, request: ControlRequest) ->
         ControlRequest::BalanceShards => placement_requests::balance(core).await,
         ControlRequest::DrainNode { node, drain } => {
             placement_requests::drain(core, node, drain).await
+        }
+        ControlRequest::NodeReports => {
+            Ok(ControlResponse::NodeReports(node_reports::collect(core, caller).await))
+        }
+        ControlRequest::ConnectPeer { peer } => {
+            done(connect_peer::connect(core, caller, peer).await)
         }
         ControlRequest::Resize(request) => resize::answer(core, request).await,
         ControlRequest::ShardEras => {

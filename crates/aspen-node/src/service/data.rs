@@ -134,7 +134,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Control(control::run(core, caller, request).await)
         }
         ClientRequest::Watch { group, poll } => {
-            ClientResponse::Watch(watch(core, caller, group, poll).await)
+            ClientResponse::Watch(watch(service, caller, group, poll).await)
         }
         ClientRequest::Lease { group, request } => {
             let answer = lease(core, caller, group, request).await;
@@ -177,6 +177,21 @@ async fn parts(core: &Core, id: GroupId, request: PartsRequest) -> Result<PartsR
 }
 
 async fn watch(
+    service: &Service,
+    caller: Caller,
+    id: GroupId,
+    poll: WatchPoll,
+) -> Result<WatchReply, WatchPollError> {
+    let first = poll.add.first().map(|add| (caller.endpoint, id, add.id));
+    match (poll_group(&service.core, caller, id, poll).await, first) {
+        (Err(WatchPollError::Read(ReadError::Moved(moved))), Some(watch)) => {
+            Err(service.stranded.answer(watch, moved).into())
+        }
+        (answer, _) => answer,
+    }
+}
+
+async fn poll_group(
     core: &Core,
     caller: Caller,
     id: GroupId,
@@ -187,7 +202,8 @@ async fn watch(
     if let Some(refusal) = closed_shard::refuse_read(core, &group).filter(|_| is_new) {
         return Err(refusal.into());
     }
-    if closed_shard::is_past(core, &group) {
+    let was_past = closed_shard::is_past(core, &group);
+    if was_past {
         // This replica must have the last changes before it says that it has told all.
         let caught_up = group.read_revision().await;
         caught_up.map_err(|error| locate(&core.directory, error))?;
@@ -198,7 +214,9 @@ async fn watch(
         WatchPollError::Read(error) => WatchPollError::Read(locate(&core.directory, error)),
         other => other,
     })?;
-    match core.registry().moved(id).filter(|_| closed_shard::has_told_all(&group, &reply)) {
+    // Keys that have moved while the poll waited may have had changes that this replica lacks.
+    let has_told_all = was_past && closed_shard::has_told_all(&group, &reply);
+    match core.registry().moved(id).filter(|_| has_told_all) {
         Some(moved) => Err(ReadError::Moved(moved).into()),
         None => Ok(reply),
     }

@@ -44,7 +44,7 @@ pub(super) fn check(
 }
 
 /// The group that a request names.
-fn group_of(request: &ClientRequest) -> Option<GroupId> {
+pub(super) fn group_of(request: &ClientRequest) -> Option<GroupId> {
     match request {
         ClientRequest::Read { group, .. }
         | ClientRequest::Scan { group, .. }

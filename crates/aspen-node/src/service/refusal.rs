@@ -1,8 +1,7 @@
 //! Refusals of requests, each in the form of its answer.
 
 use aspen_core::{
-    ClientRequest, ClientResponse, ControlError, Moved, ReadError, Revision, WriteError,
-    WriteFailure,
+    ClientRequest, ClientResponse, ControlError, Moved, ReadError, Revision, WriteFailure,
 };
 
 use super::rights;
@@ -61,20 +60,6 @@ impl Refusal {
                 (gone, WriteFailure::Unavailable(why.clone()), ControlError::Unavailable(why))
             }
         };
-        match request {
-            ClientRequest::Read { .. } => ClientResponse::Read(Err(read)),
-            ClientRequest::Scan { .. } => ClientResponse::Scan(Err(read)),
-            ClientRequest::Propose { .. } => {
-                ClientResponse::Propose(Err(WriteError::not_applied(write)))
-            }
-            ClientRequest::Control(_) => ClientResponse::Control(Err(control)),
-            ClientRequest::Watch { .. } => ClientResponse::Watch(Err(read.into())),
-            ClientRequest::Lease { .. } => ClientResponse::Lease(Err(read)),
-            ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. } => {
-                ClientResponse::Sql(Err(read.into()))
-            }
-            ClientRequest::Validate { .. } => ClientResponse::Validate(Err(read)),
-            ClientRequest::Parts { .. } => ClientResponse::Parts(Err(read)),
-        }
+        request.refusal(read, write, control)
     }
 }

@@ -44,6 +44,7 @@ fn needed(request: &ClientRequest) -> Rights {
             | ControlRequest::Ticket { .. }
             | ControlRequest::Shards
             | ControlRequest::ShardEras
+            | ControlRequest::NodeReports
             | ControlRequest::Resize(ResizeRequest::Status),
         ) => Rights::Read,
         ClientRequest::Control(_) => Rights::Admin,

@@ -21,8 +21,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The status for a caller. Another node gets only this node's part: it asks all nodes.
 pub(super) async fn status(core: &Core, caller: Caller) -> ClusterStatus {
-    let asked_by_node = caller.endpoint != core.endpoint && core.directory.is_node(caller.endpoint);
-    if asked_by_node {
+    if core.is_other_node(caller) {
         return own_status(core);
     }
     // The copy in memory is a moment behind: a caller who has just removed a node or moved a shard

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use aspen_core::{ClusterId, runtime};
-use aspen_net::Ticket;
+use aspen_net::{PeerAddress, Ticket};
 
 use super::ticket_file::{await_ticket, read_ticket};
-use crate::compose::{Entry, JoinFailure, Links, ask_to_join};
+use crate::compose::{Entry, JoinFailure, Links};
 use crate::data_dir::{DataDir, Stage};
+use crate::join::join_through;
 use crate::{Config, StartError};
 
 /// Enters the cluster, durably.
@@ -16,17 +17,26 @@ pub(super) async fn enter(
     dir: &mut DataDir,
     links: &dyn Links,
 ) -> Result<Entry, StartError> {
+    let others = config.peer.0.iter().filter(|peer| peer.id.get() != config.id);
+    let peers: Vec<PeerAddress> = others.map(PeerAddress::from).collect();
+    links.look_also_at(&peers);
     if let Some(cluster) = dir.identity().cluster {
         return resume(config, dir, links, cluster).await;
     }
     match ticket(config).await? {
-        Some(ticket) => join(config, dir, links, &ticket).await,
+        Some(ticket) => join(config, dir, links, &ticket.peers, Some(ticket.cluster)).await,
         None if config.bootstrap => {
             let cluster = ClusterId::new(runtime::random_bytes());
             // Before any group exists: a crash from here on is continued by the next start.
             dir.enter(cluster, Stage::Founding)?;
             tracing::info!(%cluster, "starting a new cluster");
             Ok(Entry { cluster, nodes: vec![links.record()] })
+        }
+        None if !peers.is_empty() => join(config, dir, links, &peers, None).await,
+        #[cfg(feature = "discovery")]
+        None if config.discover == crate::DiscoverSetting::Lan => {
+            let found = super::discovery::find_cluster(config, timeout(config)).await?;
+            join(config, dir, links, &found.peers, Some(found.cluster)).await
         }
         None => Err(StartError::NoCluster),
     }
@@ -46,8 +56,10 @@ async fn resume(
         (None, Some(path)) => read_ticket(path).await.ok(),
         (None, None) => None,
     };
-    if let Some(ticket) = ticket {
+    if let Some(mut ticket) = ticket {
         dir.require_cluster(ticket.cluster)?;
+        // What was given by hand is the newer.
+        ticket.peers.retain(|it| config.peer.0.iter().all(|peer| peer.endpoint != it.endpoint));
         links.look_also_at(&ticket.peers);
     }
     tracing::info!(%cluster, "going on in the cluster of the data directory");
@@ -60,11 +72,11 @@ async fn join(
     config: &Config,
     dir: &mut DataDir,
     links: &dyn Links,
-    ticket: &Ticket,
+    peers: &[PeerAddress],
+    cluster: Option<ClusterId>,
 ) -> Result<Entry, StartError> {
-    tracing::info!(cluster = %ticket.cluster, "joining");
-    let Entry { cluster, nodes } =
-        ask_to_join(links, &ticket.peers, ticket.cluster, timeout(config)).await?;
+    tracing::info!(cluster = cluster.map(tracing::field::display), "joining");
+    let Entry { cluster, nodes } = join_through(links, peers, cluster, timeout(config)).await?;
     // The peers first: a node with an identity does not join again, and needs to know its peers.
     DataDir::save_peers(&dir.peers_file(), &nodes)?;
     dir.enter(cluster, Stage::Member)?;

@@ -1,10 +1,11 @@
 //! The node's network endpoint.
 
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{NodeId, runtime};
-use aspen_net::{Cookie, NodeNet, NodeNetOptions, Reach, SecretKey};
+use aspen_net::{Cookie, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
 
 use crate::data_dir::DataDir;
 use crate::{Config, ReachSetting, StartError};
@@ -21,6 +22,10 @@ pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>,
         ..NodeNetOptions::new(NodeId::new(config.id), secret, cookie)
     };
     let net = NodeNet::bind(options).await?;
+    net.set_rate_limits(RateLimits {
+        operations_per_s: config.ticket_operations_per_s_max.and_then(NonZeroU64::new),
+        bytes_per_s: config.ticket_bytes_per_s_max.and_then(NonZeroU64::new),
+    });
     if let Some(bound) =
         net.bound_addresses().into_iter().find(|a| a.is_ipv4() == config.listen.is_ipv4())
     {
@@ -37,7 +42,8 @@ fn reach(config: &Config) -> Reach {
     }
 }
 
-async fn cookie(config: &Config) -> Result<Cookie, StartError> {
+/// The cookie, from its file if the settings name one.
+pub(super) async fn cookie(config: &Config) -> Result<Cookie, StartError> {
     match config.cookie_file.clone() {
         Some(path) => Ok(Cookie::new(read_cookie(&path).await?)?),
         None => Ok(Cookie::new(config.cookie.reveal())?),

@@ -115,7 +115,7 @@ mod tests {
 
     fn entry(index: u64, len: usize) -> RaftEntry {
         let leader_id = LeaderId { term: 1, node_id: 1 };
-        let payload = openraft::EntryPayload::Normal(EncodedBatch(vec![0; len].into()));
+        let payload = openraft::EntryPayload::Normal(EncodedBatch::new(vec![0; len].into()));
         RaftEntry { log_id: LogId { leader_id, index }, payload }
     }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
+use aspen_core::trace::Stage;
 use aspen_core::{LogIndex, NodeId, codec, runtime};
 use aspen_storage::{GroupLog, LogError};
 use futures_util::stream::{self, Stream};
@@ -16,6 +17,7 @@ use crate::adapter::durability::Durability;
 use crate::adapter::entry_cache::{EntryCache, fitting};
 use crate::adapter::types::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireVote};
+use crate::writes::entry_timelines::EntryTimelines;
 
 /// How many bytes of entries one read for a follower or for `apply` returns, unless a single entry
 /// is larger. Two such reads stay below the message limit.
@@ -106,6 +108,7 @@ impl LogAdapter {
     /// Appends entries; they are durable when it returns. Waits for room on a full disk: a replica
     /// that failed instead would need a restart.
     async fn append_now(&self, entries: Vec<RaftEntry>) -> io::Result<()> {
+        let timelines = begin_sync(&entries);
         let appended = loop {
             let records: Result<Vec<_>, Malformed> = entries.iter().map(wire::to_record).collect();
             match self.log.append(records?).await {
@@ -120,6 +123,7 @@ impl LogAdapter {
         };
         self.durability.resume();
         appended?;
+        end_sync(&timelines);
         let mut cache = self.cache.lock();
         cache.push(entries);
         let end = cache.end();
@@ -136,6 +140,7 @@ impl LogAdapter {
         let records: Result<Vec<_>, Malformed> = entries.iter().map(wire::to_record).collect();
         let records = records?;
         let end = entries.last().map_or(0, |entry| entry.log_id.index + 1);
+        let timelines = begin_sync(&entries);
         self.cache.lock().push(entries);
         self.durability.begin();
         let (cache, durability) = (self.cache.clone(), self.durability.clone());
@@ -143,6 +148,7 @@ impl LogAdapter {
             if outcome.is_ok() {
                 cache.lock().set_durable(end);
             }
+            end_sync(&timelines);
             durability.complete(&outcome);
             callback.io_completed(outcome.map_err(io::Error::from));
         };
@@ -161,6 +167,15 @@ impl LogAdapter {
         let last = state.last.or(state.purged.map(|(index, _)| index));
         last.map_or(0, |last| last.get() + 1)
     }
+}
+
+fn begin_sync(entries: &[RaftEntry]) -> Vec<EntryTimelines> {
+    let timelines = entries.iter().filter_map(EntryTimelines::of);
+    timelines.inspect(|timelines| timelines.enter(Stage::Sync)).cloned().collect()
+}
+
+fn end_sync(timelines: &[EntryTimelines]) {
+    timelines.iter().for_each(|timelines| timelines.enter(Stage::Replicate));
 }
 
 impl RaftLogReader<TypeConfig> for LogAdapter {

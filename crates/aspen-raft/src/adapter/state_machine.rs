@@ -17,6 +17,7 @@ use crate::adapter::types::{
 use crate::adapter::wire::{self, Malformed};
 use crate::host_metrics::HostCounters;
 use crate::writes::applied_index::AppliedIndex;
+use crate::writes::entry_timelines::EntryTimelines;
 
 /// How many entries one call of `apply` takes. More pays its fixed cost less often; fewer answers
 /// the first of them sooner.
@@ -63,6 +64,9 @@ impl StateAdapter {
         let mut responders = Vec::with_capacity(batch.len());
         for item in batch {
             let (entry, responder) = item?;
+            if let Some(timelines) = EntryTimelines::of(&entry) {
+                timelines.enter_apply();
+            }
             entries.push(to_entry(entry)?);
             responders.push(responder);
         }
@@ -100,7 +104,7 @@ impl StateAdapter {
 pub(crate) fn to_entry(entry: RaftEntry) -> Result<Entry, Malformed> {
     let payload = match entry.payload {
         openraft::EntryPayload::Blank => EntryPayload::Blank,
-        openraft::EntryPayload::Normal(batch) => EntryPayload::Batch(batch.0),
+        openraft::EntryPayload::Normal(batch) => EntryPayload::Batch(batch.bytes),
         openraft::EntryPayload::Membership(membership) => {
             EntryPayload::Membership(wire::encode_membership(&membership)?)
         }

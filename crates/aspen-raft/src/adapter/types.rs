@@ -8,15 +8,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::adapter::runtime::Runtime;
 use crate::adapter::state_machine::StateAdapter;
+use crate::writes::entry_timelines::EntryTimelines;
 
 /// An encoded [`aspen_core::ProposalBatch`]. It is encoded once, by the leader, and stays bytes in
 /// the log, on the wire and up to `apply`, so a clone costs a reference count.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EncodedBatch(pub(crate) Bytes);
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct EncodedBatch {
+    pub(crate) bytes: Bytes,
+    #[serde(skip)]
+    pub(crate) timelines: EntryTimelines,
+}
+
+impl EncodedBatch {
+    pub(crate) fn new(bytes: Bytes) -> Self {
+        Self { bytes, timelines: EntryTimelines::default() }
+    }
+}
+
+impl PartialEq for EncodedBatch {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for EncodedBatch {}
 
 impl fmt::Debug for EncodedBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "EncodedBatch({} bytes)", self.0.len())
+        write!(f, "EncodedBatch({} bytes)", self.bytes.len())
     }
 }
 

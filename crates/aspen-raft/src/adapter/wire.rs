@@ -99,7 +99,7 @@ impl From<&RaftEntry> for WireEntry {
         let WireLogId(term, leader, index) = entry.log_id.into();
         let payload = match &entry.payload {
             EntryPayload::Blank => WirePayload::Blank,
-            EntryPayload::Normal(batch) => WirePayload::Batch(batch.0.clone()),
+            EntryPayload::Normal(batch) => WirePayload::Batch(batch.bytes.clone()),
             EntryPayload::Membership(membership) => WirePayload::Membership(membership.into()),
         };
         Self { term, leader, index, payload }
@@ -112,7 +112,7 @@ impl TryFrom<WireEntry> for RaftEntry {
     fn try_from(wire: WireEntry) -> Result<Self, Malformed> {
         let payload: Payload = match wire.payload {
             WirePayload::Blank => EntryPayload::Blank,
-            WirePayload::Batch(bytes) => EntryPayload::Normal(EncodedBatch(bytes)),
+            WirePayload::Batch(bytes) => EntryPayload::Normal(EncodedBatch::new(bytes)),
             WirePayload::Membership(membership) => EntryPayload::Membership(membership.try_into()?),
         };
         Ok(Self { log_id: WireLogId(wire.term, wire.leader, wire.index).into(), payload })
@@ -142,7 +142,7 @@ pub(crate) fn entry_len_bytes(entry: &RaftEntry) -> usize {
     HEADER_BYTES
         + match &entry.payload {
             EntryPayload::Blank => 0,
-            EntryPayload::Normal(batch) => batch.0.len(),
+            EntryPayload::Normal(batch) => batch.bytes.len(),
             EntryPayload::Membership(membership) => 256 * membership.nodes().count(),
         }
 }

@@ -290,7 +290,7 @@ mod tests {
 
     #[test]
     fn an_append_keeps_its_bytes_and_comes_back() {
-        let payload = openraft::EntryPayload::Normal(EncodedBatch(Bytes::from_static(b"ab")));
+        let payload = openraft::EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"ab")));
         let request = AppendRequest {
             vote: Vote { leader_id: LeaderId { term: 2, node_id: 1 }, committed: true },
             prev_log_id: Some(log_id(6)),

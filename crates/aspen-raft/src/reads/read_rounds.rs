@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     Key, Lane, NodeId, PeerRequest, ReadError, ReadReply, Revision, TransportError, runtime,
 };
@@ -42,6 +43,7 @@ pub(crate) struct ReadRounds {
 struct RoundWaiter {
     request: RoundRequest,
     permit: InFlightPermit,
+    timeline: Option<Timeline>,
 }
 
 enum RoundRequest {
@@ -83,7 +85,8 @@ impl ReadRounds {
             let max = self.waiting.max();
             ReadError::Overloaded(format!("{max} reads are waiting (reads_waiting_max)"))
         })?;
-        let waiter = RoundWaiter { request, permit };
+        let timeline = Timeline::current().inspect(|it| it.enter(Stage::ReadIndex));
+        let waiter = RoundWaiter { request, permit, timeline };
         self.queue.try_send(waiter).map_err(|_| stopped())
     }
 }
@@ -110,6 +113,7 @@ fn serve(
 ) {
     let mut batch = ReadBatch::default();
     for waiter in waiters {
+        waiter.timeline.inspect(|timeline| timeline.enter(Stage::Read));
         match (waiter.request, &result) {
             // A caller may have gone: its answer is dropped.
             (RoundRequest::Confirm(answer), _) => drop(answer.send(result.clone())),

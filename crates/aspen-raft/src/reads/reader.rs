@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     Access, Consistency, KeyRange, PartsReply, PartsRequest, ReadConflict, ReadError, ReadReply,
     ReadRequest, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation,
@@ -122,6 +123,9 @@ impl Reader {
         // These reads see what has been applied here.
         if needed.stale || needed.future {
             self.replica.watch_interest.renew();
+        }
+        if !needed.linearizable && !needed.lease {
+            Timeline::enter_current(Stage::Read);
         }
         let linearizable = match needed.linearizable {
             true => self.linearizable.confirm().await,

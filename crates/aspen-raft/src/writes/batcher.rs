@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::adapter::types::{EncodedBatch, Replies, TypeConfig};
 use crate::replica::Replica;
+use crate::writes::entry_timelines::EntryTimelines;
 use crate::writes::in_flight::InFlightPermit;
 use crate::writes::proposer::{WriteResults, encode_batch, not_applied};
 use crate::writes::waiting_proposals::WaitingProposals;
@@ -116,16 +117,20 @@ impl Batcher {
 
 /// Replicates one batch and answers every caller that waits for it.
 async fn carry_out(replica: Arc<Replica>, batch: Vec<WaitingProposals>) {
-    let mut proposals = Vec::new();
+    let (mut proposals, mut timelines) = (Vec::new(), Vec::new());
     let mut callers = Vec::with_capacity(batch.len());
     for waiting in batch {
         let count = waiting.proposals.len();
         proposals.extend(waiting.proposals);
+        timelines.extend(waiting.timeline);
         callers.push(BatchCaller { count, answer: waiting.answer, _permit: waiting.permit });
     }
     let expected = proposals.len();
     let replies = match encode_batch(proposals) {
-        Ok(batch) => replicate(&replica, batch).await.and_then(|replies| check(replies, expected)),
+        Ok(batch) => {
+            let batch = EncodedBatch { timelines: EntryTimelines::new(timelines), ..batch };
+            replicate(&replica, batch).await.and_then(|replies| check(replies, expected))
+        }
         Err(error) => Err(error),
     };
     if replies.as_ref().is_ok_and(|replies| replies.0.iter().any(is_refused_by_lock)) {

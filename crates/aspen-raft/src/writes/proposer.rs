@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{Proposal, ProposalBatch, Reply, WriteError, WriteFailure, runtime};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
@@ -42,6 +43,7 @@ impl Proposer {
     /// each succeeds or fails on its own. A call that passes the bound is refused as a whole.
     pub(crate) async fn propose(&self, proposals: Vec<Proposal>) -> WriteResults {
         let began = runtime::now();
+        Timeline::enter_current(Stage::Propose);
         let results = self.propose_in_parts(proposals).await;
         self.replica.counters.count_proposals(began, &results);
         results
@@ -150,7 +152,7 @@ pub(crate) fn encode_batch(
 ) -> Result<crate::adapter::types::EncodedBatch, WriteError> {
     let batch = ProposalBatch { time_ms: runtime::unix_time_ms(), proposals };
     let bytes = aspen_core::codec::encode(&batch);
-    bytes.map(crate::adapter::types::EncodedBatch).map_err(|error| {
+    bytes.map(crate::adapter::types::EncodedBatch::new).map_err(|error| {
         not_applied(WriteFailure::Bug(format!("a batch does not encode: {error}")))
     })
 }

@@ -1,5 +1,6 @@
 //! Proposals that wait for a log entry, and the bytes that they add to it.
 
+use aspen_core::trace::Timeline;
 use aspen_core::{Command, Proposal, Transaction};
 use tokio::sync::oneshot;
 
@@ -22,6 +23,7 @@ pub(crate) struct WaitingProposals {
     pub(crate) len_bytes: usize,
     pub(crate) answer: oneshot::Sender<WriteResults>,
     pub(crate) permit: InFlightPermit,
+    pub(crate) timeline: Option<Timeline>,
 }
 
 impl WaitingProposals {
@@ -31,7 +33,7 @@ impl WaitingProposals {
         permit: InFlightPermit,
     ) -> Self {
         let len_bytes = proposals.iter().map(proposal_len_bytes).sum();
-        Self { proposals, len_bytes, answer, permit }
+        Self { proposals, len_bytes, answer, permit, timeline: Timeline::current() }
     }
 
     /// Whether they may be deferred, because no caller waits for any of them.

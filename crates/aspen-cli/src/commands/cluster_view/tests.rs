@@ -96,7 +96,8 @@ fn printed(json: bool, print: impl FnOnce(&mut Output) -> Result<(), CliError>) 
 
 #[test]
 fn status_as_json_has_what_scripts_rely_on() {
-    let json: Json = serde_json::from_str(&printed(true, |out| status(&sample(), out))).unwrap();
+    let json: Json =
+        serde_json::from_str(&printed(true, |out| status(&sample(), None, out))).unwrap();
     assert_eq!(json["cluster_id"], "01".repeat(16));
     assert_eq!(json["nodes"][1]["state"], "offline");
     assert_eq!(json["nodes"][0]["address"], "127.0.0.1:1");
@@ -114,7 +115,7 @@ fn status_as_json_has_what_scripts_rely_on() {
 
 #[test]
 fn status_as_tables_shows_nodes_and_groups() {
-    let text = printed(false, |out| status(&sample(), out));
+    let text = printed(false, |out| status(&sample(), None, out));
     for expected in ["cluster 0101", "offline", "40 %", "cellar", "meta", "2:2"] {
         assert!(text.contains(expected), "{expected}:\n{text}");
     }
@@ -138,11 +139,12 @@ fn what_placement_does_and_cannot_do_is_told() {
         blocked: vec!["shard 2: no node can take a replica".to_owned()],
     };
     let sample = ClusterStatus { placement: Some(told), ..sample() };
-    let text = printed(false, |out| status(&sample, out));
+    let text = printed(false, |out| status(&sample, None, out));
     assert!(text.contains("done: step 19") && !text.contains("done: step 11\n"), "{text}");
     assert!(text.contains("moving: shard 1: node 4 joins"), "{text}");
     assert!(text.contains("stuck: shard 2: no node can take"), "{text}");
-    let json: Json = serde_json::from_str(&printed(true, |out| status(&sample, out))).unwrap();
+    let json: Json =
+        serde_json::from_str(&printed(true, |out| status(&sample, None, out))).unwrap();
     assert_eq!(json["placement"]["done"].as_array().unwrap().len(), 20);
     assert_eq!(json["placement"]["under_way"], json!(["shard 1: node 4 joins"]));
 }

@@ -28,7 +28,7 @@ fn positions_and_votes_keep_their_bytes() {
 fn entries_keep_their_bytes() {
     let blank = RaftEntry { log_id: log_id(1, 2, 3), payload: EntryPayload::Blank };
     assert_eq!(to_record(&blank).unwrap().payload.as_ref(), [1, 2, 3, 0]);
-    let payload = EntryPayload::Normal(EncodedBatch(Bytes::from_static(b"ab")));
+    let payload = EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"ab")));
     let batch = RaftEntry { log_id: log_id(1, 2, 3), payload };
     assert_eq!(to_record(&batch).unwrap().payload.as_ref(), [1, 2, 3, 1, 2, b'a', b'b']);
     let payload = EntryPayload::Membership(membership());
@@ -47,7 +47,7 @@ fn entries_keep_their_bytes() {
 fn entries_come_back_from_their_records() {
     let payloads = [
         EntryPayload::Blank,
-        EntryPayload::Normal(EncodedBatch(Bytes::from_static(b"payload"))),
+        EntryPayload::Normal(EncodedBatch::new(Bytes::from_static(b"payload"))),
         EntryPayload::Membership(membership()),
     ];
     for payload in payloads {

@@ -1,0 +1,191 @@
+//! Checks of a running cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState, NodeStatus};
+
+use super::finding::Severity::{Critical, Note, Warning};
+use super::finding::{Finding, judge_disk, judge_syncs};
+use crate::cluster_sample::ClusterSample;
+use crate::commands::cluster_view::ids;
+
+/// The entries that a member may lack at both looks.
+const LAG_ENTRIES_TOLERATED: u64 = 1_000;
+
+/// How far clocks may be apart, in milliseconds.
+const CLOCKS_APART_MS_TOLERATED: u64 = 1_000;
+
+/// From so many syncs between the looks on, these are judged instead of all since the start.
+const RECENT_SYNCS_MIN: u64 = 20;
+
+/// How many groups a finding names.
+const GROUPS_NAMED_MAX: usize = 4;
+
+/// The findings of two looks at a cluster.
+pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
+    let checks = [majorities, leaders, versions, clocks, zones, voters, growth];
+    let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
+    for node in &sample.status.nodes {
+        let id = node.record.id;
+        if node.state == NodeState::Offline {
+            findings.push(offline(node));
+            continue;
+        }
+        findings.extend(
+            node.disk_used_percent.and_then(|it| judge_disk(&format!("node {id}"), it.into())),
+        );
+        findings.extend(lag(earlier, sample, id));
+        findings.extend(syncs(earlier, sample, id));
+    }
+    for report in &sample.reports {
+        findings.extend(disconnected(sample, report));
+        findings.extend(relayed(report));
+    }
+    let blocked = sample.status.placement.iter().flat_map(|placement| &placement.blocked);
+    let action = "look up `stuck` among the error messages in docs/operations.md";
+    findings.extend(blocked.map(|line| Warning.of("stuck", line, action)));
+    findings
+}
+
+fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {
+    sample.status.nodes.iter().find(|node| node.record.id == id)
+}
+
+fn is_online(sample: &ClusterSample, id: NodeId) -> bool {
+    node(sample, id).is_some_and(|node| node.state == NodeState::Online)
+}
+
+/// Whether a group has a majority among some nodes.
+fn has_majority(group: &GroupMetrics, counts: impl Fn(NodeId) -> bool) -> bool {
+    2 * group.voters.iter().filter(|id| counts(**id)).count() > group.voters.len()
+}
+
+/// The names of the groups in use for which something holds; `None` when there are none. A group of
+/// which no replica has answered has no metrics.
+fn groups_where(
+    sample: &ClusterSample,
+    holds: impl Fn(Option<&GroupMetrics>) -> bool,
+) -> Option<String> {
+    let shards = sample.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
+    let found = [GroupId::META].into_iter().chain(shards).filter(|id| holds(sample.group(*id)));
+    let names: Vec<String> = found.map(|id| id.to_string()).collect();
+    match names.split_at_checked(GROUPS_NAMED_MAX) {
+        Some((named, rest @ [_, ..])) => {
+            Some(format!("{} and {} more", named.join(", "), rest.len()))
+        }
+        _ => (!names.is_empty()).then(|| names.join(", ")),
+    }
+}
+
+fn majorities(sample: &ClusterSample) -> Option<Finding> {
+    let answers = |group: &GroupMetrics| has_majority(group, |id| is_online(sample, id));
+    let groups = groups_where(sample, |group| !group.is_some_and(answers))?;
+    let action = "start the nodes that are down; if they are lost, see `aspen-node recover --help`";
+    Some(Critical.of("no_majority", format!("no majority of {groups} answers"), action))
+}
+
+fn leaders(sample: &ClusterSample) -> Option<Finding> {
+    let could_elect = |group: &GroupMetrics| {
+        group.role != GroupRole::Leader && has_majority(group, |id| is_online(sample, id))
+    };
+    let groups = groups_where(sample, |group| group.is_some_and(could_elect))?;
+    let action = "an election takes seconds; if this lasts, read the logs of the voters";
+    Some(Critical.of("no_leader", format!("nobody leads {groups}"), action))
+}
+
+fn offline(node: &NodeStatus) -> Finding {
+    let (id, addresses) = (node.record.id, node.record.addresses.join(" "));
+    let action = format!(
+        "start it; if it has moved, run `aspen cluster connect`; if it is lost, \
+         `aspen cluster remove-node {id}`"
+    );
+    Warning.of("offline", format!("node {id} does not answer at {addresses}"), action)
+}
+
+fn versions(sample: &ClusterSample) -> Option<Finding> {
+    let mut nodes: BTreeMap<String, Vec<NodeId>> = BTreeMap::new();
+    for NodeStatus { record, version, .. } in &sample.status.nodes {
+        let Some(version) = version else { continue };
+        let build = if sample.report(record.id).is_some() { "" } else { " without reports" };
+        nodes.entry(format!("{version}{build}")).or_default().push(record.id);
+    }
+    let each: Vec<String> =
+        nodes.iter().map(|(it, nodes)| format!("{it} on {}", ids(nodes))).collect();
+    let action = "finish the upgrade, one node at a time; new features need it on all nodes";
+    if each.len() > 1 {
+        return Some(Warning.of(
+            "mixed_versions",
+            format!("versions differ: {}", each.join(", ")),
+            action,
+        ));
+    }
+    let problem = "no node gives a report, so syncs, clocks and paths were not examined";
+    sample.reports.is_empty().then(|| Note.of("no_reports", problem, "upgrade the nodes"))
+}
+
+fn clocks(sample: &ClusterSample) -> Option<Finding> {
+    let slow = sample.reports.iter().min_by_key(|report| report.clock_offset_ms)?;
+    let fast = sample.reports.iter().max_by_key(|report| report.clock_offset_ms)?;
+    let (apart_ms, fast, slow) =
+        (fast.clock_offset_ms.abs_diff(slow.clock_offset_ms), fast.node, slow.node);
+    let problem = format!("the clock of node {fast} is {apart_ms} ms ahead of node {slow}'s");
+    let action = "synchronize the clocks (NTP): tickets, sessions and history expire by them";
+    (apart_ms > CLOCKS_APART_MS_TOLERATED).then(|| Warning.of("clocks", problem, action))
+}
+
+fn zones(sample: &ClusterSample) -> Option<Finding> {
+    let zone_of = |id| node(sample, id).and_then(|node| node.zone.as_ref());
+    let zones: BTreeSet<&String> = sample.status.nodes.iter().flat_map(|node| &node.zone).collect();
+    zones.into_iter().find_map(|zone| {
+        let needs_it = |group: &GroupMetrics| {
+            group.voters.len() >= 3 && !has_majority(group, |id| zone_of(id) != Some(zone))
+        };
+        let groups = groups_where(sample, |group| group.is_some_and(needs_it))?;
+        let problem = format!("the loss of the zone {zone} would stop {groups}");
+        Some(Warning.of("zones", problem, "spread the nodes evenly over three zones or more"))
+    })
+}
+
+fn voters(sample: &ClusterSample) -> Option<Finding> {
+    let groups = groups_where(sample, |group| group.is_some_and(|it| it.voters.len() < 3))?;
+    let action = "for production use three nodes or more, and a `replication` of 3 or 5";
+    Some(Note.of("few_voters", format!("the loss of one node would stop {groups}"), action))
+}
+
+fn growth(sample: &ClusterSample) -> Option<Finding> {
+    let action = "a resize runs while the store serves, and needs up to twice the disk space";
+    Some(Note.of("growth", sample.growth()?, action))
+}
+
+fn lag(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {
+    let (before, now) = (earlier.lag_entries(id), sample.lag_entries(id));
+    let action = match now < before {
+        true => "it is catching up; restart no other node until it has",
+        false => "unless it receives a snapshot, look at its disk and its link to the leader",
+    };
+    let problem = format!("node {id} lacks {now} log entries");
+    (before.min(now) > LAG_ENTRIES_TOLERATED).then(|| Warning.of("lag", problem, action))
+}
+
+fn syncs(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {
+    let recent = sample.report_since(earlier, id).map(|it| it.syncs).unwrap_or_default();
+    // Few syncs mean little load, or a disk so slow that it manages no more.
+    let all = Some(sample.report(id)?.syncs).filter(|_| recent.count() < RECENT_SYNCS_MIN);
+    let p99 = recent.percentile(99).max(all.and_then(|all| all.percentile(99)))?;
+    judge_syncs(&format!("node {id}"), p99)
+}
+
+fn disconnected(sample: &ClusterSample, report: &NodeReport) -> Option<Finding> {
+    let peers = report.disconnected_peers.iter().copied();
+    let running: Vec<NodeId> = peers.filter(|id| is_online(sample, *id)).collect();
+    let problem = format!("node {} cannot reach running nodes: {}", report.node, ids(&running));
+    let action = "let UDP pass between them, and check their setting `advertise`";
+    (!running.is_empty()).then(|| Warning.of("disconnected", problem, action))
+}
+
+fn relayed(report: &NodeReport) -> Option<Finding> {
+    let peers = &report.relayed_peers;
+    let problem = format!("node {} needs a relay to reach nodes: {}", report.node, ids(peers));
+    let action = "writes wait for that detour; open the UDP port of `listen` for a direct path";
+    (!peers.is_empty()).then(|| Warning.of("relayed", problem, action))
+}

@@ -1,0 +1,107 @@
+//! Checks of a data directory and its disk. They open none of the node's databases.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use aspen_core::runtime;
+
+use super::finding::Severity::{Critical, Note, Warning};
+use super::finding::{Finding, judge_disk, judge_syncs};
+
+/// How many syncs are timed, unless they take longer than [`SYNCS_TIME_MAX`].
+const SYNCS: usize = 200;
+const SYNCS_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The files without which a node cannot go on.
+const ESSENTIAL: [&str; 3] = ["identity.json", "secret.key", "log.redb"];
+
+pub(super) fn examine(dir: &Path) -> io::Result<Vec<Finding>> {
+    let name = dir.display().to_string();
+    let mut findings = vec![files(dir)?];
+    findings.extend(failed_sync(dir));
+    findings.extend(["secret.key", "ticket"].iter().filter_map(|it| exposed(&dir.join(it))));
+    findings.extend(file_system(dir)?);
+    findings.extend(judge_disk(&name, used_percent(dir)?));
+    findings.extend(match sync_p99(dir) {
+        Ok(p99) => judge_syncs(&name, p99),
+        Err(error) => {
+            let action = "run this as the node's user; if it is that, repair the disk";
+            Some(Critical.of("unwritable", format!("{name} takes no write: {error}"), action))
+        }
+    });
+    Ok(findings)
+}
+
+fn files(dir: &Path) -> io::Result<Finding> {
+    fs::read_dir(dir)?;
+    let missing: Vec<&str> = ESSENTIAL.into_iter().filter(|it| !dir.join(it).exists()).collect();
+    let is_json = |text: Vec<u8>| serde_json::from_slice::<serde_json::Value>(&text).is_ok();
+    let replace = "remove the node from the cluster, and join a new one with a new id";
+    Ok(if missing == ESSENTIAL {
+        Note.of("no_node", "no node has its data here", "only the disk was examined")
+    } else if !missing.is_empty() {
+        Critical.of("files", format!("files are missing: {}", missing.join(", ")), replace)
+    } else if !is_json(fs::read(dir.join("identity.json"))?) {
+        Critical.of("files", "identity.json is damaged", replace)
+    } else {
+        let action = "`aspen-node check --dir` verifies them while the node is stopped";
+        Note.of("not_verified", "the contents of the log and the state were not read", action)
+    })
+}
+
+fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn failed_sync(dir: &Path) -> Option<Finding> {
+    let mut paths = children(dir.into()).chain(children(dir.into()).flat_map(children));
+    let mark = paths.find(|path| path.extension().is_some_and(|it| it == "unsynced"))?;
+    let action = "the next start writes the data again; look for disk errors in the kernel's log";
+    Some(Warning.of("failed_sync", format!("a sync has failed: {}", mark.display()), action))
+}
+
+fn exposed(secret: &Path) -> Option<Finding> {
+    let problem = format!("other users may read {}", secret.display());
+    let is_open = fs::metadata(secret).ok()?.mode() & 0o004 != 0;
+    is_open.then(|| Warning.of("secrets", problem, "it is a secret: give it mode 600"))
+}
+
+/// Judges the type of the file system, by the numbers of statfs(2) on Linux.
+fn file_system(dir: &Path) -> io::Result<Option<Finding>> {
+    let (severity, kind) = match rustix::fs::statfs(dir)?.f_type {
+        0x0102_1994 => (Critical, "in memory (tmpfs), and is lost with the next boot"),
+        0x6969 => (Warning, "on NFS, whose locks and syncs may not hold"),
+        0x794c_7630 => (Warning, "on an overlay, which is lost with its container"),
+        _ => return Ok(None),
+    };
+    Ok(Some(severity.of(
+        "file_system",
+        format!("the directory is {kind}"),
+        "move it to a local disk",
+    )))
+}
+
+fn used_percent(dir: &Path) -> io::Result<u64> {
+    let disk = rustix::fs::statvfs(dir)?;
+    let used = disk.f_blocks.saturating_sub(disk.f_bfree);
+    Ok(used.saturating_mul(100).div_ceil(used.saturating_add(disk.f_bavail).max(1)))
+}
+
+/// Times small writes with their syncs, in a file that has no name meanwhile.
+fn sync_p99(dir: &Path) -> io::Result<Duration> {
+    let path = dir.join(format!("doctor-{:x}", runtime::random_u64()));
+    let file = File::create_new(&path)?;
+    fs::remove_file(path)?;
+    let (mut times, began) = (Vec::new(), runtime::now());
+    while times.len() < SYNCS && began.elapsed() < SYNCS_TIME_MAX {
+        let start = runtime::now();
+        file.write_all_at(&[1; 4096], 0)?;
+        file.sync_data()?;
+        times.push(start.elapsed());
+    }
+    times.sort_unstable();
+    Ok(times.get(times.len() * 99 / 100).copied().unwrap_or_default())
+}

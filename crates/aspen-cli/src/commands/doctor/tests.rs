@@ -1,0 +1,73 @@
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use aspen_core::{GroupRole, NodeId, NodeState};
+
+use super::*;
+use crate::cluster_sample::example::{healthy, latencies};
+
+/// The checks that fail when both looks show a fault, and the exit code.
+fn judge(fault: impl Fn(&mut ClusterSample)) -> (Vec<&'static str>, u8) {
+    let mut looks = [healthy(10), healthy(11)];
+    looks.iter_mut().for_each(fault);
+    let findings = cluster::examine(&looks[0], &looks[1]);
+    let checks = findings.iter().map(|finding| finding.check).collect();
+    let outcome = report(findings, &mut Output::new(false, Box::new(std::io::sink())));
+    (checks, outcome.map_or_else(|error| error.status().code(), |()| 0))
+}
+
+fn fall_behind(sample: &mut ClusterSample) {
+    let followers = &mut sample.status.groups[0].metrics.replication;
+    followers.get_mut(&NodeId::new(2)).unwrap().lag_entries = 5_000;
+}
+
+#[test]
+fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
+    type Fault = fn(&mut ClusterSample);
+    let faults: [(Fault, &str, u8); 14] = [
+        (|it| it.status.nodes[2].state = NodeState::Offline, "offline", 6),
+        (|it| it.status.groups[1].metrics.role = GroupRole::Candidate, "no_leader", 3),
+        (|it| it.status.groups.truncate(2), "no_majority", 3),
+        (|it| it.status.nodes[0].version = Some("1.3.0".into()), "mixed_versions", 6),
+        (|it| it.reports.truncate(2), "mixed_versions", 6),
+        (|it| it.reports[1].clock_offset_ms = -4_000, "clocks", 6),
+        (|it| it.status.nodes[0].zone = Some("rack-2".into()), "zones", 6),
+        (|it| it.status.nodes[0].disk_used_percent = Some(96), "disk", 3),
+        (|it| it.reports[0].syncs = latencies(500, 200), "slow_syncs", 6),
+        (|it| it.reports[0].relayed_peers.push(NodeId::new(2)), "relayed", 6),
+        (|it| it.reports[0].disconnected_peers.push(NodeId::new(2)), "disconnected", 6),
+        (fall_behind, "lag", 6),
+        (|it| it.status.groups[1].metrics.voters.truncate(2), "few_voters", 0),
+        (|it| it.reports[1].groups[0].state_bytes = 1 << 40, "growth", 0),
+    ];
+    assert_eq!(judge(|_| {}), (vec![], 0));
+    for (fault, check, code) in faults {
+        assert_eq!(judge(fault), (vec![check], code));
+    }
+}
+
+#[test]
+fn what_has_passed_is_no_finding() {
+    let mut looks = [healthy(10), healthy(11)];
+    fall_behind(&mut looks[0]);
+    for report in looks.iter_mut().map(|look| &mut look.reports[0]) {
+        report.syncs = [report.syncs, latencies(500, 900)].into_iter().sum();
+    }
+    assert!(cluster::examine(&looks[0], &looks[1]).is_empty());
+}
+
+#[test]
+fn faults_of_a_directory_are_found_and_nothing_is_left_there() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let checks = || directory::examine(dir).unwrap().iter().map(|it| it.check).collect::<Vec<_>>();
+    assert_eq!(checks()[0], "no_node");
+    assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
+    fs::write(dir.join("secret.key"), "key").unwrap();
+    fs::set_permissions(dir.join("secret.key"), fs::Permissions::from_mode(0o644)).unwrap();
+    fs::write(dir.join("log.unsynced"), "").unwrap();
+    assert_eq!(checks()[..3], ["files", "failed_sync", "secrets"]);
+    assert!(directory::examine(&dir.join("missing")).is_err());
+}

@@ -1,0 +1,70 @@
+//! The command `aspen top`.
+//!
+//! `app` is what is shown, and `input` changes it; neither does I/O. `screens` draws it, `loader`
+//! asks the cluster for what it lacks, and `terminal` connects them.
+
+mod app;
+mod browser;
+mod input;
+mod key_tree;
+mod loader;
+mod screens;
+mod terminal;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use aspen_client::Client;
+use aspen_core::runtime;
+
+use self::app::{App, Message, Screen};
+use super::with_client;
+use crate::args::GlobalArgs;
+use crate::args::operator::TopArgs;
+use crate::exit::CliError;
+use crate::output::Output;
+
+/// The columns of a frame that is printed.
+const ONCE_WIDTH: u16 = 110;
+
+pub(super) async fn run(
+    global: &GlobalArgs,
+    args: TopArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    if output.is_json() {
+        let detail = "`aspen top` has no JSON; `aspen cluster status` and `aspen doctor` have";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
+    if !args.once && !output.is_terminal() {
+        let detail = "`aspen top` needs a terminal; `--once` prints a frame as text";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
+    let mut app = App { may_write: args.write, ..App::default() };
+    app.jump(&args.place);
+    with_client(global, async |client: Arc<Client>| match args.once {
+        true => print_once(&client, app, &args, output).await,
+        false => terminal::run(client, app, args.interval).await,
+    })
+    .await
+}
+
+async fn print_once(
+    client: &Client,
+    mut app: App,
+    args: &TopArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    app.update(loader::sample(client).await?);
+    match app.screen {
+        Screen::Nodes => {
+            runtime::sleep(args.interval).await;
+            app.update(loader::sample(client).await?);
+        }
+        Screen::Shards => app.update(Message::Resize(super::resize::last(client).await)),
+        Screen::Keys => loader::load_keys(client, &mut app).await?,
+        Screen::Groups => {}
+    }
+    output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))
+}

@@ -1,0 +1,90 @@
+//! Frame of `aspen top`: the tabs, the screen, and the line for prompts.
+
+mod cluster;
+mod keys;
+
+use ratatui::prelude::*;
+use ratatui::widgets::{Block, Paragraph};
+
+use super::app::{App, Mode, SCREENS, Screen};
+use super::input::HELP;
+use crate::text;
+
+pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
+    let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
+    let [top, body, bottom] = Layout::vertical(lines).areas(area);
+    tabs(app).render(top, buffer);
+    match (&app.mode, app.screen) {
+        (Mode::Help, _) => Paragraph::new(HELP).block(panel("help")).render(body, buffer),
+        (_, Screen::Keys) => keys::draw(app, body, buffer),
+        _ => cluster::draw(app, body, buffer),
+    }
+    // The end of a long prompt stays in sight.
+    let line = status_line(app);
+    let overflows = !matches!(app.mode, Mode::Browse) && line.width() > bottom.width.into();
+    if overflows { line.right_aligned() } else { line }.render(bottom, buffer);
+}
+
+/// A frame without colours.
+pub(super) fn text(app: &App, width: u16, height: u16) -> String {
+    let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
+    draw(app, buffer.area, &mut buffer);
+    let line = |y| {
+        let (mut line, mut x) = (String::new(), 0);
+        while let Some(cell) = buffer.cell((x, y)) {
+            line.push_str(cell.symbol());
+            x += Span::raw(cell.symbol()).width().max(1) as u16;
+        }
+        line.trim_end().to_owned()
+    };
+    (0..height).map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// The lines that a frame needs to show all rows.
+pub(super) fn height(app: &App) -> u16 {
+    let rows = u16::try_from(row_count(app)).unwrap_or(u16::MAX);
+    match app.screen {
+        Screen::Keys => rows.saturating_add(4 + keys::LIST_HEIGHT).max(30),
+        _ => rows.saturating_add(5 + cluster::lower_height(app)),
+    }
+}
+
+/// The rows that pass the filter.
+pub(super) fn row_count(app: &App) -> usize {
+    match app.screen {
+        Screen::Keys => app.items().count(),
+        _ => cluster::rows(app).len(),
+    }
+}
+
+fn panel(title: impl std::fmt::Display) -> Block<'static> {
+    Block::bordered().border_style(Style::new().dark_gray()).title(format!(" {title} ").cyan())
+}
+
+fn tabs(app: &App) -> Line<'static> {
+    let tabs = (1..).zip(SCREENS).map(|(number, (screen, name))| match screen == app.screen {
+        true => format!("[{number} {name}]").bold().cyan(),
+        false => format!(" {number} {name} ").into(),
+    });
+    let access = if app.may_write { "  writable".yellow() } else { "  read-only".dim() };
+    let cluster = app.sample.iter().map(|it| format!("  cluster {}", it.status.cluster).dim());
+    tabs.chain([access]).chain(cluster).collect()
+}
+
+fn status_line(app: &App) -> Line<'static> {
+    let safe = |line: &String| text::escape(line.as_bytes());
+    Line::from(match (&app.mode, &app.notice, &app.outage) {
+        (Mode::Help, ..) => "any key goes back".dim(),
+        (Mode::Filter, ..) => format!("/{}▏", app.filter).into(),
+        (Mode::Jump(place), ..) => format!(":{place}▏").into(),
+        (Mode::Edit(_, value), ..) => format!("value (Enter saves, Esc cancels): {value}▏").into(),
+        (Mode::ConfirmDelete(it), ..) => {
+            format!("delete {}? y/n", text::excerpt(it.key.as_bytes(), 60)).red()
+        }
+        (_, Some(notice), _) => safe(notice).yellow(),
+        (_, _, Some(why)) => format!("no answer, the figures are old: {}", safe(why)).red(),
+        _ if app.sample.is_none() => "connecting…".dim(),
+        _ if !app.filter.is_empty() => format!("filter: {} (Esc shows all)", app.filter).yellow(),
+        _ => "? help  / filter  : jump  q quit".dim(),
+    })
+}

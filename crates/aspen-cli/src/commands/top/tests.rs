@@ -1,0 +1,123 @@
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use aspen_core::{Key, KeyValueStore, MemoryStore, NodeState, Value};
+use ratatui::crossterm::event::KeyCode;
+
+use super::input::Effect;
+use super::key_tree::TreeItem;
+use super::*;
+use crate::cluster_sample::example::healthy;
+
+/// The program over a store in memory.
+struct Tested {
+    app: App,
+    store: MemoryStore,
+}
+
+impl Tested {
+    async fn new() -> Self {
+        let mut tested = Self { app: App::default(), store: MemoryStore::new() };
+        (1..40).for_each(|second| tested.app.update(Message::Sample(Box::new(healthy(second)))));
+        let alice = r#"{"name":"A \"[,\"","id":12345678901234567890123,"tags":[],"at":[1.0]}"#;
+        for (key, value) in [
+            ("motd", "hi"),
+            ("users/alice", "new"),
+            ("users/alice", alice),
+            ("users/old/1", ""),
+            ("users/\u{1b}[2J", "\u{1b}[2J"),
+            ("users/李", ""),
+        ] {
+            tested.set(key, value).await;
+        }
+        tested
+    }
+
+    async fn set(&self, key: &str, value: &str) {
+        self.store.set(Key::try_from(key).unwrap(), Value::try_from(value).unwrap()).await.unwrap();
+    }
+
+    async fn motd(&self) -> Option<String> {
+        let entry = self.store.get(Key::try_from("motd").unwrap()).await.unwrap();
+        entry.map(|entry| String::from_utf8_lossy(entry.value.as_bytes()).into())
+    }
+
+    /// Presses keys, and returns the frame.
+    async fn press(&mut self, keys: &str) -> String {
+        for key in keys.chars() {
+            let code = match key {
+                '\n' => KeyCode::Enter,
+                '←' => KeyCode::Backspace,
+                '⇓' => KeyCode::End,
+                other => KeyCode::Char(other),
+            };
+            if let Some(Effect::Write(command)) = self.app.press(code.into()) {
+                self.app.update(loader::write(&self.store, command).await);
+            }
+            loader::load_keys(&self.store, &mut self.app).await.unwrap();
+        }
+        screens::text(&self.app, 96, screens::height(&self.app))
+    }
+}
+
+/// With `ASPEN_WRITE_GOLDEN` set, the files are written first.
+#[tokio::test]
+async fn every_screen_is_as_its_golden_file() {
+    let screens = [
+        ("nodes", ""),
+        ("groups", "2"),
+        ("shards", ":shards\n"),
+        ("keys", "4j\nj"),
+        ("filter", "/RACK-2"),
+        ("help", "?"),
+    ];
+    for (name, keys) in screens {
+        let mut tested = Tested::new().await;
+        let status = &mut tested.app.sample.as_mut().unwrap().status;
+        status.nodes[2].state = NodeState::Offline;
+        status.placement.as_mut().unwrap().under_way.push("shard 1 to node 4".to_owned());
+        let frame = tested.press(keys).await + "\n";
+        let path = format!("{}/src/commands/top/golden/{name}.txt", env!("CARGO_MANIFEST_DIR"));
+        if std::env::var_os("ASPEN_WRITE_GOLDEN").is_some() {
+            std::fs::write(&path, &frame).unwrap();
+        }
+        assert!(frame == std::fs::read_to_string(path).unwrap(), "{name} is now:\n{frame}");
+        for (width, height) in [(0, 0), (1, 1), (7, 3), (30, 9)] {
+            assert!(screens::text(&tested.app, width, height).lines().count() <= height.into());
+        }
+    }
+}
+
+#[tokio::test]
+async fn keys_change_only_with_the_flag_a_confirmation_and_as_they_were_shown() {
+    let mut tested = Tested::new().await;
+    assert!(tested.press("4dye").await.contains("start `aspen top --write`"));
+    tested.app.may_write = true;
+    tested.press("dne←ello\n").await;
+    assert_eq!(tested.motd().await.unwrap(), "hello");
+    tested.press("e!").await;
+    tested.set("motd", "theirs").await;
+    assert!(tested.press("\n").await.contains("somebody else has changed"));
+    assert_eq!(tested.motd().await.unwrap(), "theirs");
+    tested.press("dy").await;
+    assert_eq!(tested.motd().await, None);
+}
+
+#[tokio::test]
+async fn a_large_folder_is_one_item_and_is_listed_in_parts() {
+    let mut tested = Tested::new().await;
+    for number in 0..450 {
+        tested.set(&format!("n/{number:03}"), "").await;
+    }
+    tested.press("4").await;
+    assert_eq!(
+        tested.app.items().map(TreeItem::name).collect::<Vec<_>>(),
+        ["  motd", "▸ n/", "▸ users/"]
+    );
+    assert!(tested.press("j\n⇓\n⇓\n").await.contains(">  400"));
+    assert_eq!(tested.app.items().count(), 50);
+    tested.press("j").await;
+    tested.set("n/4000", "").await;
+    assert!(tested.press(" ").await.contains(">  401"));
+    assert!(tested.press("←←").await.contains(">▸ n/"));
+    assert!(tested.press(":n/123\n").await.contains(">  123"));
+}

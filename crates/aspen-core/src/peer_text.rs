@@ -1,0 +1,65 @@
+//! Text form of a node's identity and addresses: `ID@KEY@ADDRESS`.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use crate::{EndpointKey, NodeId, NodeRecord};
+
+/// A text that is not `ID@KEY@ADDRESS`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected ID@KEY@ADDRESS, as a node logs it when it is up: {0}")]
+pub struct InvalidPeer(&'static str);
+
+/// Parses `ID@KEY@ADDRESS`. More addresses, or the URL of a relay, may follow, each after an `@`.
+impl FromStr for NodeRecord {
+    type Err = InvalidPeer;
+
+    fn from_str(text: &str) -> Result<Self, InvalidPeer> {
+        let mut fields = text.trim().split('@');
+        let id = fields.next().and_then(|id| id.parse().ok()).filter(|id| *id > 0);
+        let id = id.map(NodeId::new).ok_or(InvalidPeer("the id is a number from 1"))?;
+        let key = fields.next().and_then(|key| EndpointKey::from_hex(&key.to_ascii_lowercase()));
+        let endpoint = key.ok_or(InvalidPeer("the key has 64 hexadecimal digits"))?;
+        let addresses: Vec<String> = fields.map(str::to_owned).collect();
+        if addresses.is_empty() || !addresses.iter().all(|address| can_be_called(address)) {
+            return Err(InvalidPeer("the address is an IP address and a port, as 10.0.0.1:4700"));
+        }
+        Ok(Self { id, endpoint, addresses })
+    }
+}
+
+fn can_be_called(address: &str) -> bool {
+    match address.parse::<SocketAddr>() {
+        Ok(socket) => socket.port() != 0 && !socket.ip().is_unspecified(),
+        Err(_) => address.starts_with("https://") || address.starts_with("http://"),
+    }
+}
+
+impl fmt::Display for NodeRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}@{}", self.id, self.endpoint, self.addresses.join("@"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use super::*;
+
+    #[test]
+    fn a_peer_is_read_as_it_is_written_and_errors_name_the_field() {
+        let key = "ab".repeat(32);
+        let text = format!("2@{key}@10.0.0.2:4700@[fd00::2]:4700@https://relay.example.org/");
+        assert_eq!(text.parse::<NodeRecord>().unwrap().to_string(), text);
+        for (text, field) in [
+            (format!("0@{key}@10.0.0.2:4700"), "the id"),
+            ("2@ab@10.0.0.2:4700".to_owned(), "the key"),
+            (format!("2@{key}"), "the address"),
+            (format!("2@{key}@10.0.0.2"), "the address"),
+            (format!("2@{key}@0.0.0.0:4700"), "the address"),
+        ] {
+            assert!(text.parse::<NodeRecord>().unwrap_err().to_string().contains(field), "{text}");
+        }
+    }
+}

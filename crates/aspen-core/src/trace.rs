@@ -1,0 +1,7 @@
+//! Traces of requests: the context that travels with one, and the stages that it passes in a node.
+
+mod context;
+mod timeline;
+
+pub use context::{InvalidTraceContext, TraceContext};
+pub use timeline::{Stage, StageTimes, Timeline};

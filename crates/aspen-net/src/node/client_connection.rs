@@ -1,0 +1,126 @@
+//! Connection of an admitted client: its batches, and the messages that answer them.
+
+use std::sync::Arc;
+
+use aspen_core::{
+    Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, ReadError,
+    RequestHandler, WriteError, WriteFailure, runtime,
+};
+use futures_util::future::BoxFuture;
+use iroh::endpoint::Connection;
+use irpc::WithChannels;
+use irpc::channel::mpsc;
+use tracing::Instrument;
+
+use crate::client::encoded_size::response_bytes_max;
+use crate::connection::close::{CloseCode, close};
+use crate::connection::registry::Connections;
+use crate::node::rate_limit::TicketBudget;
+use crate::propagation;
+use crate::protocol::{ClientMessage, TracedCall};
+
+/// A message of responses is sent once it has this many bytes: well below the message limit,
+/// so that one more response of any usual size still fits.
+const RESPONSE_BYTES_TARGET: usize = 4 * 1024 * 1024;
+
+const _: () = assert!(RESPONSE_BYTES_TARGET < MESSAGE_BYTES_MAX);
+
+/// One client's connection.
+pub(super) struct ClientConnection {
+    pub(super) caller: Caller,
+    pub(super) connection: Connection,
+    pub(super) connections: Arc<Connections>,
+    pub(super) handler: Arc<dyn RequestHandler>,
+    pub(super) budget: Option<TicketBudget>,
+}
+
+impl ClientConnection {
+    pub(super) async fn answer(self: Arc<Self>, message: ClientMessage) {
+        match message {
+            ClientMessage::Batch(WithChannels { inner, tx, .. }) => {
+                self.answer_batch(inner.0, tx).await
+            }
+            ClientMessage::Traced(WithChannels {
+                inner: TracedCall(trace, request), tx, ..
+            }) => {
+                let span = propagation::incoming(trace);
+                self.answer_batch(vec![*request], tx).instrument(span).await;
+            }
+        }
+    }
+
+    fn handle(&self, requests: Vec<ClientRequest>) -> BoxFuture<'_, Vec<ClientResponse>> {
+        match &self.budget {
+            Some(budget) => Box::pin(budget.handle(&*self.handler, self.caller, requests)),
+            None => self.handler.handle(self.caller, requests),
+        }
+    }
+
+    async fn answer_batch(
+        &self,
+        requests: Vec<ClientRequest>,
+        tx: mpsc::Sender<Vec<ClientResponse>>,
+    ) {
+        if self.caller.expires_ms.is_some_and(|expires_ms| runtime::unix_time_ms() >= expires_ms) {
+            let reason = "the grant has expired; ask for a new ticket";
+            return close(&self.connection, CloseCode::Denied, reason);
+        }
+        self.connections.count_batch(requests.len());
+        // A query whose caller has gone would only take time from others.
+        let only_queries = requests
+            .iter()
+            .all(|it| matches!(it, ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. }));
+        let handling = self.handle(requests);
+        let responses = tokio::select! {
+            biased;
+            responses = handling => responses,
+            () = tx.closed(), if only_queries => return,
+        };
+        send_responses(&tx, responses).await;
+    }
+}
+
+/// Sends the responses, in as many messages as their sizes need.
+async fn send_responses(tx: &mpsc::Sender<Vec<ClientResponse>>, responses: Vec<ClientResponse>) {
+    let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
+    for response in responses {
+        let (response, len) = within_limit(response);
+        if bytes + len > RESPONSE_BYTES_TARGET && !message.is_empty() {
+            if tx.send(std::mem::take(&mut message)).await.is_err() {
+                return;
+            }
+            bytes = 0;
+        }
+        bytes += len;
+        message.push(response);
+    }
+    // The client may have stopped waiting.
+    let _ = tx.send(message).await;
+}
+
+/// The response and its length, or an error instead when it does not fit in a message.
+fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
+    let len = response_bytes_max(&response);
+    if len <= MESSAGE_BYTES_MAX {
+        return (response, len);
+    }
+    let limit = InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len);
+    let response = match response {
+        ClientResponse::Read(_) => ClientResponse::Read(Err(ReadError::Invalid(limit))),
+        ClientResponse::Scan(_) => ClientResponse::Scan(Err(ReadError::Invalid(limit))),
+        // The write was applied; only its results do not fit.
+        ClientResponse::Propose(_) => {
+            ClientResponse::Propose(Err(WriteError::maybe_applied(WriteFailure::Invalid(limit))))
+        }
+        ClientResponse::Watch(_) => ClientResponse::Watch(Err(ReadError::Invalid(limit).into())),
+        ClientResponse::Control(_) => {
+            ClientResponse::Control(Err(aspen_core::ControlError::Invalid(limit.to_string())))
+        }
+        ClientResponse::Lease(_) => ClientResponse::Lease(Err(ReadError::Invalid(limit))),
+        ClientResponse::Sql(_) => ClientResponse::Sql(Err(limit.into())),
+        ClientResponse::Validate(_) => ClientResponse::Validate(Err(ReadError::Invalid(limit))),
+        ClientResponse::Parts(_) => ClientResponse::Parts(Err(ReadError::Invalid(limit))),
+    };
+    let len = response_bytes_max(&response);
+    (response, len)
+}

@@ -1,0 +1,132 @@
+//! Advice on the number of shards, from their sizes and loads. Only an operator acts on it.
+
+use std::fmt;
+
+use aspen_core::{GroupLoad, SHARD_COUNT_MAX, ShardId, ShardMap};
+
+const GIB: u64 = 1 << 30;
+
+/// A larger shard takes minutes to move or rebuild: a replica is copied as a whole.
+const LARGE_BYTES: u64 = 16 * GIB;
+
+/// A shard with more writes keeps a core busy on each of its nodes.
+const BUSY_WRITES_PER_S: u64 = 5_000;
+
+/// Partitions are spread evenly, so a shard with so many times the average of the others owes that
+/// to few of them.
+const SKEW: u64 = 3;
+
+/// What more shards would bring. Its text is a sentence for operators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GrowthAdvice {
+    shard: ShardId,
+    measure: Measure,
+    amount: u64,
+    /// The number to resize to, and the amount of each shard then.
+    resized: Option<(u16, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Measure {
+    Size,
+    Writes,
+}
+
+impl GrowthAdvice {
+    /// The advice for a cluster of so many nodes; `None` when its shards suit it, or when the load
+    /// of one is missing.
+    pub fn of(map: &ShardMap, loads: &[GroupLoad], nodes: usize) -> Option<Self> {
+        let load_of = |group| loads.iter().find(|load| load.group == group);
+        let loads: Vec<&GroupLoad> =
+            map.shards.iter().map(|it| load_of(it.group)).collect::<Option<_>>()?;
+        let sizes: Vec<u64> = loads.iter().map(|load| load.state_bytes).collect();
+        let writes: Vec<u64> = loads.iter().map(|load| load.writes_per_s).collect();
+        let for_size = total(&sizes).div_ceil(LARGE_BYTES / 2);
+        // While every node applies every write, more shards only cost.
+        let has_spare_nodes = map.shards.iter().all(|shard| shard.replicas.len() < nodes);
+        Self::by(Measure::Size, &sizes, LARGE_BYTES, for_size).or_else(|| {
+            Self::by(Measure::Writes, &writes, BUSY_WRITES_PER_S, nodes as u64)
+                .filter(|_| has_spare_nodes)
+        })
+    }
+
+    /// The number of shards to resize to; `None` when that would not help.
+    pub fn shards(&self) -> Option<u16> {
+        self.resized.map(|(shards, _)| shards)
+    }
+
+    fn by(measure: Measure, amounts: &[u64], limit: u64, wanted: u64) -> Option<Self> {
+        let (shard, amount) = (0..).zip(amounts.iter().copied()).max_by_key(|it| it.1)?;
+        let (count, total) = (amounts.len() as u64, total(amounts));
+        let is_skewed =
+            (total - amount).checked_div(count - 1).is_some_and(|it| amount / SKEW > it);
+        let wanted = wanted.clamp(1, SHARD_COUNT_MAX.into());
+        let resized = (!is_skewed).then_some((wanted as u16, total / wanted));
+        let advice = Self { shard: ShardId::new(shard), measure, amount, resized };
+        (amount > limit && (is_skewed || wanted > count)).then_some(advice)
+    }
+}
+
+fn total(amounts: &[u64]) -> u64 {
+    amounts.iter().fold(0, |sum, amount| sum.saturating_add(*amount))
+}
+
+impl fmt::Display for GrowthAdvice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (unit, name, gain) = match self.measure {
+            Measure::Size => (GIB, "GiB", "so that replicas are moved and rebuilt sooner"),
+            Measure::Writes => (1, "writes a second", "spread over all nodes"),
+        };
+        write!(f, "shard {} has {} {name}", self.shard, self.amount / unit)?;
+        match self.resized.map(|(shards, each)| (shards, each / unit)) {
+            Some((shards, each)) => {
+                write!(f, "; after `aspen shard resize {shards}` each has about {each}, {gain}")
+            }
+            None => f.write_str(
+                ", far more than the others; more shards would not help, since a partition is \
+                 never split: spread its keys over more partitions",
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+    use aspen_core::{GroupId, NodeId, ShardStatus};
+
+    use super::*;
+
+    /// Each shard as its GiB and its writes a second.
+    fn advice(nodes: usize, shards: &[(u64, u64)]) -> Option<GrowthAdvice> {
+        let both = (0..).map(ShardId::new).zip(shards).map(|(shard, &(gib, writes_per_s))| {
+            let (group, replicas) = (GroupId::shard(shard), [1, 2, 3].map(NodeId::new).into());
+            let load = GroupLoad { group, state_bytes: gib * GIB, writes_per_s };
+            (ShardStatus { shard, group, replicas, is_active: true }, load)
+        });
+        let (shards, loads): (_, Vec<_>) = both.unzip();
+        GrowthAdvice::of(&ShardMap { epoch: 1, shards }, &loads, nodes)
+    }
+
+    #[test]
+    fn large_shards_are_to_be_split() {
+        assert_eq!(advice(3, &[(16, 0)]), None);
+        let text = advice(3, &[(30, 0), (34, 0)]).unwrap().to_string();
+        let expected = "shard 1 has 34 GiB; after `aspen shard resize 8` each has about 8,";
+        assert!(text.starts_with(expected), "{text}");
+        assert_eq!(advice(3, &[(100, 0); 256]), None);
+    }
+
+    #[test]
+    fn busy_shards_are_to_be_split_when_other_nodes_can_help() {
+        assert_eq!(advice(3, &[(1, 9_000)]), None);
+        assert_eq!(advice(6, &[(1, 9_000)]).unwrap().shards(), Some(6));
+        assert_eq!(advice(6, &[(1, 9_000); 6]), None);
+    }
+
+    #[test]
+    fn no_resize_is_proposed_for_one_large_or_busy_partition() {
+        assert_eq!(advice(3, &[(1, 0), (40, 0), (1, 0)]).unwrap().shards(), None);
+        assert_eq!(advice(6, &[(1, 9_000), (1, 100)]).unwrap().shards(), None);
+    }
+}
