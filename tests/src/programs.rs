@@ -25,13 +25,10 @@ fn profile_directory() -> PathBuf {
     test.parent().and_then(|deps| deps.parent()).unwrap().to_owned()
 }
 
-fn build(directory: &std::path::Path) {
+/// The command `cargo`, as if it were typed outside of a test.
+pub fn cargo() -> Command {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut command = Command::new(cargo);
-    // With a test among what is asked for, the programs have the features that they have in a test
-    // run of the workspace, which has built them already.
-    let programs = ["--bin", "aspen-node", "--bin", "aspen", "--test", "process"];
-    command.args(["build", "--quiet", "--workspace"]).args(programs);
     // The variables that cargo and its test runner set for the package would reach build scripts,
     // which would run again, and rebuild their dependents, whenever the two differ.
     for (name, _) in std::env::vars_os() {
@@ -39,6 +36,15 @@ fn build(directory: &std::path::Path) {
             command.env_remove(name);
         }
     }
+    command
+}
+
+fn build(directory: &std::path::Path) {
+    let mut command = cargo();
+    // With a test among what is asked for, the programs have the features that they have in a test
+    // run of the workspace, which has built them already.
+    let programs = ["--bin", "aspen-node", "--bin", "aspen", "--test", "process"];
+    command.args(["build", "--quiet", "--workspace"]).args(programs);
     if directory.ends_with("release") {
         command.arg("--release");
     }

@@ -10,6 +10,7 @@
 mod bench;
 mod check;
 mod cluster;
+mod deb;
 mod exec;
 mod failure;
 mod fix;
@@ -48,6 +49,8 @@ enum Task {
     Sim(sim::SimArguments),
     /// Measure Aspen, and etcd beside it, on this machine.
     Bench(bench::BenchArguments),
+    /// Build the Debian package.
+    Deb(deb::DebArguments),
 }
 
 fn main() -> ExitCode {
@@ -58,6 +61,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(),
         Task::Cluster(action) => cluster::run(action),
         Task::Sim(arguments) => sim::run(&arguments),
+        Task::Deb(arguments) => deb::run(&arguments),
         Task::Bench(arguments) => bench::run(&arguments),
     };
     match result {

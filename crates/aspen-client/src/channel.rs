@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClientRequest, ClientResponse};
+use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
 #[cfg(not(madsim))]
 use aspen_net::ClientNet;
 use aspen_net::{CallError, PeerAddress};
@@ -25,6 +25,11 @@ pub trait Channel: Send + Sync + 'static {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
+
+    /// Answers a read at once, if a node in this process can. With `None` the read is sent.
+    fn read_now(&self, _group: GroupId, _request: &ReadRequest) -> Option<ReadReply> {
+        None
+    }
 
     /// Closes the channel's connections; later calls fail.
     async fn close(&self) {}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
     NodeReport, Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest,
-    ShardId, Shards, TransactionOutcome, WriteCommand, WriteError,
+    ShardId, Shards, TransactionOutcome, WriteCommand, WriteError, runtime,
 };
 use aspen_net::Ticket;
 #[cfg(not(madsim))]
@@ -187,7 +187,13 @@ impl Client {
 #[async_trait]
 impl KeyValueStore for Client {
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
-        retry_moved(&self.shared.options, || self.read_routed(request.clone())).await
+        let only = self.shards.latest().and_then(|topology| topology.sharded.only());
+        if let Some(reply) = only.and_then(|shard| shard.read_now(&request)) {
+            runtime::cooperate().await;
+            return Ok(reply);
+        }
+        // Boxed, so that a read from memory does not pay for the size of this future.
+        Box::pin(retry_moved(&self.shared.options, || self.read_routed(request.clone()))).await
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {

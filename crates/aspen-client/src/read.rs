@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_core::{
     ClientRequest, ClientResponse, Consistency, InvalidRequest, Projection, READ_BYTES_MAX,
-    ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError,
+    ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError, runtime,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -14,7 +14,16 @@ use crate::deadline::Deadline;
 use crate::routes::Affinity;
 
 impl ShardClient {
+    /// The answer of a node in this process, if it has one at once.
+    pub(crate) fn read_now(&self, request: &ReadRequest) -> Option<ReadReply> {
+        self.shared.channel.read_now(self.group(), request).filter(|_| !self.shared.is_closed())
+    }
+
     pub(crate) async fn read_keys(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
+        if let Some(reply) = self.read_now(&request) {
+            runtime::cooperate().await;
+            return Ok(reply);
+        }
         request.validate()?;
         let affinity = affinity(request.consistency);
         let answer_bytes = if request.keys.len() > 1 { READ_BYTES_MAX } else { 0 };

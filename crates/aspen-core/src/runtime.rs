@@ -73,6 +73,14 @@ pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Outp
     backend::timeout(duration, future).await
 }
 
+/// Lets other tasks run now and then. For work that may never have to wait, called in a loop.
+pub async fn cooperate() {
+    #[cfg(not(madsim))]
+    tokio::task::coop::consume_budget().await;
+    #[cfg(madsim)]
+    tokio::task::yield_now().await;
+}
+
 /// The monotonic clock.
 pub fn now() -> Instant {
     backend::now()

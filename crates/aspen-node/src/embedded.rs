@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use aspen_client::Channel;
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, ControlRequest, RequestHandler, Rights, runtime,
+    Caller, ClientRequest, ClientResponse, ControlRequest, GroupId, ReadReply, ReadRequest,
+    RequestHandler, Rights, runtime,
 };
 use aspen_net::{CallError, PeerAddress};
 use async_trait::async_trait;
@@ -63,6 +64,10 @@ impl LocalChannel {
 
 #[async_trait]
 impl Channel for LocalChannel {
+    fn read_now(&self, group: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+        self.service.read_now(group, request)
+    }
+
     async fn call(
         &self,
         peer: &PeerAddress,

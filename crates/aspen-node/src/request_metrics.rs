@@ -112,6 +112,11 @@ impl RequestMetrics {
         }
     }
 
+    /// Counts a read that began at a time and has succeeded.
+    pub(crate) fn record_read(&self, began: Instant) {
+        self.durations[RequestLabel::Read as usize][0].record(began.elapsed());
+    }
+
     /// Counts a request of this process for which it has stopped waiting after a time.
     pub(crate) fn record_timeout(&self, request: RequestLabel, waited: Duration) {
         self.durations[request as usize][1].record(waited);

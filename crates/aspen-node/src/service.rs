@@ -20,7 +20,8 @@ mod wait_for_members;
 use std::sync::{Arc, OnceLock, Weak};
 
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, JoinReply, JoinRequest, RequestHandler, runtime,
+    Caller, ClientRequest, ClientResponse, GroupId, JoinReply, JoinRequest, ReadReply, ReadRequest,
+    RequestHandler, runtime,
 };
 use async_trait::async_trait;
 
@@ -50,6 +51,17 @@ impl Service {
         }
     }
 
+    /// Answers a read from memory, if nothing is in its way. Every ticket has the right to read.
+    pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+        let (core, began) = (&*self.core, runtime::now());
+        let group = core.host.group(id)?;
+        let reply = group.read_now(request)?;
+        let counts = closed_shard::refuse_read(core, &group).is_none()
+            && owners::owns_keys(&core.registry.read(), id, &request.keys)
+            && core.refusal.lock().is_none();
+        counts.then_some(reply).inspect(|_| core.requests.record_read(began))
+    }
+
     /// Sets what answers queries over all shards.
     pub(crate) fn set_all_shards(&self, all_shards: Weak<AllShardsSql>) {
         // The first one stays; there is only one.
@@ -60,6 +72,11 @@ impl Service {
 #[async_trait]
 impl RequestHandler for Service {
     async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse> {
+        if let [ClientRequest::Read { group, request }] = &requests[..]
+            && let Some(reply) = self.read_now(*group, request)
+        {
+            return vec![ClientResponse::Read(Ok(reply))];
+        }
         let began = runtime::now();
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();

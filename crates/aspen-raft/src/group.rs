@@ -90,6 +90,12 @@ impl Group {
         Box::pin(self.reader.read(requests))
     }
 
+    /// Answers a read at once, if that needs neither other nodes nor the disk. With `None`,
+    /// [`Group::read`] has the answer or the error.
+    pub fn read_now(&self, request: &ReadRequest) -> Option<ReadReply> {
+        self.reader.read_now(request)
+    }
+
     /// Reads a page of a range, as fresh as [`Group::read`] would be.
     ///
     /// # Errors

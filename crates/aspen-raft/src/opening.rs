@@ -23,6 +23,7 @@ use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::shared_timer::SharedTimer;
 use crate::peers::vote_holdoff::{self, VoteHoldoff};
 use crate::peers::watch_interest::WatchInterest;
+use crate::reads::sole_member::SharedIndex;
 use crate::replica::Replica;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
@@ -65,7 +66,9 @@ impl ReplicaBuilder {
             acks_by_follower: AcksByFollower::default(),
             counters: self.counters.clone(),
         };
-        let raft = self.build(applied.clone(), durability.clone(), peers).await?;
+        let shared_index = Arc::<SharedIndex>::default();
+        let raft =
+            self.build(applied.clone(), shared_index.clone(), durability.clone(), peers).await?;
         let replica = Arc::new(Replica {
             group: self.group,
             node: self.node,
@@ -73,6 +76,7 @@ impl ReplicaBuilder {
             log: self.log,
             state: self.state,
             applied,
+            shared_index,
             durability,
             transport: self.transport,
             options: self.options,
@@ -107,13 +111,14 @@ impl ReplicaBuilder {
     async fn build(
         &self,
         applied: Arc<AppliedIndex>,
+        shared_index: Arc<SharedIndex>,
         durability: Arc<Durability>,
         peers: PeerFactory,
     ) -> Result<Raft, OpenError> {
         let config = self.options.to_config(&self.group.to_string()).validate();
         let config = config.map_err(|error| storage_error(self.group, error))?;
         let log = LogAdapter::new(self.log.clone(), self.options.entry_cache_bytes);
-        let mut log = log.with_durability(durability);
+        let mut log = log.with_durability(durability).with_shared_index(shared_index);
         if self.options.overlap_syncs {
             log = log.overlapping(self.node);
         }

@@ -4,3 +4,4 @@ pub(crate) mod lock_wait;
 mod parts;
 pub(crate) mod read_rounds;
 pub(crate) mod reader;
+pub(crate) mod sole_member;

@@ -22,6 +22,7 @@ use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::message_checks::KnownCommit;
 use crate::peers::vote_holdoff::VoteHoldoff;
 use crate::peers::watch_interest::WatchInterest;
+use crate::reads::sole_member::SharedIndex;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
 
@@ -33,6 +34,7 @@ pub(crate) struct Replica {
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) state: Arc<dyn StateMachine>,
     pub(crate) applied: Arc<AppliedIndex>,
+    pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) durability: Arc<Durability>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) options: Arc<RaftOptions>,

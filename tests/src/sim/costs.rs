@@ -1,16 +1,17 @@
-//! What writes cost a healthy cluster in messages and syncs, however many nodes and shards it has.
+//! Costs of writes and resizes in a healthy cluster, however many nodes and shards it has.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_client::Client;
 use aspen_core::runtime::sim::sleep;
-use aspen_core::{Key, KeyValueStore, Value, WriteCommand};
+use aspen_core::{ControlRequest, Key, KeyValueStore, ResizeRequest, Value, WriteCommand, runtime};
 use aspen_raft::RaftOptions;
 use madsim::runtime::Runtime;
 
 use super::cluster::SimCluster;
 use super::heal::has_converged;
+use super::network::Party;
 use super::scenario::Scenario;
 use super::setup::Setup;
 use super::trace;
@@ -25,55 +26,112 @@ const REST: Duration = Duration::from_secs(2);
 /// How long an idle cluster is looked at.
 const IDLE: Duration = Duration::from_secs(20);
 
-/// What one write costs all nodes together, beyond what the idle cluster does in the same time.
+/// The keys that a resize moves, each with a value of 256 bytes.
+const MOVED_KEYS: usize = 20_000;
+
+/// What something costs all nodes together, beyond what the idle cluster does in the same time.
 #[derive(Clone, Copy, Debug)]
 pub struct Costs {
     /// Messages between nodes; each has an answer.
     pub messages: f64,
     /// Syncs of logs.
     pub syncs: f64,
+    /// The bytes of the messages, without their answers.
+    pub bytes: f64,
 }
 
 impl Costs {
-    /// Measures writes of so many keys, one write after the other, in a cluster of so many nodes
+    /// Measures a write of so many keys, one write after the other, in a cluster of so many nodes
     /// and shards, each shard on three nodes. The keys of a write are partitions of their own.
     pub fn measure(nodes: u64, shards: u16, keys: usize) -> Self {
-        let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let raft = RaftOptions::default();
-        let setup = Setup { nodes, shards, replication: 3, raft, ..Scenario::calm(1, "register") };
-        std::thread::scope(|scope| {
-            let measuring = scope.spawn(|| {
-                trace::keep_all();
-                Runtime::with_seed_and_config(1, madsim::Config::default()).block_on(measure(
-                    setup,
-                    keys,
-                    directory.path(),
-                ))
+        in_cluster(nodes, shards, async |cluster| of_writes(&cluster.client(0), keys).await)
+    }
+
+    /// Measures a cluster that goes from one shard to one for each node: the resize for each key,
+    /// then a write, then an idle second.
+    pub fn measure_growth(nodes: u16) -> [Self; 3] {
+        in_cluster(nodes.into(), 1, async |cluster| {
+            let client = cluster.admin(0);
+            load(&client).await;
+            let resize = beyond_idle(async {
+                let start = ControlRequest::Resize(ResizeRequest::Start { shards: nodes });
+                client.control(start).await.expect("nothing troubles the cluster");
+                let is_done = |cluster: &SimCluster| cluster.shards().len() == usize::from(nodes);
+                assert!(cluster.wait_for(REST * 60, is_done).await, "{}", cluster.describe());
             });
-            measuring.join().expect("nothing panics")
+            let resize = resize.await.per(MOVED_KEYS as f64);
+            // Leaders spread out.
+            sleep(IDLE).await;
+            [resize, of_writes(&client, 1).await, idle_second().await]
         })
+    }
+
+    fn since(self, start: Self) -> Self {
+        Self {
+            messages: self.messages - start.messages,
+            syncs: self.syncs - start.syncs,
+            bytes: self.bytes - start.bytes,
+        }
+    }
+
+    fn per(self, count: f64) -> Self {
+        Self {
+            messages: self.messages / count,
+            syncs: self.syncs / count,
+            bytes: self.bytes / count,
+        }
     }
 }
 
-async fn measure(setup: Setup, keys: usize, directory: &Path) -> Costs {
-    let _disks = DiskTimes::install(setup.disk_us_max);
-    let cluster = SimCluster::start(Arc::new(setup), directory);
-    assert!(cluster.wait_for(REST * 60, has_converged).await, "{}", cluster.describe());
-    let client = cluster.client(0);
+fn in_cluster<T: Send>(
+    nodes: u64,
+    shards: u16,
+    measure: impl AsyncFnOnce(&SimCluster) -> T + Send,
+) -> T {
+    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let raft = RaftOptions::default();
+    let setup = Setup { nodes, shards, replication: 3, raft, ..Scenario::calm(1, "register") };
+    let simulate = || {
+        Runtime::with_seed_and_config(1, madsim::Config::default()).block_on(async {
+            let _disks = DiskTimes::install(setup.disk_us_max);
+            let cluster = SimCluster::start(Arc::new(setup), directory.path());
+            assert!(cluster.wait_for(REST * 300, has_converged).await, "{}", cluster.describe());
+            trace::keep_all();
+            let measured = measure(&cluster).await;
+            cluster.end();
+            measured
+        })
+    };
+    std::thread::scope(|scope| scope.spawn(simulate).join().expect("nothing panics"))
+}
+
+async fn of_writes(client: &Client, keys: usize) -> Costs {
     // The first writes find the leaders and open sessions.
-    write(&client, keys).await;
+    write(client, keys).await;
+    beyond_idle(write(client, keys)).await.per(WRITES as f64)
+}
+
+async fn idle_second() -> Costs {
     let start = counts();
     sleep(IDLE).await;
-    let idle = counts().since(start);
-    let (start, began) = (counts(), aspen_core::runtime::now());
-    write(&client, keys).await;
-    let took = aspen_core::runtime::now().duration_since(began);
-    let busy = counts().since(start);
-    cluster.end();
-    let beyond = |busy: f64, idle: f64| {
-        (busy - idle * took.as_secs_f64() / IDLE.as_secs_f64()) / WRITES as f64
-    };
-    Costs { messages: beyond(busy.messages, idle.messages), syncs: beyond(busy.syncs, idle.syncs) }
+    counts().since(start).per(IDLE.as_secs_f64())
+}
+
+async fn beyond_idle(work: impl Future<Output = ()>) -> Costs {
+    let idle = idle_second().await;
+    let (start, began) = (counts(), runtime::now());
+    work.await;
+    let seconds = runtime::now().duration_since(began).as_secs_f64();
+    counts().since(start).since(idle.per(seconds.recip()))
+}
+
+async fn load(store: &dyn KeyValueStore) {
+    let value = Value::new(vec![b'v'; 256]).expect("a short value");
+    let pair = |number| (Key::new(format!("{number:016}")).expect("a short key"), value.clone());
+    for first in (0..MOVED_KEYS).step_by(500) {
+        let pairs = (first..first + 500).map(pair).collect();
+        store.write(WriteCommand::SetMulti { pairs }).await.expect("nothing troubles the cluster");
+    }
 }
 
 async fn write(store: &dyn KeyValueStore, keys: usize) {
@@ -88,16 +146,10 @@ async fn write(store: &dyn KeyValueStore, keys: usize) {
 
 /// What has happened so far.
 fn counts() -> Costs {
-    let between_nodes = |[_, _, kind, _]: [u64; 4]| kind >> 1 < 100;
+    let of_node = |[from, ..]: [u64; 4]| u64::from(Party::is_node(from));
     Costs {
-        messages: trace::count("delivered", between_nodes) as f64,
-        syncs: trace::count("disk sync", |_| true) as f64,
-    }
-}
-
-impl Costs {
-    fn since(self, start: Self) -> Self {
-        let (messages, syncs) = (self.messages - start.messages, self.syncs - start.syncs);
-        Self { messages, syncs }
+        messages: trace::sum("delivered", of_node) as f64,
+        syncs: trace::sum("disk sync", |_| 1) as f64,
+        bytes: trace::sum("delivered", |message @ [.., len]| of_node(message) * len) as f64,
     }
 }

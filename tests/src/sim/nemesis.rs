@@ -30,7 +30,7 @@ pub(crate) use links::{Direction, Isolate, KindTrouble, Split, Swizzle, Weather}
 pub(crate) use members::{AddNode, RemoveNode, SetVoters};
 pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_unknown_node};
 pub(crate) use placing::{Balance, DrainNode, MoveReplica};
-pub(crate) use resize::{ChangeOfMind, Resize};
+pub(crate) use resize::{ChangeOfMind, LateCoordinator, Resize};
 pub(crate) use target::{Target, Which};
 
 use super::trace;
@@ -64,6 +64,7 @@ pub(crate) enum Fault {
     DrainNode(DrainNode),
     Balance(Balance),
     Resize(Resize),
+    LateCoordinator(LateCoordinator),
 }
 
 impl Fault {
@@ -100,6 +101,7 @@ impl Fault {
             Self::MoveReplica(fault) => fault.strike(world).await,
             Self::DrainNode(fault) => fault.strike(world, lasts).await,
             Self::Balance(fault) => fault.strike(world).await,
+            Self::LateCoordinator(fault) => fault.strike(world, lasts).await,
             Self::Resize(fault) => fault.strike(world, lasts).await,
         }
     }

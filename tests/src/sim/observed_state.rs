@@ -15,6 +15,7 @@ use aspen_storage::{
 };
 use async_trait::async_trait;
 
+use super::oracle::coordinators::ObeyedCoordinator;
 use super::oracle::{Applied, LogId, Oracle, Replica};
 use super::replicas::content;
 use super::trace;
@@ -26,6 +27,7 @@ pub(crate) struct ObservedState {
     oracle: Arc<Oracle>,
     /// The last revision at which the whole state was shown.
     shown: AtomicU64,
+    coordinator: ObeyedCoordinator,
 }
 
 /// How many revisions lie between two looks at the whole state.
@@ -38,7 +40,13 @@ impl ObservedState {
         replica: Replica,
         oracle: Arc<Oracle>,
     ) -> Arc<Self> {
-        Arc::new(Self { inner, replica, oracle, shown: AtomicU64::new(0) })
+        Arc::new(Self {
+            inner,
+            replica,
+            oracle,
+            shown: AtomicU64::new(0),
+            coordinator: ObeyedCoordinator::default(),
+        })
     }
 
     fn record(&self, entry: &Applied) {
@@ -90,7 +98,14 @@ impl StateMachine for ObservedState {
 
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
         let digests: Vec<(LogId, u64)> = entries.iter().map(digest).collect();
-        let replies = self.inner.apply(entries).await?;
+        let replies = self.inner.apply(entries.clone()).await?;
+        for (entry, replies) in entries.iter().zip(&replies) {
+            if let EntryPayload::Batch(batch) = &entry.payload
+                && let Err(violation) = self.coordinator.applied(batch, replies)
+            {
+                self.oracle.report(violation);
+            }
+        }
         let applied = |((id, digest), replies): ((LogId, u64), &Vec<Reply>)| {
             let bytes = codec::encode(replies).expect("replies can be encoded");
             Applied { id, digest, answers: trace::hash_bytes(&bytes) }
@@ -124,6 +139,10 @@ impl StateMachine for ObservedState {
         requests: Vec<(Vec<Key>, Option<Revision>)>,
     ) -> Vec<Result<ReadReply, StateError>> {
         self.inner.read(requests).await
+    }
+
+    fn read_in_memory(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
+        self.inner.read_in_memory(keys, at)
     }
 
     async fn scan(

@@ -7,6 +7,7 @@
 
 mod appends;
 mod committed;
+pub(super) mod coordinators;
 mod digests;
 mod leaders;
 mod log_id;

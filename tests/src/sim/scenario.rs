@@ -1,4 +1,4 @@
-//! Dangers of consensus as scenarios of their own.
+//! Dangers of consensus and of resizes as scenarios of their own.
 //!
 //! Each repeats, against a cluster of three, the few faults that bring one danger about. Aspen must
 //! survive it, and without the protection the danger must be found.
@@ -8,7 +8,8 @@ use aspen_raft::RaftOptions;
 
 use super::cluster::Crash;
 use super::nemesis::{
-    CrashOne, Direction, DiskSlow, Event, Fault, Isolate, Schedule, Split, Target, Which,
+    ChangeOfMind, CrashOne, Direction, DiskSlow, Event, Fault, Isolate, LateCoordinator, Resize,
+    Schedule, Split, Target, Which,
 };
 use super::network::Latency;
 use super::run::Plan;
@@ -29,12 +30,23 @@ pub enum Scenario {
     /// Followers that forget in a restart what they promised a leader elect another one while the
     /// first still answers by its lease.
     ForgottenLease,
+    /// A write is applied, its answer is lost, and its keys move: the new owner does not know the
+    /// session, and would apply the retry again.
+    RetryAfterMove,
+    /// The steps of a resize's coordinator arrive after those of its successor.
+    LateCoordinator,
 }
 
 impl Scenario {
     /// All of them.
-    pub const ALL: [Self; 4] =
-        [Self::LeaderRestore, Self::ApplyAheadOfLog, Self::AnswerAheadOfLog, Self::ForgottenLease];
+    pub const ALL: [Self; 6] = [
+        Self::LeaderRestore,
+        Self::ApplyAheadOfLog,
+        Self::AnswerAheadOfLog,
+        Self::ForgottenLease,
+        Self::RetryAfterMove,
+        Self::LateCoordinator,
+    ];
 
     /// The planted bug that it finds: the protection is switched off.
     pub fn bug(self) -> &'static str {
@@ -43,6 +55,8 @@ impl Scenario {
             Self::ApplyAheadOfLog => "apply-ahead-of-log",
             Self::AnswerAheadOfLog => "answer-ahead-of-log",
             Self::ForgottenLease => "no-silence",
+            Self::RetryAfterMove => "retry-sent-on",
+            Self::LateCoordinator => "old-coordinator-obeyed",
         }
     }
 
@@ -61,13 +75,16 @@ impl Scenario {
         match self {
             Self::LeaderRestore | Self::ApplyAheadOfLog => 3_000,
             Self::AnswerAheadOfLog => 5_000,
-            Self::ForgottenLease => 6_000,
+            Self::ForgottenLease | Self::RetryAfterMove | Self::LateCoordinator => 6_000,
         }
     }
 
     fn setup(self, seed: u64) -> Setup {
         match self {
             Self::ForgottenLease => with_long_leases(Self::calm(seed, "lease_register")),
+            Self::RetryAfterMove | Self::LateCoordinator => {
+                Setup { client: ClientOptions::default(), ..Self::calm(seed, "counter") }
+            }
             _ => Self::calm(seed, "register"),
         }
     }
@@ -112,7 +129,15 @@ impl Scenario {
             to_minority: Some(leader),
             direction: Direction::Both,
         });
+        let shards = 2 + (at_ms / self.round_ms()) as u16;
+        let resize = event(0, 1_000, Fault::Resize(Resize { shards, then: ChangeOfMind::None }));
+        let no_answers =
+            Split { nodes: u64::MAX, clients: 0, to_minority: None, direction: Direction::Forth };
         match self {
+            Self::RetryAfterMove => vec![resize, event(50, 4_000, Fault::Split(no_answers))],
+            Self::LateCoordinator => {
+                vec![resize, event(0, 3_500, Fault::LateCoordinator(LateCoordinator))]
+            }
             Self::LeaderRestore => {
                 vec![event(0, 700, slow(50, 200)), event(650, 1, crash(leader, Crash::PowerFailed))]
             }

@@ -105,10 +105,10 @@ pub fn digest() -> (u64, u64) {
     TRACE.with_borrow(|trace| (trace.hasher.finish(), trace.events))
 }
 
-/// How many frequent events of a kind have been kept, of those whose numbers fit.
-pub fn count(what: &str, fits: impl Fn([u64; 4]) -> bool) -> usize {
-    let counts = |(_, event): &&(u64, Event)| event.what == what && fits(event.numbers);
-    TRACE.with_borrow(|trace| trace.tail.iter().filter(counts).count())
+/// The sum of an amount over the frequent events of a kind that have been kept.
+pub fn sum(what: &str, amount: impl Fn([u64; 4]) -> u64) -> u64 {
+    let of_event = |(_, event): &(u64, Event)| (event.what == what).then(|| amount(event.numbers));
+    TRACE.with_borrow(|trace| trace.tail.iter().filter_map(of_event).sum())
 }
 
 /// The rare events and the last ones of the others, a line each.

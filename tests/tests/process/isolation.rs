@@ -46,7 +46,7 @@ fn is_possible() -> bool {
     tried.is_ok_and(|tried| tried.status.success())
 }
 
-fn run(program: &str, arguments: &str) {
+pub(crate) fn run(program: &str, arguments: &str) {
     let status = Command::new(program).args(arguments.split(' ')).status().unwrap();
     assert!(status.success(), "{program} {arguments}: {status}");
 }

@@ -5,22 +5,30 @@
 #![allow(clippy::disallowed_methods, reason = "tests drive real processes on real time")]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test stops where it fails")]
 
+mod hosts;
 mod isolation;
 mod load;
 mod only_node;
 mod operator;
 mod probe;
+mod shell;
 
 mod backup;
+mod containers;
+mod discovery;
 mod disk_full;
 mod import_export;
+mod installation;
 mod kill_nodes;
 mod leader_killed;
 mod links;
 mod lock;
+mod lookups;
 mod lost_nodes;
 mod membership;
+mod operations_page;
 mod paused_leader;
+mod rate_limits;
 mod recovery;
 mod relays;
 mod released;
@@ -29,6 +37,8 @@ mod sharding;
 mod slow_link;
 mod soak;
 mod sql;
+mod top;
+mod traces;
 mod two_followers;
 mod upgrade;
 mod whole_cluster;

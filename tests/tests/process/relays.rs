@@ -10,7 +10,7 @@ use aspen_client::{PeerAddress, Ticket};
 use aspen_tests::{ProcessCluster, program};
 use iroh_relay::server::{RelayConfig, Server, ServerConfig};
 
-async fn relay() -> (Server, String) {
+pub(crate) async fn relay() -> (Server, String) {
     let mut config = ServerConfig::default();
     config.relay = Some(RelayConfig::new((Ipv4Addr::LOCALHOST, 0)));
     let server = Server::spawn(config).await.unwrap();

@@ -17,3 +17,15 @@ fn slow_a_write_costs_the_same_in_a_cluster_of_any_size() {
         }
     }
 }
+
+/// `ASPEN_SIM_NODES` names other sizes, separated by commas.
+#[test]
+fn slow_a_resize_sends_each_key_once_to_each_replica() {
+    let sizes = std::env::var("ASPEN_SIM_NODES").unwrap_or_else(|_| "3,10".to_owned());
+    for nodes in sizes.split(',').map(|nodes| nodes.parse().unwrap()) {
+        let [moved, write, idle] = Costs::measure_growth(nodes);
+        println!("{nodes} nodes: moved key {moved:.3?}, write {write:.2?}, idle second {idle:.0?}");
+        // A key with its value has 272 bytes. The coordinator may hold one of the three replicas.
+        assert!(moved.bytes > 2.0 * 272.0 && moved.bytes < 4.0 * 272.0, "{moved:?}");
+    }
+}

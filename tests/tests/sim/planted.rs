@@ -128,3 +128,8 @@ fn slow_a_watch_that_misses_what_was_changed_before_a_move_is_found() {
 fn slow_a_backup_that_misses_changes_before_it_follows_is_found() {
     is_found("backup-misses-changes", "backup", 10);
 }
+
+#[test]
+fn slow_a_leader_that_reads_as_if_it_were_alone_is_found() {
+    is_found("leader-reads-alone", "register", 100);
+}

@@ -1,4 +1,4 @@
-//! The dangers of consensus: survived as Aspen is, found where the protection is switched off.
+//! The dangers of consensus and resizes: survived as Aspen is, found without the protection.
 
 use aspen_tests::sim::{Scenario, run};
 
@@ -33,4 +33,14 @@ fn slow_nothing_is_answered_before_it_is_durable() {
 #[test]
 fn slow_a_lease_outlives_the_restart_of_its_followers() {
     judge(Scenario::ForgottenLease);
+}
+
+#[test]
+fn slow_a_retry_is_not_applied_again_by_the_next_owner() {
+    judge(Scenario::RetryAfterMove);
+}
+
+#[test]
+fn slow_a_replaced_coordinator_is_not_obeyed() {
+    judge(Scenario::LateCoordinator);
 }

@@ -3,7 +3,9 @@
 mod aspen;
 mod etcd;
 mod free_port;
+mod guard;
 mod index_vs_scan;
+mod instructions;
 mod memory;
 mod processor;
 mod report;
@@ -18,6 +20,7 @@ mod workload;
 
 use crate::cluster::{Binaries, Interrupt, Profile};
 use crate::failure::{Failure, Outcome};
+use clap::builder::ArgPredicate::IsPresent;
 use report::Report;
 use std::path::PathBuf;
 use workload::{Measurement, Workload};
@@ -26,11 +29,21 @@ use workload::{Measurement, Workload};
 #[derive(clap::Args)]
 pub(crate) struct BenchArguments {
     /// The workloads, separated by commas.
-    #[arg(long, value_enum, value_delimiter = ',', required = true)]
+    #[arg(long, value_enum, value_delimiter = ',', required_unless_present = "guard")]
+    #[arg(default_values_if("guard", IsPresent, ["put", "get-linearizable", "scan-100"]))]
     workload: Vec<Measurement>,
     /// How many clients, each with one request in flight; one row for each of the numbers given.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
+    #[arg(default_values_if("guard", IsPresent, ["1", "64"]))]
     clients: Vec<u64>,
+    /// Compare the working tree with this commit, and fail when an operation has become dearer.
+    /// Unless told otherwise: puts, gets and scans with 1 and 64 clients, for 5 s in each turn.
+    #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "main")]
+    #[arg(conflicts_with_all = ["peer", "json"])]
+    guard: Option<String>,
+    /// By how many percent the processor time or the instructions of an operation may rise.
+    #[arg(long, value_name = "PERCENT", default_value_t = 15, requires = "guard")]
+    margin: u32,
     /// How many operations all clients together begin a second, so that what one costs can be
     /// compared. Without it each client begins the next when the last is answered.
     #[arg(long, conflicts_with = "peer")]
@@ -44,6 +57,7 @@ pub(crate) struct BenchArguments {
     shards: Option<u16>,
     /// How long each row is measured. Longer evens out background work; 5 is enough for a look.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(default_value_if("guard", IsPresent, "5"))]
     seconds: u64,
     /// How many keys are loaded before and picked from, each as likely as any other.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
@@ -99,11 +113,18 @@ struct Load {
 
 /// Runs the measurements that `arguments` select.
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
-    let mut run = BenchRun::prepare(arguments)?;
     let workloads: Vec<Workload> = arguments.rows();
     let load = arguments.load();
+    let plan = Plan { workloads: &workloads, clients: &arguments.clients, load };
+    if let Some(commit) = &arguments.guard {
+        if workloads.len() < arguments.workload.len() {
+            return Err(Failure::new("--guard compares neither `restart` nor `index-vs-scan`"));
+        }
+        let base = guard::build(commit, arguments.profile())?;
+        return guard::compare(&BenchRun::prepare(arguments)?, &base, plan, arguments.margin);
+    }
+    let mut run = BenchRun::prepare(arguments)?;
     if !workloads.is_empty() {
-        let plan = Plan { workloads: &workloads, clients: &arguments.clients, load };
         let measured = run.rows(plan);
         // The rows are printed even if the run failed or was interrupted.
         println!("{}", table::table(run.report.rows()));
@@ -132,8 +153,7 @@ impl BenchRun {
     fn prepare(arguments: &BenchArguments) -> Outcome<Self> {
         let interrupt = Interrupt::install()?;
         let peer = arguments.peer.map(|Peer::Etcd| etcd::Driver::build()).transpose()?;
-        let profile = if arguments.dist { Profile::Dist } else { Profile::Release };
-        let binaries = Binaries::build(profile)?;
+        let binaries = Binaries::build(arguments.profile())?;
         let scratch = arguments.dir.clone().unwrap_or_else(scratch::default_dir);
         let report = Report::new(arguments.json.clone());
         Ok(Self { binaries, peer, scratch, report, interrupt })
@@ -174,6 +194,10 @@ impl Plan<'_> {
 }
 
 impl BenchArguments {
+    fn profile(&self) -> Profile {
+        if self.dist { Profile::Dist } else { Profile::Release }
+    }
+
     fn load(&self) -> Load {
         let Self { nodes, seconds, keys, value_bytes, shards, rate, partition_keys, .. } = *self;
         Load { nodes, seconds, keys, value_bytes, shards, rate, partition_keys }

@@ -42,7 +42,7 @@ pub(super) fn measure_row(pids: &[u32], drive: impl FnOnce() -> Outcome<Row>) ->
     memory::reset_peaks(pids);
     let meter = Meter::start(pids);
     let mut row = drive()?;
-    row.cpu_us_per_op = meter.cores().map(|cores| (cores * 1e6 / row.ops_per_s).round());
+    row.cpu_us_per_op = meter.cores().map(|cores| (cores * 1e7 / row.ops_per_s).round() / 10.0);
     row.rss_mib_max = memory::peak_mib(pids);
     Ok(row)
 }

@@ -37,10 +37,24 @@ pub(crate) struct Binaries {
 impl Binaries {
     /// Builds both programs, with the build's output on the terminal.
     pub(crate) fn build(profile: Profile) -> Outcome<Self> {
-        Self::build_by(run, profile)
+        Self::build_by(run, profile, &target())
     }
 
-    fn build_by(run: fn(&mut Command) -> Outcome, profile: Profile) -> Outcome<Self> {
+    /// The same with optional features.
+    pub(crate) fn build_with(features: &str, profile: Profile) -> Outcome<Self> {
+        Self::build_by(|cargo| run(cargo.args(["--features", features])), profile, &target())
+    }
+
+    /// The same in another clone.
+    pub(crate) fn build_clone(clone: &Path, profile: Profile) -> Outcome<Self> {
+        Self::build_by(|cargo| run(cargo.current_dir(clone)), profile, &clone.join("target"))
+    }
+
+    fn build_by(
+        run: impl Fn(&mut Command) -> Outcome,
+        profile: Profile,
+        target: &Path,
+    ) -> Outcome<Self> {
         let (name, directory) = match profile {
             Profile::Trial => ("trial", "trial"),
             Profile::Release => ("release", "release"),
@@ -48,14 +62,14 @@ impl Binaries {
             Profile::Debug => ("dev", "debug"),
         };
         let mut command = cargo(["build", "-p", "aspen-node", "-p", "aspen-cli", "--bins"]);
-        run(command.args(["--profile", name]))?;
-        Ok(Self::in_directory(&target().join(directory)))
+        run(command.args(["--profile", name, "--target-dir"]).arg(target))?;
+        Ok(Self::in_directory(&target.join(directory)))
     }
 
     /// Builds both programs for somebody who waits for them, and prints the progress.
     pub(crate) fn build_for_launch(profile: Profile) -> Outcome<Self> {
         eprintln!("{}", announcement(profile));
-        let built = Self::build_by(run_with_progress, profile)?;
+        let built = Self::build_by(run_with_progress, profile, &target())?;
         match profile {
             Profile::Trial => built.linked_in(&target().join("release")),
             _ => Ok(built),

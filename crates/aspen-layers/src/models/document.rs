@@ -53,6 +53,7 @@ mod find;
 mod id;
 mod index;
 mod indexes;
+mod member;
 mod metadata;
 mod opened;
 mod operations;

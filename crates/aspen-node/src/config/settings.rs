@@ -147,8 +147,8 @@ settings! {
     /// work but sees who talks to whom, an own one has to be run.
     relay_url: Option<String> = None, Text;
     /// `lan` announces the node by mDNS and finds the other nodes with its cookie there: to join
-    /// without a ticket, and after addresses have changed. Unless they are set, `reach` is `lan` and
-    /// `listen` is 0.0.0.0:0 then. `off` shows nothing to the network.
+    /// without a ticket, and after addresses have changed. Unless they are set, `reach` is `lan`
+    /// and `listen` is 0.0.0.0:0 then. `off` shows nothing to the network.
     discover: DiscoverSetting = DiscoverSetting::Off, Text;
     /// Other nodes as `ID@KEY@ADDRESS`, separated by commas or in several flags: to join through
     /// when the data directory is empty, and otherwise to look for members that have moved.
@@ -168,8 +168,8 @@ settings! {
     /// cluster needs it, once; `aspen shard resize` changes it. More spread the load over more
     /// nodes and cores; with one, a revision is one of the whole store.
     shards: Option<u16> = None, Integer;
-    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. Chosen once, for
-    /// good. More bear the loss of more nodes, and every write waits for more of them.
+    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. Chosen once,
+    /// for good. More bear the loss of more nodes, and every write waits for more of them.
     replication: Option<u8> = None, Integer;
     /// A ticket of the cluster to join, when the data directory is empty.
     join: Option<String> = None, Text;

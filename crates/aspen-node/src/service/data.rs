@@ -182,13 +182,16 @@ async fn watch(
     id: GroupId,
     poll: WatchPoll,
 ) -> Result<WatchReply, WatchPollError> {
-    let first = poll.add.first().map(|add| (caller.endpoint, id, add.id));
-    match (poll_group(&service.core, caller, id, poll).await, first) {
-        (Err(WatchPollError::Read(ReadError::Moved(moved))), Some(watch)) => {
-            Err(service.stranded.answer(watch, moved).into())
-        }
-        (answer, _) => answer,
+    let Service { core, stranded, .. } = service;
+    if let Some(add) = poll.add.first().filter(|_| core.registry().moved(id).is_some()) {
+        stranded.add(caller.endpoint, id, add.id);
     }
+    poll_group(core, caller, id, poll).await.map_err(|error| match error {
+        WatchPollError::Read(ReadError::Moved(_)) => {
+            stranded.tell(caller.endpoint, id).map_or(error, Into::into)
+        }
+        other => other,
+    })
 }
 
 async fn poll_group(

@@ -4,8 +4,8 @@
 //! node's copy of the registry, not on the replicated state.
 
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, LoadStep, Moved,
-    Transaction, runtime,
+    ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, Key, LoadStep,
+    Moved, Transaction, runtime,
 };
 use aspen_sharding::Topology;
 
@@ -41,6 +41,17 @@ pub(super) fn check(
         Ok(()) => Ok(request),
         Err(moved) => Err(Refusal::Moved(moved).answer(&request)),
     }
+}
+
+/// Whether a group of the present topology owns these keys.
+pub(super) fn owns_keys(registry: &Registry, group: GroupId, keys: &[Key]) -> bool {
+    registry.era_of(group) == GroupEra::Present
+        && registry.topology.as_ref().is_some_and(|it| check_keys(it, group, keys).is_ok())
+}
+
+fn check_keys(topology: &Topology, group: GroupId, keys: &[Key]) -> Result<(), Moved> {
+    let router = topology.router();
+    topology.check_owners(group, keys.iter().map(|key| Some(router.shard_for_key(key.as_bytes()))))
 }
 
 /// The group that a request names.
@@ -80,11 +91,7 @@ pub(super) fn is_past_state(consistency: Consistency) -> bool {
 fn moved(topology: &Topology, request: &ClientRequest) -> Result<(), Moved> {
     let router = topology.router();
     match request {
-        ClientRequest::Read { group, request } => {
-            let keys = request.keys.iter();
-            topology
-                .check_owners(*group, keys.map(|key| Some(router.shard_for_key(key.as_bytes()))))
-        }
+        ClientRequest::Read { group, request } => check_keys(topology, *group, &request.keys),
         ClientRequest::Scan { group, request } => {
             topology.check_owners(*group, [router.shard_for_range(&request.range)])
         }

@@ -27,7 +27,7 @@ pub(crate) const CLUSTER: ClusterId = ClusterId::new([7; 16]);
 
 /// The log and state of one node, which it keeps while it does not run.
 pub(crate) struct Machine {
-    net: Arc<MemoryNet>,
+    pub(crate) net: Arc<MemoryNet>,
     pub(crate) links: Arc<MemoryLinks>,
     log: Arc<MemoryLogDisk>,
     states: Arc<States>,

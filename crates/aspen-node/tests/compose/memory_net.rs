@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinReply, JoinRequest, Lane,
-    NodeId, NodeRecord, PeerHandler, PeerRejection, PeerRequest, RequestHandler, Rights, Transport,
-    TransportError, runtime,
+    Caller, ClientRequest, ClientResponse, ClusterId, EndpointKey, GroupId, JoinReply, JoinRequest,
+    Lane, NodeId, NodeRecord, PeerHandler, PeerRejection, PeerRequest, RequestHandler, Rights,
+    Transport, TransportError, runtime,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Cookie, Grant, JoinError, NetMetrics, PeerAddress, PeerMetrics,
@@ -21,6 +21,8 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(crate) struct MemoryNet {
     nodes: Mutex<BTreeMap<NodeId, Endpoint>>,
+    /// A replica that gets no messages of its group.
+    pub(crate) cut_off: Mutex<Option<(NodeId, GroupId)>>,
 }
 
 #[derive(Clone)]
@@ -159,6 +161,9 @@ impl Transport for MemoryLinks {
     ) -> Result<Bytes, TransportError> {
         let from = self.record.id;
         let peer = self.net.find(target).ok_or_else(|| self.unreachable(target))?;
+        if *self.net.cut_off.lock() == Some((target, request.group)) {
+            return Err(self.unreachable(target));
+        }
         // A disconnected node cannot send either.
         self.net.find(from).ok_or_else(|| self.unreachable(target))?;
         let answer = match peer.net.admits(from) {

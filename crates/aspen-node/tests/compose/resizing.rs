@@ -8,10 +8,12 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_client::txn::{Database, Transaction, TransactionError};
 use aspen_core::{
-    ControlRequest, ControlResponse, GroupId, Key, KeyRange, KeyValueStore, Projection,
-    ResizePhase, ResizeRequest, ResizeStatus, Revision, ScanRequest, Value, Watch, WatchChange,
-    WatchRequest, WatchStream, WatchUpdate, runtime,
+    Caller, ClientRequest, ClientResponse, ControlRequest, ControlResponse, EndpointKey, GroupId,
+    Key, KeyRange, KeyValueStore, Projection, ReadError, ResizePhase, ResizeRequest, ResizeStatus,
+    Revision, Rights, ScanRequest, Value, Watch, WatchAdd, WatchChange, WatchFilter, WatchId,
+    WatchPoll, WatchPollError, WatchReply, WatchRequest, WatchStream, WatchUpdate, runtime,
 };
+use aspen_node::compose::ComposedNode;
 
 use crate::cluster::PATIENCE;
 use crate::sharding::{check, fill, key, machines, start, stop};
@@ -188,4 +190,76 @@ async fn shard_count(client: &Client) -> usize {
         other => panic!("{other:?}"),
     };
     map.shards.len()
+}
+
+const FIRST_GROUP: GroupId = GroupId::from_raw(1);
+
+/// Polls the first shard at a node. The first poll of a session adds a watch after a revision.
+async fn poll(
+    node: &ComposedNode,
+    (session, sequence): (u64, u64),
+    after: Revision,
+) -> Result<WatchReply, WatchPollError> {
+    let (range, filter) = (KeyRange::all(), WatchFilter::default());
+    let watch = WatchAdd { id: WatchId(1), range, filter, previous: false, after: Some(after) };
+    let add = Vec::from_iter((sequence == 0).then_some(watch));
+    let poll = WatchPoll { session, sequence, add, remove: Vec::new(), wait_ms: 30_000 };
+    let caller =
+        Caller { endpoint: EndpointKey::new([99; 32]), rights: Rights::Read, expires_ms: None };
+    let request = ClientRequest::Watch { group: FIRST_GROUP, poll };
+    match node.requests().handle(caller, vec![request]).await.pop() {
+        Some(ClientResponse::Watch(answer)) => answer,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Clients of 0.1.0 open another session with the same group after `Moved`, for ever: their
+/// programs waited for changes that never came.
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_watch_that_does_not_follow_its_keys_is_ended() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<3>(&dir), 1).await;
+    let (node, client) = (&running[0].node, running[0].node.client());
+    let after = client.set(key(1), Value::default()).await.unwrap().revision;
+    resize(&client, ResizeRequest::Start { shards: 2 }).await;
+    wait_for(&client, |phase| phase == ResizePhase::Done).await;
+    let mut errors = Vec::new();
+    for session in 0..20 {
+        for sequence in 0.. {
+            if let Err(error) = poll(node, (session, sequence), after).await {
+                errors.push(error);
+                break;
+            }
+        }
+    }
+    assert!(matches!(errors[0], WatchPollError::Read(ReadError::Moved(_))), "{errors:?}");
+    assert!(matches!(errors[19], WatchPollError::Read(ReadError::Invalid(_))), "{errors:?}");
+    stop(running).await;
+}
+
+/// A poll waited at a replica that lacked the last change, while its node learned that the keys had
+/// moved. It answered that it had told all, and the watch went on in the new shards with a gap.
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_replica_that_lags_does_not_send_a_watch_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let machines = machines::<3>(&dir);
+    let running = start(&machines, 1).await;
+    let (lagging, client) = (&running[2].node, running[0].node.client());
+    poll(lagging, (1, 0), Revision::ZERO).await.unwrap();
+    *machines[2].net.cut_off.lock() = Some((lagging.id(), FIRST_GROUP));
+    let moving = async {
+        client.set(key(1), Value::default()).await.unwrap();
+        resize(&client, ResizeRequest::Start { shards: 2 }).await;
+        wait_for(&client, |phase| phase == ResizePhase::Done).await;
+        while lagging.shards().unwrap().shards.len() != 2 {
+            runtime::sleep(Duration::from_millis(20)).await;
+        }
+        // A node that stops ends the polls that wait.
+        lagging.stop().await;
+    };
+    let (answer, ()) = tokio::join!(poll(lagging, (1, 1), Revision::ZERO), moving);
+    assert!(!matches!(answer, Err(WatchPollError::Read(ReadError::Moved(_)))), "{answer:?}");
+    stop(running).await;
 }

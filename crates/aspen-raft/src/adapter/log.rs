@@ -17,6 +17,7 @@ use crate::adapter::durability::Durability;
 use crate::adapter::entry_cache::{EntryCache, fitting};
 use crate::adapter::types::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireVote};
+use crate::reads::sole_member::SharedIndex;
 use crate::writes::entry_timelines::EntryTimelines;
 
 /// How many bytes of entries one read for a follower or for `apply` returns, unless a single entry
@@ -31,6 +32,7 @@ pub(crate) struct LogAdapter {
     log: Arc<dyn GroupLog>,
     cache: Arc<Mutex<EntryCache>>,
     durability: Arc<Durability>,
+    shared_index: Arc<SharedIndex>,
     /// The node whose own entries are appended without waiting for them; `None` waits for all.
     overlaps: Option<NodeId>,
 }
@@ -38,12 +40,23 @@ pub(crate) struct LogAdapter {
 impl LogAdapter {
     pub(crate) fn new(log: Arc<dyn GroupLog>, cache_bytes_max: usize) -> Self {
         let cache = Arc::new(Mutex::new(EntryCache::new(cache_bytes_max)));
-        Self { log, cache, durability: Arc::default(), overlaps: None }
+        Self {
+            log,
+            cache,
+            durability: Arc::default(),
+            shared_index: Arc::default(),
+            overlaps: None,
+        }
     }
 
     /// Reports begun and completed appends to `durability`.
     pub(crate) fn with_durability(self, durability: Arc<Durability>) -> Self {
         Self { durability, ..self }
+    }
+
+    /// Reports changes of the members to `shared_index`.
+    pub(crate) fn with_shared_index(self, shared_index: Arc<SharedIndex>) -> Self {
+        Self { shared_index, ..self }
     }
 
     /// Lets this node, as a leader, send its entries while its own log still syncs them.
@@ -275,6 +288,9 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<RaftEntry> = entries.into_iter().collect();
+        let changes =
+            entries.iter().filter(|it| matches!(it.payload, openraft::EntryPayload::Membership(_)));
+        changes.for_each(|change| self.shared_index.raise(change.log_id.index));
         if self.overlaps(&entries) {
             return self.append_begin(entries, callback).await;
         }

@@ -308,6 +308,7 @@ pub(crate) async fn answer_read_index(
     }
     match local_index(replica, question.lease).await {
         Ok(index) => {
+            replica.shared_index.raise(index);
             ReadIndexReply::Index(index, AppendMessage::without_entries(replica.known_commit()))
         }
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {

@@ -14,7 +14,7 @@ use aspen_core::{
     runtime,
 };
 
-use super::parts;
+use super::{parts, sole_member};
 use crate::reads::lock_wait::{check_locks, wait_for_ranges};
 use crate::reads::read_rounds::{Keys, ReadResults, ReadRounds};
 use crate::replica::Replica;
@@ -38,11 +38,30 @@ impl Reader {
         let plain = |request: &ReadRequest| {
             request.consistency == Consistency::Linearizable && request.validate().is_ok()
         };
-        if !requests.is_empty() && requests.iter().all(plain) {
+        // Reads after a round wait for locks.
+        let needs_round = self.replica.state.prepared_transactions() > 0
+            || !sole_member::is_current(&self.replica);
+        if needs_round && !requests.is_empty() && requests.iter().all(plain) {
             let keys = requests.into_iter().map(|request| request.keys).collect();
             return self.linearizable.read(keys).await;
         }
         self.read_mixed(requests).await
+    }
+
+    /// Reads at once, if that needs no round and no I/O, and succeeds.
+    pub(crate) fn read_now(&self, request: &ReadRequest) -> Option<ReadReply> {
+        let (replica, consistency) = (&*self.replica, request.consistency);
+        match consistency {
+            Consistency::Linearizable | Consistency::Lease => {
+                sole_member::is_current(replica).then_some(())?
+            }
+            Consistency::Stale => replica.watch_interest.renew(),
+            Consistency::AtRevision(_) => {}
+        }
+        request.validate().ok()?;
+        check_locks(replica, consistency, u64::MAX, || request.keys.iter().map(Access::read))
+            .ok()?;
+        replica.state.read_in_memory(&request.keys, past(consistency))
     }
 
     /// Waits until a quorum has confirmed the leader, later than this was called, and this replica
@@ -124,8 +143,11 @@ impl Reader {
         if needed.stale || needed.future {
             self.replica.watch_interest.renew();
         }
-        if !needed.linearizable && !needed.lease {
+        if !(needed.linearizable || needed.lease || needed.future)
+            || sole_member::is_current(&self.replica)
+        {
             Timeline::enter_current(Stage::Read);
+            return RoundOutcomes { linearizable: Ok(()), lease: Ok(()) };
         }
         let linearizable = match needed.linearizable {
             true => self.linearizable.confirm().await,

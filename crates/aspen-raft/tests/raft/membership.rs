@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use aspen_core::{
-    ClusterController, Consistency, ControlError, GroupRole, LogIndex, NodeId, Term, runtime,
+    ClusterController, Consistency, ControlError, GroupRole, LogIndex, MemoryController, NodeId,
+    Term, runtime,
 };
 
 use crate::cluster::*;
@@ -215,4 +216,40 @@ async fn a_follower_that_cannot_be_reached_is_removed() {
         cluster.put("k", &n.to_string()).await;
     }
     assert_eq!(cluster.group(leader).metrics().term, term);
+}
+
+/// What an operator at node 1 is answered for steps of which half are wrong, and the members then.
+async fn operate(control: &dyn ClusterController) -> impl PartialEq + std::fmt::Debug {
+    let node = NodeId::new;
+    let answers = [
+        control.init(GROUP, vec![record(1)]).await,
+        control.init(GROUP, vec![record(1), record(2)]).await,
+        control.remove_node(GROUP, node(1)).await,
+        control.change_membership(GROUP, set(&[1, 2])).await,
+        control.add_learner(GROUP, record(2)).await,
+        control.add_learner(GROUP, record(3)).await,
+        control.transfer_leader(GROUP, node(2)).await,
+        control.change_membership(GROUP, set(&[])).await,
+        control.change_membership(GROUP, set(&[1, 2, 3])).await,
+        control.change_membership(GROUP, set(&[1, 2])).await,
+        control.remove_node(GROUP, node(9)).await,
+        control.transfer_leader(GROUP, node(2)).await,
+        control.trigger_snapshot(GROUP).await,
+    ];
+    let metrics = control.metrics(GROUP).await.unwrap();
+    (
+        answers.map(|it| it.map_err(|error| error.kind())),
+        metrics.voters,
+        metrics.learners,
+        metrics.leader,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_controller_in_memory_answers_as_a_real_one() {
+    let mut cluster = Cluster::new(1, patient()).await;
+    cluster.start(2).await;
+    cluster.start(3).await;
+    let in_memory = MemoryController::new(NodeId::new(1));
+    assert_eq!(operate(&in_memory).await, operate(&**cluster.host(1)).await);
 }

@@ -92,6 +92,16 @@ pub trait StateMachine: Send + Sync + 'static {
         requests: Vec<(Vec<aspen_core::Key>, Option<Revision>)>,
     ) -> Vec<Result<ReadReply, StateError>>;
 
+    /// Reads keys at once, if that needs no I/O and succeeds; otherwise [`StateMachine::read`]
+    /// does.
+    fn read_in_memory(
+        &self,
+        _keys: &[aspen_core::Key],
+        _at: Option<Revision>,
+    ) -> Option<ReadReply> {
+        None
+    }
+
     /// Reads a page at the current revision, or at the past revision that the caller resolved.
     async fn scan(
         &self,

@@ -229,6 +229,10 @@ impl StateMachine for SqliteStateMachine {
         replies
     }
 
+    fn read_in_memory(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
+        self.core.head.read().read(keys, at)
+    }
+
     async fn scan(
         &self,
         request: ScanRequest,
@@ -237,6 +241,9 @@ impl StateMachine for SqliteStateMachine {
         let mut tries = 0;
         loop {
             let revision = self.core.head.read().registers.resolve(at)?;
+            if let Ok(page) = self.core.head.read().page(&request, revision) {
+                return Ok(page);
+            }
             let (reply, answer) = oneshot::channel();
             self.pool.send(ReadJob::Page(Box::new(request.clone()), revision, reply)).await?;
             let page = answer.await.map_err(|_| stopped())?;

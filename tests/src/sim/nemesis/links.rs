@@ -39,7 +39,7 @@ fn clients(world: &World) -> Vec<Party> {
     (0..world.cluster.setup.clients).map(Party::Client).collect()
 }
 
-async fn apply(world: &World, lasts: Duration, rules: Vec<Rule>) {
+pub(super) async fn apply(world: &World, lasts: Duration, rules: Vec<Rule>) {
     let fault = world.fault_id();
     world.cluster.network.add_rules(fault, rules);
     world.hold(lasts).await;

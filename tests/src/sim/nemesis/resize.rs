@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use aspen_core::{ControlRequest, ResizeRequest};
+use aspen_core::{ControlRequest, ControlResponse, GroupId, ResizePhase, ResizeRequest};
 use serde::{Deserialize, Serialize};
 
+use super::links;
 use super::operator::ask;
+use crate::sim::network::{Effect, Party, Rule};
 use crate::sim::world::World;
 
 /// How long operators wait before they ask again for what was refused.
@@ -53,6 +55,33 @@ impl Resize {
                 world.hold(lasts).await;
                 resize(world, ResizeRequest::Cancel).await;
             }
+        }
+    }
+}
+
+/// Once a resize follows changes, all that its coordinator sends is held up: another node takes
+/// over, and then the steps of the first arrive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LateCoordinator;
+
+impl LateCoordinator {
+    pub(super) async fn strike(&self, world: &World, lasts: Duration) {
+        let (operator, status) = (world.operator(), ControlRequest::Resize(ResizeRequest::Status));
+        while !world.is_healing() {
+            if let Ok(ControlResponse::Resize(Some(status))) =
+                operator.control(status.clone()).await
+                && status.phase == ResizePhase::Following
+                && let Some(node) = world.cluster.leader(GroupId::META)
+            {
+                let from = Some([Party::Node(node)].into());
+                return links::apply(
+                    world,
+                    lasts,
+                    vec![Rule { from, ..Rule::everywhere(Effect::Hold) }],
+                )
+                .await;
+            }
+            world.hold(Duration::from_millis(20)).await;
         }
     }
 }

@@ -24,6 +24,11 @@ impl Party {
         }
     }
 
+    /// Whether a number is a node's.
+    pub(crate) fn is_node(number: u64) -> bool {
+        number < CLIENTS_FROM
+    }
+
     /// The key that it is known by.
     pub(crate) fn endpoint(self) -> EndpointKey {
         let mut bytes = [0; 32];

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::field::{FieldPath, ID_PATH, element, field_of_json_path};
+use super::member::parse_member;
 use super::{DocumentError, DocumentIndex};
 use crate::index::{Codec, CodecError, NoSuchField};
 use crate::tuple::Element;
@@ -52,12 +54,14 @@ impl DocumentCodec {
 pub(crate) struct Body {
     text: Bytes,
     value: OnceLock<Value>,
+    /// Whether a single member was parsed.
+    is_visited: AtomicBool,
 }
 
 impl Body {
     /// The body of a value.
     pub(crate) fn of(value: Value) -> Self {
-        Self { text: value.to_string().into(), value: value.into() }
+        Self { text: value.to_string().into(), value: value.into(), is_visited: false.into() }
     }
 
     pub(crate) fn text(&self) -> &Bytes {
@@ -66,6 +70,12 @@ impl Body {
 
     pub(crate) fn into_text(self) -> Bytes {
         self.text
+    }
+
+    /// A member, if it is the first that is asked for: for several it pays to parse all at once.
+    fn first_member(&self, name: &str) -> Option<Value> {
+        let is_first = self.value.get().is_none() && !self.is_visited.swap(true, Ordering::Relaxed);
+        is_first.then(|| parse_member(&self.text, name))?
     }
 
     fn value(&self) -> Result<&Value, String> {
@@ -87,7 +97,7 @@ impl Codec for DocumentCodec {
 
     fn decode(&self, text: Bytes) -> Result<Body, CodecError> {
         std::str::from_utf8(&text).map_err(CodecError::new)?;
-        Ok(Body { text, value: OnceLock::new() })
+        Ok(Body { text, value: OnceLock::new(), is_visited: false.into() })
     }
 
     fn field(&self, id: &(String,), body: &Body, path: &str) -> Result<Vec<Element>, NoSuchField> {
@@ -100,6 +110,12 @@ impl Codec for DocumentCodec {
         }
         if path == ID_PATH {
             return Ok(vec![id.0.as_str().into()]);
+        }
+        // A query mostly tests again only the field by whose index it has found the document.
+        if let Some(indexed) = self.paths.get(path)
+            && let Some(member) = indexed.first_name().and_then(|name| body.first_member(name))
+        {
+            return Ok(indexed.values_after(1, &member).into_iter().map(element).collect());
         }
         self.at(body, path, |path, value| path.values(value).into_iter().map(element).collect())
     }

@@ -67,8 +67,21 @@ impl FieldPath {
     /// The values of a document at this path, in its order. Without `[*]` it is exactly one: null
     /// if the field is missing.
     pub fn values<'a>(&self, document: &'a Value) -> Vec<&'a Value> {
-        let mut found = vec![document];
-        for segment in &self.segments {
+        self.values_after(0, document)
+    }
+
+    /// The name that the path begins with.
+    pub(super) fn first_name(&self) -> Option<&str> {
+        match self.segments.first()? {
+            PathSegment::Name(name) => Some(name),
+            PathSegment::Each => None,
+        }
+    }
+
+    /// The values below the one to which so many segments have led.
+    pub(super) fn values_after<'a>(&self, segments: usize, reached: &'a Value) -> Vec<&'a Value> {
+        let mut found = vec![reached];
+        for segment in self.segments.iter().skip(segments) {
             found = match segment {
                 PathSegment::Name(name) => {
                     found.into_iter().filter_map(|value| value.get(name)).collect()

@@ -1,5 +1,9 @@
 //! The head: recent changes in memory, which the log covers and the body does not hold yet.
 
 pub(crate) mod answers;
+pub(super) mod block;
+mod block_cache;
 pub(crate) mod cache;
+pub(super) mod chunk;
 pub(crate) mod layers;
+pub(super) mod memory_reads;

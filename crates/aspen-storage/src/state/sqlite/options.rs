@@ -19,7 +19,8 @@ pub const HEAD_BYTES_DEFAULT: usize = 24 * 1024 * 1024;
 pub struct StateOptions {
     /// Bytes of recent changes in memory before they are flushed; up to twice as many while a flush
     /// runs. More makes a flush cheaper per change, because more changes share a page and a sync;
-    /// less saves memory and leaves less log to replay after a crash.
+    /// less saves memory and leaves less log to replay after a crash. Ranges that were read are
+    /// cached in what the changes leave of three times as many.
     pub head_bytes_max: usize,
     /// The longest that a change waits for a flush, in milliseconds. Longer gathers larger flushes
     /// on a quiet group; shorter leaves less log to replay after a crash.

@@ -3,5 +3,6 @@
 pub(crate) mod changes;
 pub(crate) mod pinned;
 pub(crate) mod pool;
+mod read_ahead;
 pub(crate) mod scan;
 pub(crate) mod view;

@@ -1,6 +1,7 @@
 //! Tests of the SQLite state machine.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod blocks;
 mod concurrency;
 mod crash;
 mod files;

@@ -126,6 +126,7 @@ impl Applier {
             core.note_resize(&self.group);
         }
         let mut head = core.head.write();
+        head.trim_blocks();
         head.registers = Registers::new(&self.group, &self.applied);
         core.leases.feed(&leases);
         self.leases.extend(leases);

@@ -43,12 +43,12 @@ impl HeadAnswers {
         let mut bytes = ReadBytes::default();
         let mut values = Vec::with_capacity(keys.len());
         for (place, key) in keys.iter().enumerate() {
-            let known = head.at(key, revision);
-            if known.is_none() && head.body_revision > Revision::ZERO {
+            let known = head.entry(key, revision);
+            if known.is_none() {
                 self.wanted.push(KeyLookup { key: key.clone(), at: revision, request });
                 self.places.push((request, place));
             }
-            let found = known.and_then(|version| version.to_key_value(key));
+            let found = known.flatten();
             if let Err(error) = found.as_ref().map_or(Ok(()), |entry| bytes.charge(entry)) {
                 self.wanted.truncate(wanted_before);
                 self.places.truncate(wanted_before);

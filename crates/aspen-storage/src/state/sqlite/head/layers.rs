@@ -5,9 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::{
-    ClientId, Key, KeyRange, KeyValue, LeaseId, Revision, ScanOrder, TransactionId, TransactionPart,
+    ClientId, Key, KeyRange, KeyValue, LeaseId, Revision, TransactionId, TransactionPart,
 };
+use bytes::Bytes;
 
+use super::block::Block;
+use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
@@ -22,9 +25,6 @@ const VERSION_OVERHEAD_BYTES: usize = 200;
 /// The memory that an attachment to a lease takes beside its key. Measured roughly.
 const LEASED_OVERHEAD_BYTES: usize = 150;
 
-/// How many keys of the head one step of a scan copies at most.
-const HEAD_CHUNK_KEYS_MAX: usize = 1024;
-
 /// A key's versions since the last flush.
 #[derive(Clone, Debug)]
 pub(crate) struct Chain {
@@ -35,7 +35,7 @@ pub(crate) struct Chain {
 
 impl Chain {
     /// The newest version at or below a revision.
-    fn at(&self, at: Revision) -> Option<&Version> {
+    pub(super) fn at(&self, at: Revision) -> Option<&Version> {
         if self.newest.mod_revision <= at {
             return Some(&self.newest);
         }
@@ -137,7 +137,10 @@ impl Layer {
         self.changes.len()
     }
 
-    fn range(&self, range: &KeyRange) -> std::collections::btree_map::Range<'_, Key, Chain> {
+    pub(super) fn range(
+        &self,
+        range: &KeyRange,
+    ) -> std::collections::btree_map::Range<'_, Key, Chain> {
         self.keys.range::<[u8], _>(range.bounds())
     }
 
@@ -196,6 +199,10 @@ pub(crate) struct Head {
     pub(crate) warm: VersionCache<Version>,
     /// Summaries of newest versions that the body holds.
     pub(crate) summaries: VersionCache<Summary>,
+    /// Ranges of the body that were read lately.
+    pub(crate) blocks: BlockCache,
+    /// What the blocks and the layers may take together, in bytes.
+    shared_bytes_max: usize,
     /// What readers may see: changes above its revision belong to an entry being applied.
     pub(crate) registers: Registers,
     /// The locks of transactions over several shards, as of the registers.
@@ -207,18 +214,6 @@ pub(crate) struct Head {
     pub(crate) body_revision: Revision,
     /// The generation of the database file that is the body.
     pub(crate) generation: u64,
-}
-
-/// A chunk of the head, copied for one step of a scan.
-pub(crate) struct Chunk {
-    /// Keys with a version at the scan's revision, in the scan's order, deletions included.
-    pub(crate) entries: Vec<(Key, Version)>,
-    /// The range after the chunk; `None` when the head has no more.
-    pub(crate) rest: Option<KeyRange>,
-    /// The part of the range that the chunk covers.
-    pub(crate) covers: KeyRange,
-    /// The revision that the view of the body must cover for the two to make one state.
-    pub(crate) body_revision: Revision,
 }
 
 impl Head {
@@ -234,6 +229,8 @@ impl Head {
             frozen: None,
             warm: VersionCache::new(options.warm_bytes_max),
             summaries: VersionCache::new(options.summary_bytes_max),
+            blocks: BlockCache::default(),
+            shared_bytes_max: options.head_bytes_max.saturating_mul(3),
             flushed: registers.applied.clone(),
             body_revision: registers.revision,
             registers,
@@ -254,8 +251,15 @@ impl Head {
 
     /// A key's newest version at or below a revision; `None` when only the body knows.
     pub(crate) fn at(&self, key: &Key, at: Revision) -> Option<&Version> {
-        let recent = self.layers().find_map(|layer| layer.at(key, at));
-        recent.or_else(|| self.warm.get(key).filter(|version| version.mod_revision <= at))
+        self.in_layers(key, at).or_else(|| self.warm_at(key, at))
+    }
+
+    pub(super) fn in_layers(&self, key: &Key, at: Revision) -> Option<&Version> {
+        self.layers().find_map(|layer| layer.at(key, at))
+    }
+
+    pub(super) fn warm_at(&self, key: &Key, at: Revision) -> Option<&Version> {
+        self.warm.get(key).filter(|version| version.mod_revision <= at)
     }
 
     /// A summary of a key's newest version; `None` when only the body knows.
@@ -263,7 +267,12 @@ impl Head {
         let recent = self.layers().find_map(|layer| layer.keys.get(key));
         let recent = recent.map(|chain| Summary::from(&chain.newest));
         let kept = || self.summaries.get(key).copied();
-        recent.or_else(kept).or_else(|| self.warm.get(key).map(Summary::from))
+        // A block does not tell when a key that it lacks was deleted.
+        let in_block = || {
+            let block = self.blocks.get(key.as_bytes(), self.body_revision)?;
+            Some(block.summary(block.search(key.as_bytes()).ok()?))
+        };
+        recent.or_else(kept).or_else(|| self.warm.get(key).map(Summary::from)).or_else(in_block)
     }
 
     /// The keys of a lease, in order, given those that the body names. What the head knows of a key
@@ -285,6 +294,31 @@ impl Head {
     pub(crate) fn absorb(&mut self, keys: &[(&Key, &Chain)]) {
         self.warm.absorb(keys);
         self.summaries.absorb(keys);
+        keys.iter().for_each(|(key, _)| self.blocks.invalidate(key.as_bytes()));
+    }
+
+    /// The bytes of blocks that fit without an eviction.
+    pub(crate) fn block_room_bytes(&self) -> usize {
+        self.shared_bytes_max.saturating_sub(self.bytes() + self.blocks.bytes())
+    }
+
+    /// Evicts the blocks whose memory the layers need.
+    pub(crate) fn trim_blocks(&mut self) {
+        self.blocks.shrink_to(self.shared_bytes_max.saturating_sub(self.bytes()));
+    }
+
+    /// The range around a key from which a block can be read; `None` when it has one, or while the
+    /// body changes.
+    pub(crate) fn block_gap(&self, key: &[u8]) -> Option<KeyRange> {
+        self.frozen.is_none().then(|| self.blocks.gap(key))?
+    }
+
+    /// Caches a block, if the body is still as it was read and no flush is under way.
+    pub(crate) fn keep_block(&mut self, start: Bytes, block: Block) {
+        if self.frozen.is_none() && block.revision == self.body_revision {
+            self.blocks.insert(start, block);
+            self.trim_blocks();
+        }
     }
 
     /// Caches what a reader found in the body at a revision, if it is certainly the newest there:
@@ -313,86 +347,4 @@ impl Head {
     fn layers(&self) -> impl Iterator<Item = &Layer> {
         [&self.active].into_iter().chain(self.frozen.as_ref().map(|frozen| &frozen.layer))
     }
-
-    /// The first chunk of a range at a revision, of at most `keys_max` keys.
-    pub(crate) fn chunk(
-        &self,
-        range: &KeyRange,
-        order: ScanOrder,
-        at: Revision,
-        keys_max: usize,
-    ) -> Chunk {
-        let keys_max = keys_max.clamp(1, HEAD_CHUNK_KEYS_MAX);
-        let nothing = Layer::default();
-        let frozen = self.frozen.as_ref().map_or(&nothing, |frozen| &frozen.layer);
-        let (active, frozen) = (self.active.range(range), frozen.range(range));
-        let mut entries = Vec::new();
-        let last = match order {
-            ScanOrder::Forward => {
-                take(merge(active, frozen, |a, b| a < b), at, keys_max, &mut entries)
-            }
-            ScanOrder::Reverse => {
-                let merged = merge(active.rev(), frozen.rev(), |a, b| a > b);
-                take(merged, at, keys_max, &mut entries)
-            }
-        };
-        let (covers, rest) = split(range, order, last);
-        Chunk { entries, rest, covers, body_revision: self.body_revision }
-    }
-}
-
-/// Collects keys until there are enough; returns the last one if it stopped early.
-fn take<'a>(
-    merged: impl Iterator<Item = (&'a Key, Option<&'a Chain>, Option<&'a Chain>)>,
-    at: Revision,
-    keys_max: usize,
-    entries: &mut Vec<(Key, Version)>,
-) -> Option<Key> {
-    let mut seen = 0;
-    for (key, active, frozen) in merged {
-        let version = active.and_then(|chain| chain.at(at));
-        let version = version.or_else(|| frozen.and_then(|chain| chain.at(at)));
-        entries.extend(version.map(|version| (key.clone(), version.clone())));
-        seen += 1;
-        if seen == keys_max {
-            return Some(key.clone());
-        }
-    }
-    None
-}
-
-/// Splits a range behind `last` in the scan's order.
-fn split(range: &KeyRange, order: ScanOrder, last: Option<Key>) -> (KeyRange, Option<KeyRange>) {
-    let Some(last) = last else { return (range.clone(), None) };
-    let (mut covers, mut rest) = (range.clone(), range.clone());
-    match order {
-        ScanOrder::Forward => {
-            rest.start = last.successor();
-            covers.end = Some(last.successor());
-        }
-        ScanOrder::Reverse => {
-            covers.start = last.clone().into_bytes();
-            rest.end = Some(last.into_bytes());
-        }
-    }
-    (covers, Some(rest))
-}
-
-/// Merges two layers key by key; `before` is the order of both.
-fn merge<'a>(
-    active: impl Iterator<Item = (&'a Key, &'a Chain)>,
-    frozen: impl Iterator<Item = (&'a Key, &'a Chain)>,
-    before: impl Fn(&Key, &Key) -> bool,
-) -> impl Iterator<Item = (&'a Key, Option<&'a Chain>, Option<&'a Chain>)> {
-    let (mut active, mut frozen) = (active.peekable(), frozen.peekable());
-    std::iter::from_fn(move || {
-        let (takes_active, takes_frozen) = match (active.peek(), frozen.peek()) {
-            (Some((a, _)), Some((b, _))) => (!before(b, a), !before(a, b)),
-            (a, b) => (a.is_some(), b.is_some()),
-        };
-        let a = if takes_active { active.next() } else { None };
-        let b = if takes_frozen { frozen.next() } else { None };
-        let key = a.or(b)?.0;
-        Some((key, a.map(|(_, chain)| chain), b.map(|(_, chain)| chain)))
-    })
 }

@@ -7,6 +7,7 @@ use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 use super::changes::read_changes;
+use super::read_ahead;
 use super::scan::{LazyView, ScanSpec, count, scan};
 use super::view::BodyView;
 use crate::state::sqlite::body::schema::{self, Role};
@@ -119,7 +120,12 @@ impl Reader {
             let body_revision = core.head.read().body_revision;
             let view = view.covering(body_revision)?;
             for job in &jobs[answers.len()..] {
-                answers.push(read_keys(view, job));
+                let found = read_keys(view, job);
+                for (wanted, _) in job.wanted.iter().zip(&found).filter(|(_, it)| fits_a_block(it))
+                {
+                    read_ahead::around_key(&core.head, view, wanted.key.as_bytes(), wanted.at)?;
+                }
+                answers.push(found);
             }
             Ok(())
         });
@@ -165,6 +171,11 @@ impl Reader {
 
 type KeyResult = Result<Option<KeyValue>, StateError>;
 
+/// Keys that are absent are mostly about to be written, which would remove the block.
+fn fits_a_block(found: &KeyResult) -> bool {
+    matches!(found, Ok(Some(entry)) if entry.len_bytes() <= schema::INLINE_BYTES_MAX)
+}
+
 /// Looks up the keys of a job. Once a request has failed, usually at its byte limit, its remaining
 /// keys fail without a lookup.
 fn read_keys(view: &mut BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
@@ -195,6 +206,9 @@ fn read_page(
     request: &ScanRequest,
     at: Revision,
 ) -> Result<ScanPage, StateError> {
+    if let Some(page) = read_ahead::page(&core.head, view, request, at)? {
+        return Ok(page);
+    }
     let mut page = PageBuilder::new(request);
     let spec = ScanSpec {
         range: request.remaining_range(),

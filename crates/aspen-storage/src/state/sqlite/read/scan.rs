@@ -5,7 +5,8 @@ use parking_lot::RwLock;
 use rusqlite::Connection;
 
 use super::view::{BodyView, stored_key};
-use crate::state::sqlite::head::layers::{Chunk, Head};
+use crate::state::sqlite::head::chunk::Chunk;
+use crate::state::sqlite::head::layers::Head;
 use crate::state::{StateError, Version};
 
 /// A view that is begun when it is needed, and begun again after a flush has moved changes from the

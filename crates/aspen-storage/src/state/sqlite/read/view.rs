@@ -249,7 +249,7 @@ impl<'c> BodyView<'c> {
     }
 }
 
-fn range_sql(range: &KeyRange, order: ScanOrder, with_values: bool) -> String {
+pub(super) fn range_sql(range: &KeyRange, order: ScanOrder, with_values: bool) -> String {
     let columns = if with_values { COLUMNS } else { COLUMNS_BARE };
     let end = if range.end.is_some() { " AND key < ?" } else { "" };
     let order = match order {

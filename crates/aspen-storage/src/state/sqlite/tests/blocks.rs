@@ -1,0 +1,64 @@
+//! Tests of the cache of ranges.
+
+use aspen_core::{Key, KeyRange, ScanRequest};
+
+use super::support::{
+    GROUP, Work, apply_model, compare, entry, key, options, put, some_revision, transaction,
+};
+use crate::state::sqlite::{SqliteStateMachine, StateOptions};
+use crate::state::{MemoryTables, StateMachine};
+
+/// Without the cache of single keys, which would answer in the blocks' place.
+fn open(dir: &tempfile::TempDir) -> std::sync::Arc<SqliteStateMachine> {
+    let options = StateOptions { warm_bytes_max: 0, summary_bytes_max: 0, ..options() };
+    SqliteStateMachine::open(dir.path(), GROUP, options).unwrap()
+}
+
+#[tokio::test]
+async fn blocks_below_any_changes_answer_as_the_model() {
+    let mut from_blocks = 0;
+    for seed in 0..6 {
+        let dir = tempfile::tempdir().unwrap();
+        let (machine, mut model, mut work) =
+            (open(&dir), MemoryTables::default(), Work::new(seed, 400));
+        for step in 0..200 {
+            let entry = work.entry(machine.revision());
+            let replies = apply_model(&mut model, &entry);
+            assert_eq!(machine.apply(vec![entry]).await.unwrap(), [replies]);
+            if step % 7 == 0 {
+                machine.flush().await.unwrap();
+            }
+            let at = some_revision(&model, &mut work).filter(|_| step % 3 == 0);
+            compare(&machine, &model, &mut work, at).await;
+            let request = ScanRequest::new(work.range());
+            let page = machine.core.head.read().page(&request, machine.revision());
+            if let Ok(page) = page {
+                assert_eq!(page, model.scan(&request, None).unwrap());
+                from_blocks += 1;
+            }
+        }
+    }
+    assert!(from_blocks > 50, "{from_blocks}");
+}
+
+#[tokio::test]
+async fn neighbours_are_read_ahead_within_a_bound() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(&dir);
+    let puts = (0..5_000).map(|number| put(number, &"v".repeat(200))).collect();
+    machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
+    machine.flush().await.unwrap();
+    let neighbours: Vec<Key> = (90..110).map(key).collect();
+    assert_eq!(machine.read_in_memory(&neighbours, None), None);
+    machine.read(vec![(vec![key(100)], None)]).await;
+    assert_eq!(
+        machine.read_in_memory(&neighbours, None).unwrap().values.iter().flatten().count(),
+        20
+    );
+    for first in (0..5_000).step_by(100) {
+        let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
+        assert_eq!(machine.scan(ScanRequest::new(range), None).await.unwrap().entries.len(), 100);
+        assert!(machine.core.head.read().blocks.bytes() <= 3 * options().head_bytes_max);
+    }
+    assert_eq!(machine.read_in_memory(&neighbours, None), None);
+}

@@ -1,0 +1,39 @@
+# Three nodes that find each other. docs/installation.md has the commands.
+name: aspen
+
+x-node: &node
+  build:
+    context: ..
+    dockerfile: packaging/Dockerfile
+  environment:
+    ASPEN_COOKIE: ${ASPEN_COOKIE:?set it to a random text, or write it into packaging/.env}
+    ASPEN_DISCOVER: lan
+    ASPEN_OPS_LISTEN: 0.0.0.0:9800
+    ASPEN_OPS_PUBLIC: "true"
+  healthcheck:
+    test: [CMD, aspen, --ticket-file, /data/node/ticket, node, list]
+    interval: 15s
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  restart: unless-stopped
+  stop_grace_period: 45s
+
+services:
+  node1:
+    <<: *node
+    command: [--id=1, --bootstrap]
+    volumes: ["node1:/data"]
+  node2:
+    <<: *node
+    command: [--id=2]
+    volumes: ["node2:/data"]
+  node3:
+    <<: *node
+    command: [--id=3]
+    volumes: ["node3:/data"]
+
+volumes:
+  node1:
+  node2:
+  node3:

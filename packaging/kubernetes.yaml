@@ -1,0 +1,150 @@
+# Three nodes, for Kubernetes 1.28 or later. docs/installation.md has the commands.
+
+# Gets the keys `cookie` and, once the first node serves, `ticket`.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: aspen
+type: Opaque
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: aspen
+spec:
+  serviceName: aspen
+  replicas: 3
+  # The ordinal of a pod is the id of its node.
+  ordinals:
+    start: 1
+  # After a restart of all, none is ready before a majority runs.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app: aspen}
+  template:
+    metadata:
+      labels: {app: aspen}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 45
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app: aspen}
+      containers:
+        - name: node
+          image: aspen
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -ec
+            - |
+              id=${POD##*-}
+              address=$(getent ahostsv4 "$POD-peer" | head -n 1 | cut -d ' ' -f 1)
+              origin=--join-file=/secrets/ticket
+              if [ "$id" = 1 ] && [ ! -e /secrets/ticket ]; then origin=--bootstrap; fi
+              exec aspen-node --id "$id" --advertise "$address:7400" "$origin"
+          env:
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: ASPEN_COOKIE_FILE, value: /secrets/cookie}
+            - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
+            - {name: ASPEN_OPS_PUBLIC, value: "true"}
+          ports:
+            - {name: quic, containerPort: 7400, protocol: UDP}
+            - {name: ops, containerPort: 9800}
+          startupProbe:
+            tcpSocket: {port: ops}
+            periodSeconds: 5
+            failureThreshold: 720
+          # Not /health: a restart does not help a group that has no leader.
+          livenessProbe:
+            httpGet: {path: /metrics, port: ops}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /ready, port: ops}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 500m, memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: secrets
+          secret: {secretName: aspen}
+        - name: tmp
+          emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: aspen
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: aspen}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: aspen
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: aspen}
+  ports:
+    - {name: ops, port: 9800}
+---
+# A service for each node gives it an address that outlives its pod, so that tickets stay valid.
+apiVersion: v1
+kind: Service
+metadata:
+  name: aspen-1-peer
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: aspen-1}
+  ports:
+    - {name: quic, port: 7400, protocol: UDP}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: aspen-2-peer
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: aspen-2}
+  ports:
+    - {name: quic, port: 7400, protocol: UDP}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: aspen-3-peer
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: aspen-3}
+  ports:
+    - {name: quic, port: 7400, protocol: UDP}
