@@ -6,13 +6,13 @@ mod tests;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+#[cfg(not(madsim))]
+use aspen_core::DurationCounts;
 use aspen_core::runtime::Instant;
 use aspen_core::{
-    ClientRequest, ClientResponse, DurationHistogram, ErrorKind, ReadError, Rejection, Reply,
-    SqlError, Validation, WatchPollError, WriteError, WriteFailure,
+    ClientRequest, ClientResponse, DurationHistogram, ErrorKind, LatencyCounts, ReadError,
+    Rejection, Reply, SqlError, Validation, WatchPollError, WriteError, WriteFailure,
 };
-#[cfg(not(madsim))]
-use aspen_core::{DurationCounts, LatencyCounts};
 
 /// The kinds of requests, as labels.
 const REQUESTS: [&str; 9] =
