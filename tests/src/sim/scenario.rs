@@ -9,7 +9,7 @@ use aspen_raft::RaftOptions;
 use super::cluster::Crash;
 use super::nemesis::{
     ChangeOfMind, CrashOne, Direction, DiskSlow, Event, Fault, Isolate, LateCoordinator, Resize,
-    Schedule, Split, Target, Which,
+    Schedule, Split, SyncFailure, Target, Which,
 };
 use super::network::Latency;
 use super::run::Plan;
@@ -30,6 +30,9 @@ pub enum Scenario {
     /// Followers that forget in a restart what they promised a leader elect another one while the
     /// first still answers by its lease.
     ForgottenLease,
+    /// After a failed sync, a restarted node reads from the page cache what is not on the disk, and
+    /// builds on it until the power fails.
+    FailedSync,
     /// A write is applied, its answer is lost, and its keys move: the new owner does not know the
     /// session, and would apply the retry again.
     RetryAfterMove,
@@ -39,11 +42,12 @@ pub enum Scenario {
 
 impl Scenario {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::LeaderRestore,
         Self::ApplyAheadOfLog,
         Self::AnswerAheadOfLog,
         Self::ForgottenLease,
+        Self::FailedSync,
         Self::RetryAfterMove,
         Self::LateCoordinator,
     ];
@@ -55,6 +59,7 @@ impl Scenario {
             Self::ApplyAheadOfLog => "apply-ahead-of-log",
             Self::AnswerAheadOfLog => "answer-ahead-of-log",
             Self::ForgottenLease => "no-silence",
+            Self::FailedSync => "trust-what-is-read-back",
             Self::RetryAfterMove => "retry-sent-on",
             Self::LateCoordinator => "old-coordinator-obeyed",
         }
@@ -73,7 +78,7 @@ impl Scenario {
     /// How often it repeats itself, in milliseconds.
     fn round_ms(self) -> u64 {
         match self {
-            Self::LeaderRestore | Self::ApplyAheadOfLog => 3_000,
+            Self::LeaderRestore | Self::ApplyAheadOfLog | Self::FailedSync => 3_000,
             Self::AnswerAheadOfLog => 5_000,
             Self::ForgottenLease | Self::RetryAfterMove | Self::LateCoordinator => 6_000,
         }
@@ -85,6 +90,8 @@ impl Scenario {
             Self::RetryAfterMove | Self::LateCoordinator => {
                 Setup { client: ClientOptions::default(), ..Self::calm(seed, "counter") }
             }
+            // Long entries fill pages of the log, which later ones do not write again.
+            Self::FailedSync => Setup { clients: 12, ..Self::calm(seed, "counter") },
             _ => Self::calm(seed, "register"),
         }
     }
@@ -133,7 +140,12 @@ impl Scenario {
         let resize = event(0, 1_000, Fault::Resize(Resize { shards, then: ChangeOfMind::None }));
         let no_answers =
             Split { nodes: u64::MAX, clients: 0, to_minority: None, direction: Direction::Forth };
+        let fail = |target| Fault::SyncFailure(SyncFailure { target, in_files: false, syncs: 0 });
+        let follower = |number| Target::Other(Which::Shard(0), number);
         match self {
+            Self::FailedSync => {
+                [leader, follower(0), follower(1)].map(|it| event(0, 1_600, fail(it))).into()
+            }
             Self::RetryAfterMove => vec![resize, event(50, 4_000, Fault::Split(no_answers))],
             Self::LateCoordinator => {
                 vec![resize, event(0, 3_500, Fault::LateCoordinator(LateCoordinator))]
@@ -148,12 +160,12 @@ impl Scenario {
             Self::AnswerAheadOfLog => vec![
                 event(0, 3_200, slow(1_500, 2_500)),
                 event(200, 1_900, alone),
-                event(2_600, 50, crash(Target::Other(Which::Shard(0), 0), Crash::PowerFailed)),
+                event(2_600, 50, crash(follower(0), Crash::PowerFailed)),
             ],
             Self::ForgottenLease => vec![
                 event(0, 2_500, split),
-                event(20, 1, crash(Target::Other(Which::Shard(0), 0), Crash::Killed)),
-                event(20, 1, crash(Target::Other(Which::Shard(0), 1), Crash::Killed)),
+                event(20, 1, crash(follower(0), Crash::Killed)),
+                event(20, 1, crash(follower(1), Crash::Killed)),
             ],
         }
     }

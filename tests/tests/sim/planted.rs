@@ -25,11 +25,6 @@ fn slow_an_acknowledgement_before_the_sync_is_found() {
 }
 
 #[test]
-fn slow_a_log_that_is_believed_after_a_failed_sync_is_found() {
-    is_found("trust-what-is-read-back", "counter", 100);
-}
-
-#[test]
 fn slow_a_vote_that_is_not_kept_is_found() {
     is_found("vote-not-persisted", "all", 20);
 }

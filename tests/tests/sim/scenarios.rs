@@ -36,6 +36,11 @@ fn slow_a_lease_outlives_the_restart_of_its_followers() {
 }
 
 #[test]
+fn slow_a_log_is_not_believed_after_a_failed_sync() {
+    judge(Scenario::FailedSync);
+}
+
+#[test]
 fn slow_a_retry_is_not_applied_again_by_the_next_owner() {
     judge(Scenario::RetryAfterMove);
 }
