@@ -21,7 +21,10 @@ pub struct Packer {
 impl Packer {
     /// A packer whose bytes begin with a prefix.
     pub(crate) fn after(prefix: &[u8]) -> Self {
-        Self { bytes: prefix.to_vec(), ..Self::default() }
+        // Room for a usual tuple, so that most keys take one allocation.
+        let mut bytes = Vec::with_capacity(prefix.len() + 24);
+        bytes.extend_from_slice(prefix);
+        Self { bytes, ..Self::default() }
     }
 
     /// Appends null.

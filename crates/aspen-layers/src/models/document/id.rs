@@ -23,7 +23,21 @@ impl DocumentId {
     /// # Errors
     /// [`DocumentError::InvalidId`] when it is empty, too long or contains a control character.
     pub fn new(text: impl Into<String>) -> Result<Self, DocumentError> {
-        let text = text.into();
+        Self::checked(text.into()).map_err(|(_, problem)| DocumentError::InvalidId { problem })
+    }
+
+    /// The id of a stored record.
+    pub(crate) fn stored(text: String) -> Result<Self, DocumentError> {
+        Self::checked(text).map_err(|(text, problem)| {
+            DocumentError::corrupt(
+                format!("document {text:?}"),
+                DocumentError::InvalidId { problem },
+            )
+        })
+    }
+
+    /// The id, or the text and its problem.
+    fn checked(text: String) -> Result<Self, (String, String)> {
         let problem = match text.len() {
             0 => "it is empty".to_owned(),
             len if len > DOCUMENT_ID_BYTES_MAX => format!(
@@ -33,7 +47,7 @@ impl DocumentId {
             _ if text.chars().any(char::is_control) => "it holds a control character".to_owned(),
             _ => return Ok(Self(text)),
         };
-        Err(DocumentError::InvalidId { problem })
+        Err((text, problem))
     }
 
     /// A new id that sorts after those generated in earlier milliseconds, by this process's wall

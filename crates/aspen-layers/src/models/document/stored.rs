@@ -22,10 +22,7 @@ impl Document {
 
     /// The document of a record, given its key and body.
     pub(crate) fn read(id: String, body: Body) -> Result<Self, DocumentError> {
-        match DocumentId::new(id.as_str()) {
-            Ok(id) => Ok(Self::of(id, body)),
-            Err(error) => Err(DocumentError::corrupt(format!("document {id:?}"), error)),
-        }
+        Ok(Self::of(DocumentId::stored(id)?, body))
     }
 
     /// Its id.

@@ -289,7 +289,8 @@ impl<C: Codec> LookUp<C> {
             }
             found => found?,
         };
-        let (mut found, mut rows, mut bytes) = (keys.into_iter().zip(found), Vec::new(), 0);
+        let mut rows = Vec::with_capacity(keys.len());
+        let (mut found, mut bytes) = (keys.into_iter().zip(found), 0);
         for _ in 0..self.count {
             let Some(candidate) = self.pending.pop_front() else { break };
             let (read, row) = self.execution.row_of_record(candidate, &mut found).await?;

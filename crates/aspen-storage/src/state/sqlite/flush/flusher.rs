@@ -268,7 +268,11 @@ fn keep_warm(core: &StateCore, frozen: &FrozenLayer) {
     let keys: Vec<_> = frozen.layer.keys.iter().collect();
     for batch in keys.chunks(WARM_BATCH_KEYS) {
         let mut head = core.head.write();
-        head.absorb(batch);
+        match frozen.layer.changes() {
+            // Keys that a restore or a resize has loaded are no likelier to be read than others.
+            0 => head.invalidate(batch),
+            _ => head.absorb(batch),
+        }
         RwLockWriteGuard::unlock_fair(head);
     }
 }

@@ -50,7 +50,8 @@ impl CacheEntry for Summary {
 /// once takes milliseconds, for which the lock would be held.
 ///
 /// An entry is of the newest version of its key in the body, or is shadowed by a newer one in the
-/// head. The flush thread keeps it so: before the head lets a layer go, its versions are here.
+/// head. The flush thread keeps it so: before the head lets a layer go, its versions are here,
+/// or its keys are not.
 #[derive(Debug)]
 pub(crate) struct VersionCache<K> {
     young: Map<K>,
@@ -73,11 +74,8 @@ impl<K: CacheEntry> VersionCache<K> {
 
     /// Adds the entry of a key's newest version.
     pub(crate) fn insert(&mut self, key: Key, kept: K) {
-        let key_bytes = key.as_bytes().len();
-        let bytes = kept.entry_bytes(key_bytes);
-        if let Some(replaced) = self.young.remove(&key) {
-            self.young_bytes -= replaced.entry_bytes(key_bytes);
-        }
+        let bytes = kept.entry_bytes(key.as_bytes().len());
+        self.remove_young(&key);
         if bytes > self.bytes_max / 2 {
             // Too long to keep; an older version must not stay in its place.
             self.old.remove(&key);
@@ -89,6 +87,17 @@ impl<K: CacheEntry> VersionCache<K> {
         self.free_evicted();
         self.young.insert(key, kept);
         self.young_bytes += bytes;
+    }
+
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.remove_young(key);
+        self.old.remove(key);
+    }
+
+    fn remove_young(&mut self, key: &Key) {
+        if let Some(removed) = self.young.remove(key) {
+            self.young_bytes -= removed.entry_bytes(key.as_bytes().len());
+        }
     }
 
     /// The next generation will be as large as this one, so it is allocated at that size.

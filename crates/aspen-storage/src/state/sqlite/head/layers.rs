@@ -297,6 +297,15 @@ impl Head {
         keys.iter().for_each(|(key, _)| self.blocks.invalidate(key.as_bytes()));
     }
 
+    /// Drops what is cached of some keys of a layer that has reached the body.
+    pub(crate) fn invalidate(&mut self, keys: &[(&Key, &Chain)]) {
+        for (key, _) in keys {
+            self.warm.remove(key);
+            self.summaries.remove(key);
+            self.blocks.invalidate(key.as_bytes());
+        }
+    }
+
     /// The bytes of blocks that fit without an eviction.
     pub(crate) fn block_room_bytes(&self) -> usize {
         self.shared_bytes_max.saturating_sub(self.bytes() + self.blocks.bytes())
