@@ -82,7 +82,11 @@ fn summary(status: &ResizeStatus) -> String {
     let shards = if *to == 1 { "shard" } else { "shards" };
     let took_ms = status.ended_ms.unwrap_or(*begun_ms).saturating_sub(*begun_ms);
     let took = humantime::format_duration(Duration::from_secs(took_ms.div_ceil(1_000)));
-    format!("the store has {to} {shards}: copied {keys} keys ({}) in {took}", HumanBytes(*bytes))
+    let plural = if *keys == 1 { "" } else { "s" };
+    format!(
+        "the store has {to} {shards}: copied {keys} key{plural} ({}) in {took}",
+        HumanBytes(*bytes)
+    )
 }
 
 /// Waits until a change has ended, and shows how far it is.
