@@ -19,8 +19,8 @@ use crate::node::rate_limit::TicketBudget;
 use crate::propagation;
 use crate::protocol::{ClientMessage, TracedCall};
 
-/// A message of responses is sent once it has this many bytes: the client decodes one while the next
-/// is on its way, and each stays in the processor's cache while it is copied and encrypted.
+/// A message of responses is sent once it has this many bytes: the client decodes one while the
+/// next is on its way, and each stays in the processor's cache while it is copied and encrypted.
 const RESPONSE_BYTES_TARGET: usize = 128 * 1024;
 
 const _: () = assert!(RESPONSE_BYTES_TARGET < MESSAGE_BYTES_MAX);
