@@ -240,7 +240,13 @@ fn the_printed_configuration_gives_itself_again_without_the_cookie() {
 #[test]
 fn every_setting_documents_itself_and_its_kind_fits() {
     // What is not set has no kind.
-    let config = Config { shards: Some(1), replication: Some(3), ..Config::default() };
+    let config = Config {
+        shards: Some(1),
+        replication: Some(3),
+        ticket_operations_per_s_max: Some(1),
+        ticket_bytes_per_s_max: Some(1),
+        ..Config::default()
+    };
     let table = toml::Table::try_from(config).unwrap();
     for setting in SETTINGS {
         assert!(!setting.doc.trim().is_empty(), "{}", setting.name);
