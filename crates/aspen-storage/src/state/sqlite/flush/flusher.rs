@@ -88,7 +88,7 @@ impl Flusher {
     fn run(&mut self, core: &StateCore, job: FlushJob) {
         // The caller may have gone, so results of sending do not matter.
         match job {
-            FlushJob::Frozen => self.report(core, |it| it.flush_full(core)),
+            FlushJob::Frozen => self.report(core, |it| it.flush_frozen(core)),
             FlushJob::Due => self.report(core, |it| it.flush_all(core)),
             FlushJob::Barrier(reply) => {
                 let mut result = Ok(AppliedState::default());
@@ -128,33 +128,22 @@ impl Flusher {
         core.announce(result.is_err());
     }
 
-    /// Flushes the frozen layer, and further ones as long as the head fills faster.
-    fn flush_full(&mut self, core: &StateCore) -> Result<(), StateError> {
-        while let Some(frozen) = core.frozen() {
-            self.flush(core, frozen)?;
-            let mut applier = core.applier.lock();
-            let mut head = core.head.write();
-            if head.active.bytes() >= core.options.head_bytes_max {
-                applier.freeze(&mut head);
-            }
-        }
-        Ok(())
+    /// Flushes the frozen layer and no further one: a head that fills faster than it is flushed
+    /// would keep barriers and checkpoints waiting for ever.
+    fn flush_frozen(&mut self, core: &StateCore) -> Result<(), StateError> {
+        core.frozen().map_or(Ok(()), |frozen| self.flush(core, frozen))
     }
 
     /// Flushes everything applied so far.
     fn flush_all(&mut self, core: &StateCore) -> Result<(), StateError> {
-        if let Some(frozen) = core.frozen() {
-            self.flush(core, frozen)?;
-        }
-        let rest = {
+        self.flush_frozen(core)?;
+        {
             let mut applier = core.applier.lock();
             applier.check_running()?;
-            applier.freeze(&mut core.head.write())
-        };
-        match rest {
-            Some(frozen) => self.flush(core, frozen),
-            None => Ok(()),
+            // Does nothing if the apply thread has frozen the rest meanwhile.
+            applier.freeze(&mut core.head.write());
         }
+        self.flush_frozen(core)
     }
 
     /// Writes one frozen layer and releases it. After a failure it is kept for the next try.

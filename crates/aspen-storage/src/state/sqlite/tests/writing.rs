@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use aspen_core::{Revision, Value};
 use rusqlite::Connection;
 
-use super::support::{GROUP, key, options, position};
+use super::support::{GROUP, entry, key, open, options, position, put, transaction};
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::flush::write::write_frozen;
 use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
 use crate::state::sqlite::read::view::BodyView;
 use crate::state::sqlite::snapshot::install::finish;
-use crate::state::{AppliedState, Live, StateError};
+use crate::state::{AppliedState, Live, StateError, StateMachine};
 
 fn frozen(keys: u32) -> FrozenLayer {
     let mut layer = Layer::default();
@@ -69,4 +69,28 @@ fn a_layer_written_twice_is_written_once() {
     let mut view = BodyView::begin(&connection).unwrap();
     assert_eq!(view.at(key(3).as_bytes(), Revision::ZERO).unwrap(), None);
     assert!(view.at(key(3).as_bytes(), Revision::new(1)).unwrap().is_some());
+}
+
+/// The log is purged only after such a flush, so it would grow for as long as the writes go on.
+#[tokio::test]
+async fn a_flush_on_request_ends_while_the_head_fills_faster_than_it_is_flushed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (machine, value) = (open(dir.path()), "v".repeat(options().head_bytes_max));
+    let write = async {
+        for index in 1..=500 {
+            let entry = entry(index, vec![transaction(vec![put(0, &value)])]);
+            machine.apply(vec![entry]).await.unwrap();
+        }
+    };
+    let flush = async {
+        for _ in 0..10 {
+            machine.revisions().changed().await.unwrap();
+            let applied = machine.applied().position.unwrap().index;
+            assert!(machine.flush().await.unwrap().position.unwrap().index >= applied);
+        }
+    };
+    tokio::select! {
+        () = write => panic!("the flushes have waited for the end of the writes"),
+        () = flush => {}
+    }
 }
