@@ -1,14 +1,14 @@
 //! The transaction that moves a frozen layer into the body.
 
 use aspen_core::{Key, Revision};
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::Connection;
 
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::key_state::{COLUMNS, RowWriter, StoredVersion};
 use crate::state::sqlite::body::lease_rows::store_leases;
 use crate::state::sqlite::body::part_rows::store_parts;
 use crate::state::sqlite::body::registers::{Registers, store_sessions};
-use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::body::sql::{blob_of, from_sql};
 use crate::state::sqlite::body::transaction_rows::store_transactions;
 use crate::state::sqlite::head::layers::{Chain, FrozenLayer};
 use crate::state::{StateError, Version};
@@ -84,6 +84,8 @@ struct LayerWriter<'a> {
     /// sorts out what lies between the two.
     floor: Revision,
     undo: Vec<Undo<'a>>,
+    /// The body has no row between the last key looked up and this one; `None` for the end.
+    gap_end: Option<Vec<u8>>,
 }
 
 impl<'a> LayerWriter<'a> {
@@ -95,23 +97,39 @@ impl<'a> LayerWriter<'a> {
         let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
         Ok(Self {
             rows: RowWriter::new(connection)?,
-            select: prepare(&format!("SELECT {COLUMNS} FROM current WHERE key = ?"))?,
+            select: prepare(&format!(
+                "SELECT key, {COLUMNS} FROM current WHERE key >= ? ORDER BY key"
+            ))?,
             delete: prepare("DELETE FROM current WHERE key = ?")?,
             known,
             floor,
             undo: Vec::new(),
+            gap_end: Some(Vec::new()),
         })
     }
 
-    /// A key's row in the body.
+    /// A key's row in the body. Keys come in ascending order, so one lookup serves a run of new
+    /// ones.
     fn stored(&mut self, key: &Key) -> Result<Option<StoredVersion>, StateError> {
-        if let Some(stored) =
-            (self.known)(key).and_then(|version| StoredVersion::inline(key, version))
-        {
-            return Ok(Some(stored));
+        if self.gap_end.as_ref().is_none_or(|end| key.as_bytes() < &end[..]) {
+            return Ok(None);
         }
-        let row = self.select.query_row([key.as_bytes()], |row| StoredVersion::from_row(row, 0));
-        row.optional().map_err(from_sql)
+        match (self.known)(key).and_then(|version| StoredVersion::inline(key, version)) {
+            Some(stored) => Ok(Some(stored)),
+            None => self.look_up(key.as_bytes()),
+        }
+    }
+
+    fn look_up(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
+        let mut rows = self.select.query([key]).map_err(from_sql)?;
+        self.gap_end = match rows.next().map_err(from_sql)? {
+            Some(row) if blob_of(row, 0)? == key => {
+                return StoredVersion::from_row(row, 1).map(Some).map_err(from_sql);
+            }
+            Some(next) => Some(blob_of(next, 0)?.to_vec()),
+            None => None,
+        };
+        Ok(None)
     }
 
     /// Writes a key's newest version, and collects the undo rows of its changes above the floor.
