@@ -116,7 +116,7 @@ pub trait Tables {
     ) -> Result<(), StateError>;
 
     /// Puts versions in place of everything that is known of their keys; a deletion removes the
-    /// key. They are no changes: `apply` makes a revision above all of them the horizon.
+    /// key. They are no changes: `apply` makes the next revision, above all of them, the horizon.
     fn load(&mut self, versions: Vec<(Key, Version)>) -> Result<(), StateError>;
 
     /// Removes what only revisions below `horizon` that are not pinned need: versions superseded at

@@ -5,6 +5,7 @@ mod blocks;
 mod concurrency;
 mod crash;
 mod files;
+mod loads;
 mod model;
 mod pins;
 mod query;

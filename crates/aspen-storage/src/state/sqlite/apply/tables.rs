@@ -168,7 +168,7 @@ impl Tables for HeadTables<'_> {
     }
 
     fn load(&mut self, versions: Vec<(Key, Version)>) -> Result<(), StateError> {
-        self.head.write().active.load(versions);
+        self.head.write().load(self.group.revision.next(), versions);
         Ok(())
     }
 

@@ -14,8 +14,8 @@ use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
-    AppliedState, LeaseTerms, Live, LockTable, Session, StateOptions, Summary, TransactionState,
-    Version,
+    AppliedState, LeaseTerms, Live, LockTable, Session, StateError, StateOptions, Summary,
+    TransactionState, Version,
 };
 
 /// The memory that a version takes beside its bytes: nodes, counters, allocations. Measured
@@ -91,7 +91,7 @@ impl Layer {
 
     /// Puts versions in place of the known ones of their keys. They are no changes: the horizon is
     /// above them.
-    pub(crate) fn load(&mut self, versions: Vec<(Key, Version)>) {
+    fn load(&mut self, versions: Vec<(Key, Version)>) {
         for (key, newest) in versions {
             let value_bytes = newest.live.as_ref().map_or(0, |live| live.value.len());
             self.bytes += key.as_bytes().len() + value_bytes + VERSION_OVERHEAD_BYTES;
@@ -212,6 +212,8 @@ pub(crate) struct Head {
     /// The revision up to which the body holds everything. A read transaction begun before it was
     /// reached misses changes that the head no longer has.
     pub(crate) body_revision: Revision,
+    /// The revision of the last load. Its keys pass for older, so no earlier state can be read.
+    loaded: Revision,
     /// The generation of the database file that is the body.
     pub(crate) generation: u64,
 }
@@ -233,9 +235,26 @@ impl Head {
             shared_bytes_max: options.head_bytes_max.saturating_mul(3),
             flushed: registers.applied.clone(),
             body_revision: registers.revision,
+            loaded: Revision::ZERO,
             registers,
             locks,
             generation,
+        }
+    }
+
+    /// Puts the keys of a load in place. No revision hides them from readers, so the load's own
+    /// revision and horizon are shown with them.
+    pub(crate) fn load(&mut self, revision: Revision, versions: Vec<(Key, Version)>) {
+        self.active.load(versions);
+        (self.registers.revision, self.registers.horizon) = (revision, revision);
+        self.loaded = revision;
+    }
+
+    /// Checks that no load has come since a reader chose its revision.
+    pub(crate) fn check_no_load_after(&self, at: Revision) -> Result<(), StateError> {
+        match at < self.loaded {
+            true => Err(StateError::Compacted { requested: at, horizon: self.loaded }),
+            false => Ok(()),
         }
     }
 

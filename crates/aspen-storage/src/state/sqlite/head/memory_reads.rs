@@ -59,6 +59,7 @@ impl Head {
             || request.projection == Projection::CountOnly
             || request.limit > CACHED_PAGE_KEYS_MAX
             || range.is_empty()
+            || self.check_no_load_after(at).is_err()
         {
             return Err(PageMiss::Unsuitable);
         }

@@ -53,6 +53,14 @@ pub(crate) struct ScanSpec {
     pub(crate) keys: usize,
 }
 
+impl ScanSpec {
+    /// What the head has at the beginning of a range.
+    fn chunk(&self, head: &Head, range: &KeyRange) -> Result<Chunk, StateError> {
+        head.check_no_load_after(self.at)?;
+        Ok(head.chunk(range, self.order, self.at, self.keys))
+    }
+}
+
 /// Visits the existing keys of a scan in order until `visit` returns `false`.
 pub(crate) fn scan(
     head: &RwLock<Head>,
@@ -64,7 +72,7 @@ pub(crate) fn scan(
     while let Some(range) = rest.take() {
         // The head goes first: a body that is newer than it can be walked back, an older one would
         // miss the changes of a flush in between.
-        let chunk = head.read().chunk(&range, spec.order, spec.at, spec.keys);
+        let chunk = spec.chunk(&head.read(), &range)?;
         let view = view.covering(chunk.body_revision)?;
         rest = chunk.rest.clone();
         if !merge(chunk, view, &spec, visit)? {
@@ -81,7 +89,7 @@ pub(crate) fn count(
     view: &mut LazyView<'_>,
     spec: ScanSpec,
 ) -> Result<u64, StateError> {
-    let chunk = head.read().chunk(&spec.range, spec.order, spec.at, spec.keys);
+    let chunk = spec.chunk(&head.read(), &spec.range)?;
     let body = view.covering(chunk.body_revision)?;
     if chunk.entries.is_empty() && chunk.rest.is_none() && body.revision <= spec.at {
         return body.count(&spec.range);
