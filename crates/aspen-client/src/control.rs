@@ -26,7 +26,7 @@ impl Shared {
             false => self.options.control_timeout(),
         });
         let attempts = Attempts::new(self, group, affinity, deadline);
-        ControlCall { shared: self, attempts, request }.run().await
+        ControlCall { shared: self, attempts, request, refusal: None }.run().await
     }
 }
 
@@ -74,6 +74,8 @@ struct ControlCall<'a> {
     shared: &'a Arc<Shared>,
     attempts: Attempts<'a>,
     request: ControlRequest,
+    /// The last reason that a node has given.
+    refusal: Option<String>,
 }
 
 impl ControlCall<'_> {
@@ -91,7 +93,19 @@ impl ControlCall<'_> {
                 Err(error) => self.call_failed(&peer, error)?,
             }
         }
-        Err(ControlError::Unavailable(self.attempts.describe_end()))
+        Err(ControlError::Unavailable(self.describe_end()))
+    }
+
+    /// A node's reason tells more than the failure of a later attempt.
+    fn describe_end(&self) -> String {
+        let end = self.attempts.describe_end();
+        match (&self.refusal, &self.request) {
+            (Some(refusal), _) if !end.contains(refusal) => format!("{refusal}; {end}"),
+            (None, ControlRequest::Resize(_)) => {
+                format!("{end}; nodes of version 0.1.0 do not answer this request")
+            }
+            _ => end,
+        }
     }
 
     /// Updates the routing table when the response is a status.
@@ -115,7 +129,8 @@ impl ControlCall<'_> {
             ControlError::NotLeader(hint) => self.attempts.not_leader(peer, &hint),
             ControlError::NoSuchGroup(_) if self.attempts.round_is_over() => return Err(error),
             ControlError::NoSuchGroup(_) => self.attempts.try_another(&error),
-            ControlError::Unavailable(_) if is_repeatable(&self.request) => {
+            ControlError::Unavailable(ref reason) if is_repeatable(&self.request) => {
+                self.refusal = Some(reason.clone());
                 self.attempts.try_another(&error);
             }
             error => return Err(error),
