@@ -166,11 +166,9 @@ impl Inner {
         keys: Vec<Key>,
         found: &[Option<KeyValue>],
     ) -> Result<(), TransactionError> {
-        let mut state = self.open()?;
-        for (key, found) in keys.into_iter().zip(found) {
-            let mod_revision = found.as_ref().map_or(Revision::ZERO, |entry| entry.mod_revision);
-            state.reads.add_key(key, mod_revision);
-        }
+        let revisions =
+            found.iter().map(|it| it.as_ref().map_or(Revision::ZERO, |it| it.mod_revision));
+        self.open()?.reads.add_keys(keys.into_iter().zip(revisions));
         Ok(())
     }
 }

@@ -18,9 +18,13 @@ pub(crate) struct ReadSet {
 }
 
 impl ReadSet {
-    /// Adds a key; [`Revision::ZERO`] when it was absent.
-    pub(crate) fn add_key(&mut self, key: Key, mod_revision: Revision) {
-        self.keys.insert(key, mod_revision);
+    /// Adds keys, with [`Revision::ZERO`] for those that were absent.
+    pub(crate) fn add_keys(&mut self, keys: impl ExactSizeIterator<Item = (Key, Revision)>) {
+        // A merge spares the search for each key, but passes all that are there.
+        match keys.len() > self.keys.len() {
+            true => self.keys.append(&mut keys.collect()),
+            false => self.keys.extend(keys),
+        }
     }
 
     /// Adds every key of a range, those included that do not exist.
@@ -85,8 +89,7 @@ mod tests {
         let key = |text| Key::try_from(text).unwrap();
         let read_revision = Revision::new(9);
         let mut reads = ReadSet::default();
-        reads.add_key(key("ab"), Revision::new(3));
-        reads.add_key(key("z"), Revision::ZERO);
+        reads.add_keys([(key("ab"), Revision::new(3)), (key("z"), Revision::ZERO)].into_iter());
         reads.add_range(KeyRange::prefix("a"));
         reads.add_range(KeyRange::prefix("b"));
         let range = KeyRange::half_open("a", "c");

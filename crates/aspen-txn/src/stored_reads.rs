@@ -273,7 +273,9 @@ impl StoredReads {
     ) -> Result<Vec<Option<KeyValue>>, TransactionError> {
         let shards = self.shards().await?;
         let mut owners = Vec::new();
-        for key in &keys {
+        // In a store of one shard, the first key stands for all.
+        let is_sharded = keys.len() > 1 && self.store().sole_shard(&KeyRange::all()).is_none();
+        for key in keys.iter().take(if is_sharded { keys.len() } else { 1 }) {
             owners.extend(self.owners(shards, &KeyRange::single(key))?);
         }
         let in_flight = self.begin_read(&owners).await?;

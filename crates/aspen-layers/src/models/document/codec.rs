@@ -111,7 +111,7 @@ impl Codec for DocumentCodec {
         if path == ID_PATH {
             return Ok(vec![id.0.as_str().into()]);
         }
-        // A query mostly tests again only the field by whose index it has found the document.
+        // Queries and indexes mostly ask a document for one field.
         if let Some(indexed) = self.paths.get(path)
             && let Some(member) = indexed.first_name().and_then(|name| body.first_member(name))
         {

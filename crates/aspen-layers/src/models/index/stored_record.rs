@@ -1,7 +1,7 @@
 //! Storage of a record's bytes in one value or several parts.
 
 use aspen_core::{InvalidRequest, Key, TRANSACTION_BYTES_MAX, VALUE_BYTES_MAX, Value};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::keys::Keys;
 use super::{IndexError, Reader};
@@ -32,9 +32,12 @@ pub(crate) struct FirstPart {
 
 impl FirstPart {
     pub(crate) fn decode(key: &Key, value: Value) -> Result<Self, IndexError> {
-        let bytes = value.into_bytes();
+        let mut bytes = value.into_bytes();
         match bytes.split_first() {
-            Some((&WHOLE, _)) => Ok(Self { parts: 0, bytes: bytes.slice(1..) }),
+            Some((&WHOLE, _)) => {
+                bytes.advance(1);
+                Ok(Self { parts: 0, bytes })
+            }
             Some((&IN_PARTS, rest)) if rest.len() >= 4 => {
                 let parts = u32::from_be_bytes([rest[0], rest[1], rest[2], rest[3]]);
                 Ok(Self { parts, bytes: bytes.slice(HEADER_BYTES_MAX..) })

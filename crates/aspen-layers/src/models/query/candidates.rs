@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::{Key, KeyRange, SCAN_RESULTS_MAX, Value};
 use aspen_txn::RangeQuery;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
@@ -166,7 +166,7 @@ impl<C: Codec> Source<C> {
             with_first_read(pairs)
         });
         let pairs = started.buffered(RANGES_AHEAD).flatten();
-        let candidate = move |(key, value)| entry_candidate(&entries, columns, &key, &value);
+        let candidate = move |(key, value)| entry_candidate(&entries, columns, key, &value);
         pairs.and_then(move |pair| std::future::ready(candidate(pair))).boxed()
     }
 
@@ -232,12 +232,13 @@ async fn with_first_read<T: Send + 'static>(mut stream: Stream<T>) -> Stream<T> 
 fn entry_candidate<K: crate::tuple::UnpackTuple>(
     entries: &Subspace,
     columns: usize,
-    key: &Key,
+    key: Key,
     value: &Value,
 ) -> Result<Candidate<K>, QueryError> {
     let IndexEntry { columns, key: record, covered } =
-        IndexEntry::decode(entries, columns, key, value)?;
-    let bytes = key.clone().into_bytes().slice(entries.prefix().len()..);
+        IndexEntry::decode(entries, columns, &key, value)?;
+    let mut bytes = key.into_bytes();
+    bytes.advance(entries.prefix().len());
     let content = Content::Entry { bytes: bytes.clone(), columns, covered };
     Ok(Candidate { position: bytes, key: record, alternative: 0, content })
 }

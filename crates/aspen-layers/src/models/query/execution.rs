@@ -10,6 +10,7 @@ use futures_util::stream::{self, TryReadyChunksError};
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::candidates::{Candidate, Content, Source, Stream};
+use super::matching::follows_from;
 use super::plan::{Choice, IndexAccess, PlannedAccess};
 use super::{Order, Predicate, Query, QueryError};
 use crate::index::{Codec, CollectionInner, IndexError, Reader, display_key, field_values, packed};
@@ -94,6 +95,7 @@ impl<C: Codec> Execution<C> {
         found: &mut impl Iterator<Item = (Key, Option<Value>)>,
     ) -> Result<(usize, Option<Row<C>>), QueryError> {
         let Candidate { position, key, alternative, content } = candidate;
+        let is_match = self.is_proved_by(&content);
         let (stored, value, entry) = match content {
             Content::Record(stored, value) => (stored, value, None),
             content => match found.next() {
@@ -103,7 +105,7 @@ impl<C: Codec> Execution<C> {
         };
         let (record, bytes) = self.inner.decode(&self.reader, &key, &stored, value).await?;
         let bytes = ROW_BYTES + bytes;
-        if !self.holds(&self.query.filter, &key, &record)?
+        if !(is_match || self.holds(&self.query.filter, &key, &record)?)
             || !self.is_of_alternative(alternative, &key, &record)?
             || !self.is_first_entry(alternative, entry, &key, &record)?
         {
@@ -114,6 +116,17 @@ impl<C: Codec> Execution<C> {
         let fields = self.fields(&mut lookup)?;
         let record = self.select.is_none().then_some(record);
         Ok((bytes, Some(Row { position, key, record, fields, bytes })))
+    }
+
+    /// Whether an index entry alone shows that its record matches, which then need not be parsed.
+    fn is_proved_by(&self, content: &Content) -> bool {
+        let (PlannedAccess::Index(access), Content::Entry { columns, .. }) =
+            (&self.choice.access, content)
+        else {
+            return false;
+        };
+        let index = &self.inner.indexes[access.definition];
+        follows_from(&self.query.filter, &index.columns, columns)
     }
 
     /// The row of an entry of a covering index, if it matches.

@@ -110,6 +110,20 @@ impl IndexMatch {
     }
 }
 
+/// Whether every record matches that has these values, among others, in these columns.
+pub(super) fn follows_from(predicate: &Predicate, columns: &[Column], values: &[Element]) -> bool {
+    let follows = |part| follows_from(part, columns, values);
+    match predicate {
+        Predicate::Everything => true,
+        Predicate::Field { path, test } => {
+            columns.iter().zip(values).any(|(it, value)| it.path == *path && test.passes(value))
+        }
+        Predicate::And(parts) => parts.iter().all(follows),
+        Predicate::Or(parts) => parts.iter().any(follows),
+        Predicate::Not(_) => false,
+    }
+}
+
 fn extended(begins: &[Bytes], values: &[Element]) -> Result<Vec<Bytes>, IndexError> {
     let each = begins.iter().flat_map(|begin| values.iter().map(move |value| (begin, value)));
     each.map(|(begin, value)| with_element(begin, value)).collect()
