@@ -13,10 +13,12 @@ mod new_shards;
 mod old_shards;
 mod outbox;
 mod patience;
+mod throttle;
 mod tracker;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use aspen_core::{InvalidRequest, ResizeSource, Revision, ShardId};
@@ -28,6 +30,7 @@ use change_copy::ChangeCopy;
 use key_copy::{KEY_READERS, KeyCopy};
 use new_shards::NewShards;
 use old_shards::OldShards;
+use throttle::Throttle;
 use tracker::Tracker;
 
 /// What a transfer finds when it begins.
@@ -57,6 +60,7 @@ pub struct Transfer {
     readers: KeyReaders,
     changes: ChangeCopy,
     tracker: Arc<Tracker>,
+    throttle: Arc<Throttle>,
     has_failed: bool,
 }
 
@@ -85,16 +89,23 @@ impl Transfer {
         let new = NewShards::begin(target, number, above, progress).await?;
         let old = Arc::new(OldShards::new(source, after.clone(), progress));
         let tracker = Tracker::start(source, progress, after.clone());
+        let throttle = Arc::new(Throttle::unlimited());
         let mut readers = KeyReaders::new();
         match is_copied {
             true => tracker.keys_are_copied(),
             false => {
-                let copy = Arc::new(KeyCopy::new(&old, &new, &tracker));
+                let copy = Arc::new(KeyCopy::new(&old, &new, &tracker, &throttle));
                 readers.extend((0..KEY_READERS).map(|_| copy.clone().run().boxed()));
             }
         }
         let changes = ChangeCopy::new(&old, &new, after);
-        Ok(Self { new, old, is_copied, readers, changes, tracker, has_failed: false })
+        Ok(Self { new, old, is_copied, readers, changes, tracker, throttle, has_failed: false })
+    }
+
+    /// Limits the copy of keys to so many millions of bytes a second; `None`, as at first, for no
+    /// limit. The changes since then have none, or the transfer might never catch up.
+    pub fn set_rate(&self, mb_per_s: Option<NonZeroU32>) {
+        self.throttle.set(mb_per_s);
     }
 
     /// Copies every key as it was at the revisions with which the transfer began. Returns when all

@@ -1,5 +1,7 @@
 //! Changes of the number of shards, as operators ask for them and clients learn of them.
 
+use std::num::NonZeroU32;
+
 use serde::{Deserialize, Serialize};
 
 use crate::codec::bounded::bounded_by;
@@ -15,10 +17,14 @@ bounded_by!(shards_bound, SHARDS_MAX);
 /// What an operator wants of the number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResizeRequest {
-    /// Begins to change it, and answers at once. Without effect while the same is under way.
+    /// Begins to change it, and answers at once. While the same is under way, only its rate
+    /// changes.
     Start {
         /// The new number, 1 to [`SHARD_COUNT_MAX`].
         shards: u16,
+        /// How many millions of bytes of keys and values are copied in a second at most; 0 for no
+        /// limit. `None` keeps the limit of a change that is under way; a new one has none.
+        mb_per_s: Option<u32>,
     },
     /// Stops to copy keys until [`ResizeRequest::Resume`].
     Pause,
@@ -58,6 +64,8 @@ pub struct ResizeStatus {
     pub phase: ResizePhase,
     /// Whether an operator has stopped it.
     pub is_paused: bool,
+    /// The limit on the copy, in millions of bytes a second.
+    pub mb_per_s_max: Option<NonZeroU32>,
     /// When it began, in Unix milliseconds.
     pub begun_ms: u64,
     /// When it ended, in Unix milliseconds.

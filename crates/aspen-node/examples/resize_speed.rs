@@ -2,7 +2,7 @@
 //! put keys, others move money between accounts, whose sum is checked at the end. The cluster holds
 //! the data already (`aspen bench --workload load`), and `ASPEN_TICKET` names it.
 //!
-//! `cargo run --release -p aspen-node --example resize_speed -- SHARDS`
+//! `cargo run --release -p aspen-node --example resize_speed -- SHARDS [MB_PER_S]`
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -39,11 +39,12 @@ struct Measurement {
 #[tokio::main]
 async fn main() -> Outcome {
     let shards = std::env::args().nth(1).ok_or("name the number of shards")?.parse()?;
+    let mb_per_s = std::env::args().nth(2).map(|rate| rate.parse()).transpose()?;
     let client = Client::connect(&std::env::var("ASPEN_TICKET")?).await?;
     let database = Database::new(std::sync::Arc::new(client.clone()));
     let run = Measurement { client, database, phase: Cell::new(0), latencies: RefCell::default() };
     let clients = (0..CLIENTS * WORKLOADS.len()).map(|number| run.work(number % WORKLOADS.len()));
-    try_join(try_join_all(clients), run.resize(shards)).await?;
+    try_join(try_join_all(clients), run.resize(ResizeRequest::Start { shards, mb_per_s })).await?;
     run.report();
     let accounts = (0..ACCOUNTS).map(account).collect::<Outcome<Vec<Key>>>()?;
     let found = run.database.run(async |tx| tx.get_many(&accounts).await).await?;
@@ -64,10 +65,9 @@ fn balance(account: &Option<Value>) -> i64 {
 }
 
 impl Measurement {
-    async fn resize(&self, shards: u16) -> Outcome {
+    async fn resize(&self, start: ResizeRequest) -> Outcome {
         runtime::sleep(AROUND).await;
-        let (mut status, began) =
-            (self.ask(ResizeRequest::Start { shards }).await?, runtime::now());
+        let (mut status, began) = (self.ask(start).await?, runtime::now());
         while status.ended_ms.is_none() {
             let copies = matches!(status.phase, ResizePhase::Preparing | ResizePhase::Copying);
             self.phase.set(if copies { 1 } else { 2 });

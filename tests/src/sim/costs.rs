@@ -54,7 +54,8 @@ impl Costs {
             let client = cluster.admin(0);
             load(&client).await;
             let resize = beyond_idle(async {
-                let start = ControlRequest::Resize(ResizeRequest::Start { shards: nodes });
+                let start =
+                    ControlRequest::Resize(ResizeRequest::Start { shards: nodes, mb_per_s: None });
                 client.control(start).await.expect("nothing troubles the cluster");
                 let is_done = |cluster: &SimCluster| cluster.shards().len() == usize::from(nodes);
                 assert!(cluster.wait_for(REST * 60, is_done).await, "{}", cluster.describe());

@@ -57,7 +57,7 @@ async fn resize(node: &Node, shards: u16) {
         Ok(ControlResponse::Resize(Some(status))) => status,
         other => panic!("{other:?}"),
     };
-    ask(ResizeRequest::Start { shards }).await;
+    ask(ResizeRequest::Start { shards, mb_per_s: None }).await;
     let done = async {
         while ask(ResizeRequest::Status).await.phase != ResizePhase::Done {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -47,7 +47,7 @@ async fn ask(client: &Client, request: ResizeRequest) -> Result<ResizeStatus, St
 async fn start(client: &Client, cluster: &ProcessCluster, shards: u16) {
     let mut last = String::new();
     for _ in 0..600 {
-        match ask(client, ResizeRequest::Start { shards }).await {
+        match ask(client, ResizeRequest::Start { shards, mb_per_s: None }).await {
             Ok(_) => return,
             Err(error) => last = error,
         }

@@ -9,6 +9,7 @@ use super::merged_keys::{MergedKeys, UpperHalf};
 use super::new_shards::NewShards;
 use super::old_shards::OldShards;
 use super::outbox::Outbox;
+use super::throttle::Throttle;
 use super::tracker::Tracker;
 use crate::BackupError;
 use crate::parts::{PartQueue, portion};
@@ -29,15 +30,21 @@ pub(super) struct KeyCopy {
     old: Arc<OldShards>,
     new: Arc<NewShards>,
     tracker: Arc<Tracker>,
+    throttle: Arc<Throttle>,
     parts: PartQueue<KeyPart>,
 }
 
 impl KeyCopy {
-    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<NewShards>, tracker: &Arc<Tracker>) -> Self {
+    pub(super) fn new(
+        old: &Arc<OldShards>,
+        new: &Arc<NewShards>,
+        tracker: &Arc<Tracker>,
+        throttle: &Arc<Throttle>,
+    ) -> Self {
         let shards = old.store.iter().map(|(shard, _)| shard).collect();
         let all = KeyPart { range: KeyRange::all(), shards, share: KeyShare::all() };
         let (old, new, tracker) = (old.clone(), new.clone(), tracker.clone());
-        Self { old, new, tracker, parts: PartQueue::new([all]) }
+        Self { old, new, tracker, throttle: throttle.clone(), parts: PartQueue::new([all]) }
     }
 
     /// Reads parts until all are given to the new shards.
@@ -52,7 +59,7 @@ impl KeyCopy {
     async fn copy(&self, part: KeyPart) -> Result<(), BackupError> {
         let KeyPart { range, shards, mut share } = part;
         let mut keys = MergedKeys::new(&self.old, range, &shards);
-        let mut outbox = Outbox::sparing(&self.new);
+        let mut outbox = Outbox::sparing(&self.new, &self.throttle);
         loop {
             let entries = keys.next().await?;
             let Some(last) = entries.last().map(|entry| entry.key().clone().into_bytes()) else {

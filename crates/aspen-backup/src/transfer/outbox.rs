@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aspen_core::{LOAD_ENTRIES_MAX, LoadEntry, ShardId};
 
 use super::new_shards::NewShards;
+use super::throttle::Throttle;
 use crate::BackupError;
 
 /// How many bytes of keys and values a step carries. A longer one is cheaper to replicate, and
@@ -28,16 +29,18 @@ pub(super) struct Outbox {
     bytes: usize,
     /// Whether to leave out what is there already.
     is_sparing: bool,
+    throttle: Arc<Throttle>,
 }
 
 impl Outbox {
     pub(super) fn new(new: &Arc<NewShards>) -> Self {
-        Self { new: new.clone(), steps: BTreeMap::new(), bytes: 0, is_sparing: false }
+        let throttle = Arc::new(Throttle::unlimited());
+        Self { new: new.clone(), steps: BTreeMap::new(), bytes: 0, is_sparing: false, throttle }
     }
 
-    /// The same for keys that an earlier load may have copied.
-    pub(super) fn sparing(new: &Arc<NewShards>) -> Self {
-        Self { is_sparing: new.is_continued, ..Self::new(new) }
+    /// The same for keys that an earlier load may have copied, at a limited rate.
+    pub(super) fn sparing(new: &Arc<NewShards>, throttle: &Arc<Throttle>) -> Self {
+        Self { is_sparing: new.is_continued, throttle: throttle.clone(), ..Self::new(new) }
     }
 
     pub(super) async fn add(&mut self, entry: LoadEntry) -> Result<(), BackupError> {
@@ -47,7 +50,8 @@ impl Outbox {
         step.entries.push(entry);
         step.bytes += bytes;
         self.bytes += bytes;
-        if step.bytes >= FULL_STEP_BYTES || step.entries.len() == LOAD_ENTRIES_MAX {
+        let full_bytes = FULL_STEP_BYTES.min(self.throttle.step_bytes());
+        if step.bytes >= full_bytes || step.entries.len() == LOAD_ENTRIES_MAX {
             self.send(shard).await?;
         }
         if self.bytes >= WAITING_BYTES {
@@ -74,9 +78,10 @@ impl Outbox {
             true => self.new.missing(shard, step.entries).await?,
             false => step.entries,
         };
-        match entries.is_empty() {
-            true => Ok(()),
-            false => self.new.add(shard, entries).await,
+        if entries.is_empty() {
+            return Ok(());
         }
+        self.throttle.wait(entries.iter().map(LoadEntry::len_bytes).sum()).await;
+        self.new.add(shard, entries).await
     }
 }

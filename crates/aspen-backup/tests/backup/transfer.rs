@@ -307,6 +307,25 @@ async fn readers_share_what_is_long() {
     assert_eq!(new.keys().await, old.keys().await);
 }
 
+/// The clock is the test's own, which moves only while everything waits.
+#[tokio::test(start_paused = true)]
+async fn a_throttle_holds_the_rate_until_it_is_lifted() {
+    let (old, new) = (Shards::new(1), Shards::new(4));
+    let pair = |number| (key(&format!("{number}")), value(&"x".repeat(4_000)));
+    run_pairs(&old, &(0..1_500).map(pair).collect::<Vec<_>>()).await;
+    let start = TransferStart { after: revisions(&old), is_copied: false };
+    let progress = Arc::new(Progress::default());
+    let mut transfer =
+        Transfer::begin(&old.shards, &new.shards, 1, start, &progress).await.unwrap();
+    transfer.set_rate(2.try_into().ok());
+    runtime::timeout(Duration::from_secs(1), transfer.copy()).await.unwrap_err();
+    assert!((1_900_000..2_100_000).contains(&progress.bytes()), "{progress:?}");
+    transfer.set_rate(None);
+    runtime::timeout(Duration::from_millis(200), transfer.copy()).await.unwrap().unwrap();
+    switch(&old, &new, transfer, 1).await;
+    assert_eq!(new.keys().await, old.keys().await);
+}
+
 async fn run_pairs(store: &Shards, pairs: &[(aspen_core::Key, aspen_core::Value)]) {
     let write = WriteCommand::SetMulti { pairs: pairs.to_vec() };
     aspen_core::KeyValueStore::write(&store.whole, write).await.unwrap();

@@ -42,6 +42,10 @@ pub(crate) enum ShardCommand {
         /// Do not wait; `aspen shard list` shows how far it is.
         #[arg(long)]
         detach: bool,
+        /// Copy at most so many MB a second, which leaves more of the nodes to clients; 0 for no
+        /// limit. The same command changes it while the keys are copied.
+        #[arg(long, value_name = "MB")]
+        rate: Option<u32>,
     },
     /// Stop to copy keys for a change of the number of shards, until `aspen shard resume`.
     Pause,

@@ -51,11 +51,11 @@ pub(super) async fn request(
 /// Changes the number of shards, and waits for it.
 pub(super) async fn run(
     client: &Client,
-    shards: u16,
+    start: ResizeRequest,
     mut interrupts: Interrupts,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let begun = expect(ask(client, ResizeRequest::Start { shards }).await?)?;
+    let begun = expect(ask(client, start).await?)?;
     let ask = async || expect(ask(client, ResizeRequest::Status).await?);
     let display = Display::new(io::stderr().is_terminal());
     let ended = wait(begun, ask, &mut interrupts, display, output).await?;

@@ -29,11 +29,12 @@ pub(super) async fn run(
             change(client, ControlRequest::MoveShard { shard, from, to }, output).await
         }
         ShardCommand::Balance => change(client, ControlRequest::BalanceShards, output).await,
-        ShardCommand::Resize { shards, detach: true } => {
-            resize::request(client, ResizeRequest::Start { shards }, output).await
-        }
-        ShardCommand::Resize { shards, detach: false } => {
-            resize::run(client, shards, interrupt::signals()?, output).await
+        ShardCommand::Resize { shards, detach, rate } => {
+            let start = ResizeRequest::Start { shards, mb_per_s: rate };
+            match detach {
+                true => resize::request(client, start, output).await,
+                false => resize::run(client, start, interrupt::signals()?, output).await,
+            }
         }
         ShardCommand::Pause => resize::request(client, ResizeRequest::Pause, output).await,
         ShardCommand::Resume => resize::request(client, ResizeRequest::Resume, output).await,

@@ -247,7 +247,7 @@ impl<'a> Coordinator<'a> {
         let transfer = Transfer::begin(&old, &target, self.number, start, &copied);
         let mut transfer = self.unless_paused(transfer).await?;
         if !resize.is_copied() {
-            self.unless_paused(transfer.copy()).await?;
+            self.unless_paused(self.copy_keys(&mut transfer)).await?;
             self.update(|_, resize| {
                 resize.phase = ResizePhase::Following;
                 Ok(Vec::new())
@@ -313,6 +313,16 @@ impl<'a> Coordinator<'a> {
                 biased;
                 done = &mut work, if !resize.is_paused => return Ok(done?),
                 () = runtime::sleep(LOOK_EVERY) => {}
+            }
+        }
+    }
+
+    /// Copies the keys at the rate that the registry names at each moment.
+    async fn copy_keys(&self, transfer: &mut Transfer) -> Result<(), BackupError> {
+        loop {
+            transfer.set_rate(self.core.registry().resize.as_ref().and_then(|it| it.mb_per_s_max));
+            if let Ok(copied) = runtime::timeout(LOOK_EVERY, transfer.copy()).await {
+                return copied;
             }
         }
     }

@@ -1,5 +1,7 @@
 //! The record of a resize, which the registry keeps for whoever coordinates it next.
 
+use std::num::NonZeroU32;
+
 use aspen_core::{ResizePhase, Revision, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +21,8 @@ pub(crate) struct ResizeRecord {
     pub(crate) phase: ResizePhase,
     /// Whether an operator has stopped it.
     pub(crate) is_paused: bool,
+    /// The limit on the copy, in millions of bytes a second.
+    pub(crate) mb_per_s_max: Option<NonZeroU32>,
     /// When it began, in Unix milliseconds.
     pub(crate) begun_ms: u64,
     /// When it ended, in Unix milliseconds.

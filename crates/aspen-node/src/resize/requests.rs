@@ -1,5 +1,6 @@
 //! Requests of operators to change the number of shards.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use aspen_core::{
@@ -29,8 +30,8 @@ pub(crate) async fn answer(
         let hint = NotLeader { group: GroupId::META, leader, address: None };
         return Err(ControlError::NotLeader(hint));
     }
-    if let ResizeRequest::Start { shards } = request {
-        start(core, shards).await?;
+    if let ResizeRequest::Start { shards, mb_per_s } = request {
+        start(core, shards, mb_per_s).await?;
     } else if request != ResizeRequest::Status {
         change(core, |registry| decide(registry, request)).await?;
     }
@@ -40,22 +41,31 @@ pub(crate) async fn answer(
 }
 
 /// Begins to change the number of shards, unless that is under way.
-async fn start(core: &Core, shards: u16) -> Result<(), ControlError> {
+async fn start(core: &Core, shards: u16, mb_per_s: Option<u32>) -> Result<(), ControlError> {
     let count =
         ShardCount::new(shards).map_err(|error| ControlError::Invalid(error.to_string()))?;
     let known = core.current_registry().await;
     if check_start(&known, count)? {
-        return Ok(());
+        return match mb_per_s {
+            Some(_) => change(core, |registry| Ok(set_rate(registry, mb_per_s))).await,
+            None => Ok(()),
+        };
     }
     check_versions(core, &known).await?;
     let answers = |node| node == core.node || core.links.peer_online(node);
     change(core, |registry| match check_start(registry, count)? {
-        true => Ok(Vec::new()),
-        false => begin(registry, count, &answers),
+        true => Ok(set_rate(registry, mb_per_s)),
+        false => begin(registry, count, mb_per_s.and_then(NonZeroU32::new), &answers),
     })
     .await?;
     core.resize.reset();
     Ok(())
+}
+
+/// What gives the last resize another rate, if one is named.
+fn set_rate(registry: &Registry, mb_per_s: Option<u32>) -> Vec<Operation> {
+    let Some((resize, mb_per_s)) = registry.resize.clone().zip(mb_per_s) else { return Vec::new() };
+    vec![registry::set_resize(&ResizeRecord { mb_per_s_max: NonZeroU32::new(mb_per_s), ..resize })]
 }
 
 /// Whether the same change is under way already.
@@ -99,6 +109,7 @@ async fn check_versions(core: &Core, registry: &Registry) -> Result<(), ControlE
 fn begin(
     registry: &Registry,
     count: ShardCount,
+    mb_per_s_max: Option<NonZeroU32>,
     answers: &dyn Fn(NodeId) -> bool,
 ) -> Result<Vec<Operation>, ControlError> {
     let Some(topology) = &registry.topology else {
@@ -114,6 +125,7 @@ fn begin(
         to: count.get(),
         phase: ResizePhase::Preparing,
         is_paused: false,
+        mb_per_s_max,
         begun_ms: runtime::unix_time_ms(),
         ended_ms: None,
         after: Vec::new(),
@@ -214,7 +226,7 @@ mod tests {
         assert!(!check_start(&registry, count(5)).unwrap());
         assert!(refusal(decide(&registry, ResizeRequest::Pause)).contains("not being changed"));
 
-        assert_eq!(begin(&registry, count(5), &|_| true).unwrap().len(), 2);
+        assert_eq!(begin(&registry, count(5), None, &|_| true).unwrap().len(), 2);
         registry.resize = Some(ResizeRecord {
             number: 4,
             generation: 1,
@@ -222,6 +234,7 @@ mod tests {
             to: 5,
             phase: ResizePhase::Copying,
             is_paused: false,
+            mb_per_s_max: None,
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),
@@ -244,6 +257,7 @@ mod tests {
             to: 5,
             phase: ResizePhase::Switching,
             is_paused: false,
+            mb_per_s_max: None,
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),

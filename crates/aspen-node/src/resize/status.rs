@@ -43,6 +43,7 @@ impl ResizeProgress {
             to: resize.to,
             phase: resize.phase,
             is_paused: resize.is_paused,
+            mb_per_s_max: resize.mb_per_s_max,
             begun_ms: resize.begun_ms,
             ended_ms: resize.ended_ms,
             keys: seen.copied.keys(),

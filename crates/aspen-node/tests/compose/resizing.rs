@@ -73,7 +73,7 @@ async fn the_number_of_shards_changes_while_clients_write() {
         .collect();
     let client = running[1].node.client();
     for shards in [4, 2] {
-        let begun = resize(&client, ResizeRequest::Start { shards }).await;
+        let begun = resize(&client, ResizeRequest::Start { shards, mb_per_s: None }).await;
         assert_eq!(begun.to, shards);
         wait_for(&client, |phase| phase == ResizePhase::Done).await;
         while shard_count(&client).await != usize::from(shards) {
@@ -170,7 +170,7 @@ async fn transactions_and_watches_go_on_when_the_coordinator_is_lost() {
             runtime::spawn(move_money(database, own, stopped.clone()))
         })
         .collect();
-    resize(&client, ResizeRequest::Start { shards: 3 }).await;
+    resize(&client, ResizeRequest::Start { shards: 3, mb_per_s: None }).await;
     wait_for(&client, |phase| phase != ResizePhase::Preparing).await;
     lost.stop().await;
     wait_for(&client, |phase| phase == ResizePhase::Done).await;
@@ -222,7 +222,7 @@ async fn a_watch_that_does_not_follow_its_keys_is_ended() {
     let running = start(&machines::<3>(&dir), 1).await;
     let (node, client) = (&running[0].node, running[0].node.client());
     let after = client.set(key(1), Value::default()).await.unwrap().revision;
-    resize(&client, ResizeRequest::Start { shards: 2 }).await;
+    resize(&client, ResizeRequest::Start { shards: 2, mb_per_s: None }).await;
     wait_for(&client, |phase| phase == ResizePhase::Done).await;
     let mut errors = Vec::new();
     for session in 0..20 {
@@ -251,7 +251,7 @@ async fn a_replica_that_lags_does_not_send_a_watch_on() {
     *machines[2].net.cut_off.lock() = Some((lagging.id(), FIRST_GROUP));
     let moving = async {
         client.set(key(1), Value::default()).await.unwrap();
-        resize(&client, ResizeRequest::Start { shards: 2 }).await;
+        resize(&client, ResizeRequest::Start { shards: 2, mb_per_s: None }).await;
         wait_for(&client, |phase| phase == ResizePhase::Done).await;
         while lagging.shards().unwrap().shards.len() != 2 {
             runtime::sleep(Duration::from_millis(20)).await;
@@ -261,5 +261,23 @@ async fn a_replica_that_lags_does_not_send_a_watch_on() {
     };
     let (answer, ()) = tokio::join!(poll(lagging, (1, 1), Revision::ZERO), moving);
     assert!(!matches!(answer, Err(WatchPollError::Read(ReadError::Moved(_)))), "{answer:?}");
+    stop(running).await;
+}
+
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn the_rate_of_a_resize_stays_until_another_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<3>(&dir), 1).await;
+    let client = running[0].node.client();
+    // Ten seconds at the first rate.
+    for number in 0..20 {
+        client.set(key(number), Value::new(vec![0; 500_000]).unwrap()).await.unwrap();
+    }
+    for (mb_per_s, expected) in [(Some(1), Some(1)), (None, Some(1)), (Some(0), None)] {
+        let status = resize(&client, ResizeRequest::Start { shards: 2, mb_per_s }).await;
+        assert_eq!(status.mb_per_s_max.map(u32::from), expected);
+    }
+    wait_for(&client, |phase| phase == ResizePhase::Done).await;
     stop(running).await;
 }

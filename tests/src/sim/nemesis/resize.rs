@@ -35,9 +35,11 @@ pub(crate) enum ChangeOfMind {
 impl Resize {
     pub(super) async fn strike(&self, world: &World, lasts: Duration) {
         let shards = self.shards;
+        // Half of the changes are throttled.
+        let mb_per_s = Some(u32::from(shards % 2));
         let mut left = lasts;
         // Refused while a node does not answer, or another change is under way.
-        while !resize(world, ResizeRequest::Start { shards }).await {
+        while !resize(world, ResizeRequest::Start { shards, mb_per_s }).await {
             if left.is_zero() || world.is_healing() {
                 return;
             }

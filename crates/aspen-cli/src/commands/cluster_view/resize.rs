@@ -32,7 +32,10 @@ pub(in crate::commands) fn sentence(status: &ResizeStatus) -> String {
     let phase = match status.phase {
         ResizePhase::Copying => {
             let percent = copied_permille(status) / 10;
-            format!("copying, {percent} % ({keys} keys, {})", HumanBytes(status.bytes))
+            let limit = status
+                .mb_per_s_max
+                .map_or_else(String::new, |rate| format!(" at up to {rate} MB/s"));
+            format!("copying{limit}, {percent} % ({keys} keys, {})", HumanBytes(status.bytes))
         }
         ResizePhase::Following => {
             let behind: u64 = status.sources.iter().map(|source| source.lag_revisions).sum();
@@ -74,6 +77,7 @@ pub(in crate::commands) fn json(status: &ResizeStatus) -> Json {
         "to": status.to,
         "phase": name(status.phase),
         "paused": status.is_paused,
+        "mb_per_s_max": status.mb_per_s_max,
         "begun_ms": status.begun_ms,
         "ended_ms": status.ended_ms,
         "keys": status.keys,
@@ -112,6 +116,7 @@ pub(in crate::commands) mod tests {
             to: 5,
             phase: ResizePhase::Copying,
             is_paused: false,
+            mb_per_s_max: None,
             begun_ms: 1_000,
             ended_ms: None,
             keys: 1_200,
