@@ -1,6 +1,7 @@
 //! Connections: the QUIC endpoint, dialling, reconnecting and closing.
 
 pub(crate) mod close;
+mod congestion;
 pub(crate) mod deadline;
 pub(crate) mod dial;
 pub(crate) mod endpoint;

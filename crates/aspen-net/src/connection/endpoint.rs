@@ -1,6 +1,7 @@
 //! The QUIC endpoint and its transport configuration, with values chosen by measurement.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{EndpointKey, runtime};
@@ -11,6 +12,7 @@ use iroh::endpoint::{
 use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, RelayUrl, TransportAddr};
 
 use crate::address::ADDRESSES_PER_PEER_MAX;
+use crate::connection::congestion::CooperativeCubicFactory;
 use crate::connection::receive_window::{
     UNAUTHENTICATED_STREAMS_MAX, UNAUTHENTICATED_WINDOW_BYTES,
 };
@@ -210,6 +212,7 @@ fn transport_config(
         .keep_alive_interval(side.keep_alive(timings))
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
+        .congestion_controller_factory(Arc::new(CooperativeCubicFactory))
         .max_concurrent_uni_streams(VarInt::from_u32(0));
     let config = match side {
         Side::Dials => config.max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX)),
