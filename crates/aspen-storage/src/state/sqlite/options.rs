@@ -53,7 +53,7 @@ impl Default for StateOptions {
             head_bytes_max: HEAD_BYTES_DEFAULT,
             flush_interval_ms: 5_000,
             readers: 2,
-            warm_bytes_max: 44 * 1024 * 1024,
+            warm_bytes_max: 16 * 1024 * 1024,
             summary_bytes_max: 8 * 1024 * 1024,
             mmap_bytes: 0,
             writer_cache_bytes: 8 * 1024 * 1024,
