@@ -66,10 +66,7 @@ pub(super) fn measure_aspen(
         .map_err(|cause| measuring("aspen", cause))?;
     let pid = layout.running_pid(1).ok_or_else(|| Failure::new("the node ended while loading"))?;
     kill(pid)?;
-    while layout.running_pid(1).is_some() {
-        running.reap();
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    running.wait_for_exit(pid)?;
     let start = Instant::now();
     running.start_node(1)?;
     wait_for_answer(&client, start, interrupt)?;

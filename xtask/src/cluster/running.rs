@@ -50,6 +50,14 @@ impl Running {
         Ok(())
     }
 
+    /// Waits for a node that was killed. It holds the lock of its directory until then, a moment
+    /// longer than its command line can be read.
+    pub(crate) fn wait_for_exit(&mut self, pid: u32) -> Outcome {
+        let child = self.children.iter_mut().find(|child| child.id() == pid);
+        let ended = child.map(|child| child.wait()).transpose();
+        ended.map(drop).map_err(|error| Failure::of(format!("process {pid}"), error))
+    }
+
     /// Waits until the cluster serves, writes its ticket, and returns a client with it.
     pub(crate) fn wait_until_serving(&mut self, interrupt: &Interrupt) -> Outcome<Client> {
         let deadline = Instant::now() + SERVES_WITHIN;
