@@ -190,6 +190,49 @@ fn broken(detail: String) -> Violation {
     Violation::new("no transfer is seen in part", detail)
 }
 
+impl ShardedWatch {
+    /// Whether a new watch tells some transfers; false when these took longer than history is kept
+    /// (seed 836616821).
+    async fn follows_transfers(&self, context: &Context) -> Result<bool, Violation> {
+        /// The shortest history of a simulated cluster.
+        const HISTORY_MIN: Duration = Duration::from_secs(2);
+        let began = runtime::now();
+        let (mut accounts, position) = loop {
+            if let Some(found) = self.snapshot(context).await? {
+                break found;
+            }
+        };
+        let request = WatchRequest::new(self.range());
+        let watched = context.watch.watch_after(request, &position).await;
+        let mut stream = watched.map_err(|error| {
+            Violation::new("a cluster without faults serves", error.to_string())
+        })?;
+        for _ in 0..ACCOUNTS {
+            self.transfer(context).await?;
+        }
+        let found = loop {
+            if let Some((found, _)) = self.snapshot(context).await? {
+                break found;
+            }
+        };
+        while accounts != found {
+            match stream.next().await {
+                Ok(update) => apply(&mut accounts, update)?,
+                Err(WatchError::Compacted { .. }) if began.elapsed() >= HISTORY_MIN => {
+                    return Ok(false);
+                }
+                Err(error) => {
+                    return Err(Violation::new(
+                        "a watch of the present goes on",
+                        error.to_string(),
+                    ));
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
 #[async_trait]
 impl Workload for ShardedWatch {
     fn name(&self) -> &'static str {
@@ -219,30 +262,7 @@ impl Workload for ShardedWatch {
 
     async fn check(&self, context: &Context) -> Result<(), Violation> {
         let followed = runtime::timeout(DELIVERY_TIMEOUT, async {
-            let (mut accounts, position) = loop {
-                if let Some(found) = self.snapshot(context).await? {
-                    break found;
-                }
-            };
-            let request = WatchRequest::new(self.range());
-            let watched = context.watch.watch_after(request, &position).await;
-            let mut stream = watched.map_err(|error| {
-                Violation::new("a cluster without faults serves", error.to_string())
-            })?;
-            for _ in 0..ACCOUNTS {
-                self.transfer(context).await?;
-            }
-            let found = loop {
-                if let Some((found, _)) = self.snapshot(context).await? {
-                    break found;
-                }
-            };
-            while accounts != found {
-                let update = stream.next().await.map_err(|error| {
-                    Violation::new("a watch of the present goes on", error.to_string())
-                })?;
-                apply(&mut accounts, update)?;
-            }
+            while !self.follows_transfers(context).await? {}
             Ok(())
         });
         followed.await.unwrap_or_else(|_| {
