@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::{
-    Applied, ClientRequest, ClientResponse, Command, InvalidRequest, Rejection, Reply,
+    Applied, ClientRequest, ClientResponse, Command, InvalidRequest, Moved, Rejection, Reply,
     SessionStamp, WriteError, WriteFailure,
 };
 use aspen_net::{CallError, PeerAddress};
@@ -99,6 +99,10 @@ impl<'a> ProposeCall<'a> {
             WriteFailure::Overloaded(_) => self.attempts.pause_before_next(&error.failure),
             WriteFailure::Moved(moved) => {
                 self.shared.moved(moved);
+                if self.sent_before && moved.shard == Moved::GROUP_FORGOTTEN {
+                    let detail = "the shard that may have applied the write is gone".to_owned();
+                    return Err(self.fail(WriteFailure::Unavailable(detail)));
+                }
                 // The group answers a retry of what it has applied, and applies nothing more: no
                 // earlier attempt had an effect, or will have one.
                 return Err(error);

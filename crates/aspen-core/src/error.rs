@@ -100,6 +100,12 @@ pub struct Moved {
     pub shard: ShardId,
 }
 
+impl Moved {
+    /// In place of the owner, in the answer to a write: the group that was asked is gone with its
+    /// sessions, so nobody knows whether it has applied an earlier attempt.
+    pub const GROUP_FORGOTTEN: ShardId = ShardId::new(u16::MAX);
+}
+
 /// A read that failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ReadError {

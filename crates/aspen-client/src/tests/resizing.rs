@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use aspen_core::{
-    Consistency, KeyRange, KeyValueStore, LeaseId, Leases, Operation, Position, ReadError,
-    ReadRequest, Revision, ScanRequest, SqlQuery, SqlRequest, Watch, WatchError, WatchRequest,
-    WatchStream, WatchUpdate, WriteCommand, runtime,
+    Applied, Consistency, KeyRange, KeyValueStore, LeaseId, Leases, Moved, Operation, Position,
+    ReadError, ReadRequest, Revision, ScanRequest, SqlQuery, SqlRequest, Watch, WatchError,
+    WatchRequest, WatchStream, WatchUpdate, WriteCommand, WriteError, WriteFailure, runtime,
 };
 use aspen_txn::{Database, TransactionError};
 
@@ -281,4 +281,21 @@ async fn the_handle_of_a_shard_says_that_its_keys_have_moved() {
     }
     let shard = client.shard_for_key(&name(0)).await.unwrap();
     assert_eq!(shard.get(name(0)).await.unwrap().unwrap().version, 2);
+}
+
+/// A jump of the clock can make the cluster forget old shards at once, and with them the sessions
+/// that answer retries.
+#[tokio::test(start_paused = true)]
+async fn a_write_that_a_forgotten_shard_may_have_applied_is_not_sent_on() {
+    for earlier in [Applied::No, Applied::Maybe] {
+        let cluster = cluster_of(2);
+        let client = cluster.client(&[1]);
+        put(&client, 0..1).await;
+        let gone = WriteError::not_applied(Moved { epoch: 1, shard: Moved::GROUP_FORGOTTEN });
+        let first = WriteError { failure: WriteFailure::Timeout("lost".into()), applied: earlier };
+        cluster.script.lock().refusals = vec![gone, first];
+        let failed = client.set(name(1), value("v")).await.err().map(|error| error.applied);
+        assert_eq!(failed, Some(earlier).filter(|it| *it == Applied::Maybe));
+        assert_eq!(cluster.script.lock().puts.contains_key(&name(1)), earlier == Applied::No);
+    }
 }

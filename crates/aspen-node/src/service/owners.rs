@@ -27,6 +27,10 @@ pub(super) fn check(
         return Err(ClientResponse::Propose(Err(InvalidRequest::new(detail).into())));
     }
     let Some(group) = group_of(&request) else { return Ok(request) };
+    // Not the client but this node is behind, and `Moved` would say that no attempt was applied.
+    if group.generation() > 0 && registry.era_of(group) == GroupEra::Unknown {
+        return Ok(request);
+    }
     let Some(topology) = registry.topology_of(group).or(registry.topology.as_ref()) else {
         return Ok(request);
     };
@@ -39,6 +43,9 @@ pub(super) fn check(
     let elsewhere = registry.moved(group).filter(|_| is_forgotten || !is_past);
     match elsewhere.map_or_else(|| moved(topology, &request), Err) {
         Ok(()) => Ok(request),
+        Err(moved) if is_forgotten && matches!(request, ClientRequest::Propose { .. }) => {
+            Err(Refusal::Moved(Moved { shard: Moved::GROUP_FORGOTTEN, ..moved }).answer(&request))
+        }
         Err(moved) => Err(Refusal::Moved(moved).answer(&request)),
     }
 }
@@ -124,5 +131,26 @@ fn transaction(command: &Command) -> Option<&Transaction> {
         Command::Transaction(transaction) => Some(transaction),
         Command::Commit(step) => step.transaction(),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aspen_core::{NodeId, Operation, Value};
+    use aspen_sharding::ShardCount;
+
+    use super::*;
+
+    /// Seed 836616330 of the workload `append_once`: the retry of an applied write came to a node
+    /// that had missed a resize. It answered `Moved`, and the client wrote again with a new stamp.
+    #[test]
+    fn a_node_does_not_speak_for_a_group_that_it_has_not_heard_of() {
+        let first = Topology::founding(ShardCount::new(1).unwrap(), &[NodeId::new(1)].into());
+        let registry = Registry { topology: Some(first.unwrap().into()), ..Registry::default() };
+        let success = vec![Operation::put(Key::try_from("k").unwrap(), Value::default())];
+        let command = Command::Transaction(Transaction { success, ..Transaction::default() });
+        let group = GroupId::from_raw(1 << 17 | 1);
+        check(&registry, ClientRequest::Propose { group, session: None, command }).unwrap();
     }
 }
