@@ -54,6 +54,7 @@
             src = self;
             cargoLock.lockFile = ./Cargo.lock;
             buildType = "dist";
+            env.ASPEN_BUILD_COMMIT = self.shortRev or "";
             cargoBuildFlags = [
               "--package=aspen-node"
               "--package=aspen-cli"

@@ -2,6 +2,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+# The commit that `--version` reports: --build-arg ASPEN_BUILD_COMMIT=$(git rev-parse --short HEAD)
+ARG ASPEN_BUILD_COMMIT
 RUN cargo build --locked --profile dist -p aspen-node -p aspen-cli --bins --features aspen-node/otlp
 
 FROM debian:bookworm-slim

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
 #[cfg(not(madsim))]
 use aspen_net::ClientNet;
@@ -26,6 +27,19 @@ pub trait Channel: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
 
+    /// The same for a request of the open set.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    async fn request(
+        &self,
+        _peer: &PeerAddress,
+        _request: EncodedRequest,
+        _timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        Ok(Err(RequestError::not_carried("Channel::request")))
+    }
+
     /// Answers a read at once, if a node in this process can. With `None` the read is sent.
     fn read_now(&self, _group: GroupId, _request: &ReadRequest) -> Option<ReadReply> {
         None
@@ -45,6 +59,15 @@ impl Channel for ClientNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         ClientNet::call(self, peer, request, timeout).await
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        ClientNet::request(self, peer, request, timeout).await
     }
 
     async fn close(&self) {

@@ -53,6 +53,8 @@
     reason = "a failed write is rare and its error is handed on, not kept"
 )]
 
+pub mod version;
+
 mod attempts;
 mod backoff;
 mod channel;
@@ -69,6 +71,7 @@ mod participant;
 mod propose;
 mod read;
 mod refresh;
+mod request;
 mod rerouting;
 mod routes;
 mod sealing;

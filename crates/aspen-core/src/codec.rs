@@ -48,13 +48,22 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, CodecError> {
 /// # Errors
 /// When the bytes are malformed, too many, or followed by more bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let value = Borrowing(PhantomData::<T>);
-    let (value, read) = bincode::serde::seed_decode_from_slice(value, bytes, config())
-        .map_err(|error| CodecError { detail: error.to_string() })?;
-    match bytes.len() - read {
+    let (value, rest) = decode_prefix(bytes)?;
+    match rest.len() {
         0 => Ok(value),
         rest => Err(CodecError { detail: format!("{rest} bytes left over after the value") }),
     }
+}
+
+/// Decodes one value from the start of `bytes`, and returns it with the remaining bytes.
+///
+/// # Errors
+/// When the bytes are malformed or too many.
+pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), CodecError> {
+    let value = Borrowing(PhantomData::<T>);
+    let (value, read) = bincode::serde::seed_decode_from_slice(value, bytes, config())
+        .map_err(|error| CodecError { detail: error.to_string() })?;
+    Ok((value, &bytes[read..]))
 }
 
 #[cfg(test)]

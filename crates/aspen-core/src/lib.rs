@@ -35,13 +35,17 @@
 //!   [`MemoryStore`] is the reference model that every other implementation is compared with.
 //! * A shard is a [`Participant`] in transactions over several shards, whose [`CommitStep`]s are
 //!   replicated like everything else; a store of several shards offers them through [`Shards`].
+//! * [`request`] is the open set of client requests; a [`capability`] holds one back until every
+//!   node supports it.
 //! * [`DurationHistogram`] and [`trace`] are what the other crates measure with.
 //! * [`Transport`] moves messages between nodes; [`runtime`] is the only access to clocks, tasks,
 //!   threads and randomness, so that a simulator can take its place.
 //!
 //! Architecture invariant: this crate depends on no other crate of the workspace and does no I/O.
 
+pub mod capability;
 pub mod codec;
+pub mod request;
 pub mod runtime;
 pub mod trace;
 

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use crate::capability::Capabilities;
 use crate::codec::bounded::bounded_by;
+use crate::request::{EncodedRequest, EncodedResponse, RequestError};
 use crate::{
     ClusterId, ClusterStatus, Command, ControlError, EndpointKey, GroupId, GroupMetrics,
     LeaseRequest, LeaseResponse, NodeId, NodeRecord, NodeReport, PartsReply, PartsRequest,
@@ -19,6 +21,8 @@ bounded_by!(reads_bound, TRANSACTION_OPERATIONS_MAX);
 bounded_by!(eras_bound, SHARD_ERAS_MAX);
 
 /// One request of a client. Requests of one batch are independent of each other.
+///
+/// This enum is frozen. Newer requests are in [`crate::request`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientRequest {
     /// Reads keys.
@@ -303,4 +307,15 @@ pub trait RequestHandler: Send + Sync + 'static {
 
     /// Handles a process that asks to become a node.
     async fn join(&self, request: JoinRequest) -> JoinReply;
+
+    /// Handles a joining process whose capabilities the transport knows. Without them,
+    /// [`RequestHandler::join`] assumes that it runs the same version as this node.
+    async fn join_with(&self, request: JoinRequest, _supported: Capabilities) -> JoinReply {
+        self.join(request).await
+    }
+
+    /// Handles one request of the open set.
+    async fn handle_encoded(&self, _caller: Caller, _request: EncodedRequest) -> EncodedResponse {
+        Err(RequestError::not_carried("RequestHandler::handle_encoded"))
+    }
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod batch;
 pub(crate) mod encoded_size;
+pub(crate) mod exchange;
 pub(crate) mod lane;
 pub(crate) mod net;

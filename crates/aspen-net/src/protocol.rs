@@ -4,6 +4,7 @@
 //! stream of its own. Field and variant order is the wire format.
 
 use aspen_core::codec::bounded::bounded_by;
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Lane, MESSAGE_BYTES_MAX, PeerRejection, PeerRequest,
@@ -27,11 +28,14 @@ pub(crate) enum Protocol {
     Client,
     /// Processes that ask to become nodes.
     Join,
+    /// The same for versions before 0.1.2, which send no capabilities.
+    LegacyJoin,
 }
 
 impl Protocol {
-    /// Every protocol.
-    pub(crate) const ALL: [Self; 4] = [Self::Consensus, Self::Bulk, Self::Client, Self::Join];
+    /// Every protocol. A node accepts the first one that the caller offers.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Consensus, Self::Bulk, Self::Client, Self::Join, Self::LegacyJoin];
 
     /// The name in the TLS handshake.
     pub(crate) const fn alpn(self) -> &'static [u8] {
@@ -39,8 +43,19 @@ impl Protocol {
             Self::Consensus => b"aspen/raft/5",
             Self::Bulk => b"aspen/bulk/1",
             Self::Client => b"aspen/client/1",
-            Self::Join => b"aspen/join/1",
+            Self::Join => b"aspen/join/2",
+            Self::LegacyJoin => b"aspen/join/1",
         }
+    }
+
+    /// Returns the earlier version that a caller offers as well, for nodes that lack this one.
+    pub(crate) fn fallback(self) -> Option<Self> {
+        (self == Self::Join).then_some(Self::LegacyJoin)
+    }
+
+    /// Returns whether it is a version of the join protocol.
+    pub(crate) const fn is_join(self) -> bool {
+        matches!(self, Self::Join | Self::LegacyJoin)
     }
 
     /// The protocol of a name.
@@ -126,7 +141,17 @@ pub(crate) enum ClientService {
     /// One request that is part of a trace, answered as a batch of one.
     #[rpc(tx = mpsc::Sender<Vec<ClientResponse>>)]
     Traced(TracedCall),
+    /// Independent requests of the open set, answered like a batch.
+    #[rpc(tx = mpsc::Sender<Vec<EncodedResponse>>)]
+    Encoded(EncodedCall),
 }
+
+/// Requests of the open set, with the context of the trace that they are part of.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct EncodedCall(
+    pub(crate) Option<TraceContext>,
+    #[serde(with = "requests_bound")] pub(crate) Vec<EncodedRequest>,
+);
 
 /// A request with the context of its trace.
 #[derive(Debug, Serialize, Deserialize)]

@@ -15,6 +15,8 @@ bounded_by!(proposals_bound, BATCH_PROPOSALS_MAX);
 bounded_by!(leases_bound, EXPIRE_LEASES_MAX);
 
 /// A command that a group replicates.
+///
+/// This enum is frozen. Newer commands are variants of `ExtendedCommand` in `aspen-storage`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// A transaction.

@@ -4,12 +4,14 @@
 //! request. The joiner proves itself first: it chose the member by its key, whereas anybody can
 //! connect to a member.
 //!
-//! joiner → member: proof; member → joiner: proof; joiner → member: [`JoinRequest`];
+//! joiner → member: proof; member → joiner: proof; joiner → member: [`JoinRequest`] and, unless
+//! one side knows only the first version of the protocol, its [`Capabilities`];
 //! member → joiner: [`JoinReply`]; the joiner closes.
 
 use std::io;
 use std::time::Duration;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{JoinReply, JoinRequest, RequestHandler, runtime};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 
@@ -67,7 +69,14 @@ async fn exchange(
         return Err(JoinError::CookieMismatch);
     }
     write_frame(&mut send, request).await.map_err(ended)?;
+    if carries_capabilities(connection) {
+        write_frame(&mut send, &Capabilities::supported()).await.map_err(ended)?;
+    }
     read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(ended)
+}
+
+fn carries_capabilities(connection: &Connection) -> bool {
+    connection.alpn() == Protocol::Join.alpn()
 }
 
 fn close_error(connection: &Connection, error: &io::Error) -> JoinError {
@@ -86,10 +95,11 @@ pub(crate) async fn receive_join(
     handler: &dyn RequestHandler,
     timeout: Duration,
 ) -> Result<(), Refusal> {
-    let (mut send, request) = runtime::timeout(timeout, receive_request(connection, cookie))
+    let receiving = receive_request(connection, cookie);
+    let (mut send, request, supported) = runtime::timeout(timeout, receiving)
         .await
         .map_err(|_| refusal(CloseCode::Malformed, "no proof and request in time"))??;
-    let reply = decide(connection, handler, request).await;
+    let reply = decide(connection, handler, request, supported).await;
     let written = write_frame(&mut send, &reply).await;
     written.map_err(|error| refusal(CloseCode::Malformed, &error.to_string()))?;
     // Closing here could overtake the reply: the joiner closes once it has it.
@@ -102,7 +112,7 @@ pub(crate) async fn receive_join(
 async fn receive_request(
     connection: &Connection,
     cookie: &Cookie,
-) -> Result<(SendStream, JoinRequest), Refusal> {
+) -> Result<(SendStream, JoinRequest, Capabilities), Refusal> {
     let malformed = |error: io::Error| refusal(CloseCode::Malformed, &error.to_string());
     let (mut send, mut recv) =
         connection.accept_bi().await.map_err(|error| malformed(error.into()))?;
@@ -115,7 +125,12 @@ async fn receive_request(
     let own: Proof = *cookie.join_proof(connection, JoinRole::Member).as_bytes();
     write_frame(&mut send, &own).await.map_err(malformed)?;
     let request = read_request(&mut recv).await.map_err(malformed)?;
-    Ok((send, request))
+    let supported = if carries_capabilities(connection) {
+        read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?
+    } else {
+        Capabilities::default()
+    };
+    Ok((send, request, supported))
 }
 
 async fn read_request(recv: &mut RecvStream) -> io::Result<JoinRequest> {
@@ -126,6 +141,7 @@ async fn decide(
     connection: &Connection,
     handler: &dyn RequestHandler,
     request: JoinRequest,
+    supported: Capabilities,
 ) -> JoinReply {
     let key = endpoint_key(connection.remote_id());
     if request.node.endpoint != key {
@@ -133,7 +149,7 @@ async fn decide(
         let text = format!("the request names key {named}, but the connection's key is {key}");
         return JoinReply::Refused(text);
     }
-    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join(request)).await;
+    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join_with(request, supported)).await;
     decision.unwrap_or_else(|_| JoinReply::Retry("the node did not decide in time".to_owned()))
 }
 

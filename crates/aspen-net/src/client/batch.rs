@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::{BatchClass, EncodedRequest, EncodedResponse};
 use aspen_core::runtime::Instant;
 use aspen_core::trace::TraceContext;
 use aspen_core::{
@@ -16,8 +17,9 @@ use aspen_core::{
 };
 use tokio::sync::Semaphore;
 
-use crate::client::encoded_size::request_bytes_max;
-use crate::client::lane::{BatchLane, EAGER_BATCHES, exchange_one, not_sent};
+use crate::client::encoded_size::{encoded_request_bytes_max, request_bytes_max};
+use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
+use crate::client::lane::{BatchLane, EAGER_BATCHES};
 use crate::connection::deadline::{deadline_after, within};
 use crate::connection::slot::ConnectionSlot;
 use crate::{CallError, propagation};
@@ -89,7 +91,9 @@ impl LaneKind {
 /// Batches the calls to one node.
 pub(crate) struct Batcher {
     slot: Arc<ConnectionSlot>,
-    lanes: [Arc<BatchLane>; LANES],
+    lanes: [Arc<BatchLane<ClientRequest>>; LANES],
+    /// For the batch classes `Local`, `Read` and `Write` of the open set.
+    encoded_lanes: [Arc<BatchLane<EncodedRequest>>; 3],
     unbatched: Semaphore,
 }
 
@@ -101,7 +105,10 @@ impl Batcher {
             let eager_batches = if is_deferrable { DEFERRABLE_BATCHES } else { EAGER_BATCHES };
             BatchLane::new(Arc::clone(&slot), eager_batches)
         });
-        Arc::new(Self { slot, lanes, unbatched: Semaphore::new(UNBATCHED_CALLS_MAX) })
+        let encoded_lanes =
+            std::array::from_fn(|_| BatchLane::new(Arc::clone(&slot), EAGER_BATCHES));
+        let unbatched = Semaphore::new(UNBATCHED_CALLS_MAX);
+        Arc::new(Self { slot, lanes, encoded_lanes, unbatched })
     }
 
     /// The connection that the calls use.
@@ -113,7 +120,7 @@ impl Batcher {
     pub(crate) fn is_unused(&self) -> bool {
         let is_polling = self.unbatched.available_permits() < UNBATCHED_CALLS_MAX;
         let idle = !is_polling && self.lanes.iter().all(|lane| lane.is_idle());
-        idle && self.slot.is_down()
+        idle && self.encoded_lanes.iter().all(|lane| lane.is_idle()) && self.slot.is_down()
     }
 
     /// Sends one request and waits for its answer.
@@ -123,9 +130,6 @@ impl Batcher {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         let bytes = request_bytes_max(&request);
-        if bytes > MESSAGE_BYTES_MAX {
-            return Err(CallError::TooLarge { len: bytes });
-        }
         let goes_alone = matches!(
             request,
             ClientRequest::Watch { .. }
@@ -135,30 +139,61 @@ impl Batcher {
                     ControlRequest::NodeReports | ControlRequest::ConnectPeer { .. }
                 )
         );
-        let (_span, trace) = propagation::outgoing().unzip();
-        if goes_alone || trace.is_some() {
-            return self.call_unbatched(request, trace, deadline_after(timeout)).await;
+        let lane = (!goes_alone).then(|| &self.lanes[LaneKind::of(&request) as usize]);
+        self.send(request, bytes, lane, timeout).await
+    }
+
+    /// Sends one request of the open set and waits for its response.
+    pub(crate) async fn request(
+        &self,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        let [local, read, write] = &self.encoded_lanes;
+        let lane = match request.batch_class() {
+            BatchClass::Local => Some(local),
+            BatchClass::Read => Some(read),
+            BatchClass::Write => Some(write),
+            BatchClass::Alone => None,
+        };
+        let bytes = encoded_request_bytes_max(&request);
+        self.send(request, bytes, lane, timeout).await
+    }
+
+    async fn send<R: Batched>(
+        &self,
+        request: R,
+        bytes: usize,
+        lane: Option<&Arc<BatchLane<R>>>,
+        timeout: Duration,
+    ) -> Result<R::Response, CallError> {
+        if bytes > MESSAGE_BYTES_MAX {
+            return Err(CallError::TooLarge { len: bytes });
         }
-        let lane = &self.lanes[LaneKind::of(&request) as usize];
-        lane.call(request, bytes, deadline_after(timeout)).await
+        let (_span, trace) = propagation::outgoing().unzip();
+        match lane.filter(|_| trace.is_none()) {
+            Some(lane) => lane.call(request, bytes, deadline_after(timeout)).await,
+            None => self.call_unbatched(request, trace, deadline_after(timeout)).await,
+        }
     }
 
     /// Sends a request in a batch of its own and outside of the lanes: its answer may wait for an
     /// event, take long, be traced, or be unknown to an older node.
-    async fn call_unbatched(
+    async fn call_unbatched<R: Batched>(
         &self,
-        request: ClientRequest,
+        request: R,
         trace: Option<TraceContext>,
         deadline: Instant,
-    ) -> Result<ClientResponse, CallError> {
+    ) -> Result<R::Response, CallError> {
         let room = within(deadline, self.unbatched.acquire()).await;
         let Some(Ok(_permit)) = room else { return Err(not_sent()) };
         let connection = match within(deadline, self.slot.connection()).await {
             None => return Err(not_sent()),
             Some(connection) => connection?,
         };
-        within(deadline, exchange_one(&connection, request, trace))
-            .await
-            .unwrap_or(Err(CallError::Timeout))
+        let mut response = None;
+        let exchanged = exchange(&connection, vec![request], trace, |only| response = Some(only));
+        within(deadline, exchanged).await.unwrap_or(Err(CallError::Timeout))?;
+        response.ok_or_else(too_few_responses)
     }
 }

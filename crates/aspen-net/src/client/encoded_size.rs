@@ -3,6 +3,7 @@
 //! Encoding twice would cost more than the rest of a call. Every field is counted at its longest
 //! encoding.
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, Command, CommitReply, ControlRequest, ControlResponse,
     KEY_BYTES_MAX, KeyRange, KeyValue, LEASE_LIST_MAX, LeaseRequest, LeaseResponse,
@@ -47,16 +48,7 @@ pub(crate) fn request_bytes_max(request: &ClientRequest) -> usize {
                 let cursor = request.cursor.as_ref();
                 range(&request.range) + cursor.map_or(0, |cursor| cursor.last_key.as_bytes().len())
             }
-            ClientRequest::Propose { command: Command::Transaction(command), .. } => {
-                transaction(command)
-            }
-            ClientRequest::Propose { command: Command::Commit(step), .. } => {
-                COMMIT_STEP + step.transaction().map_or(0, transaction)
-            }
-            ClientRequest::Propose { command: Command::Load(step), .. } => {
-                step.len_bytes() + step.len() * ITEM
-            }
-            ClientRequest::Propose { .. } => 0,
+            ClientRequest::Propose { command: it, .. } => command(it),
             ClientRequest::Control(request) => control_request(request),
             ClientRequest::Watch { poll, .. } => {
                 let adds: usize = poll.add.iter().map(|add| ITEM + range(&add.range)).sum();
@@ -75,6 +67,31 @@ pub(crate) fn request_bytes_max(request: &ClientRequest) -> usize {
                 range(&request.range) + request.transactions.len() * ITEM
             }
         }
+}
+
+fn command(command: &Command) -> usize {
+    match command {
+        Command::Transaction(command) => transaction(command),
+        Command::Commit(step) => COMMIT_STEP + step.transaction().map_or(0, transaction),
+        Command::Load(step) => step.len_bytes() + step.len() * ITEM,
+        Command::ExpireLeases { leases } => leases.len() * 2 * LEASE,
+        // They have only fixed fields, which `MESSAGE` covers.
+        Command::OpenSession { .. }
+        | Command::Compact { .. }
+        | Command::GrantLease { .. }
+        | Command::RevokeLease { .. }
+        | Command::PinRevision { .. } => 0,
+    }
+}
+
+/// The bound of a request of the open set.
+pub(crate) fn encoded_request_bytes_max(request: &EncodedRequest) -> usize {
+    MESSAGE + request.len_bytes()
+}
+
+/// The bound of a response to a request of the open set.
+pub(crate) fn encoded_response_bytes_max(response: &EncodedResponse) -> usize {
+    MESSAGE + response.as_ref().map_or(ERROR, |payload| payload.len())
 }
 
 /// The bound of a response. The node's own texts are counted generously.

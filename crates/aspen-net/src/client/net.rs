@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey};
 use iroh::Endpoint;
 use parking_lot::Mutex;
@@ -62,6 +63,19 @@ impl ClientNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         self.batchers.call(peer, request, timeout).await
+    }
+
+    /// Sends a request of the open set to a node and waits for its response, at most `timeout`.
+    ///
+    /// # Errors
+    /// See [`CallError`], which says whether the request may have been handled.
+    pub async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        self.batchers.batcher(peer)?.request(request, timeout).await
     }
 
     /// The endpoint's counters and open connections.
@@ -125,7 +139,8 @@ impl Batchers {
         }
     }
 
-    fn batcher(&self, peer: &PeerAddress) -> Result<Arc<Batcher>, CallError> {
+    /// Returns the batcher of the calls to a node.
+    pub(crate) fn batcher(&self, peer: &PeerAddress) -> Result<Arc<Batcher>, CallError> {
         let mut nodes = self.nodes.lock();
         if let Some(called) = nodes.get_mut(&peer.endpoint) {
             if called.address != *peer {

@@ -147,7 +147,10 @@ impl Dialer {
         address: EndpointAddr,
         protocol: Protocol,
     ) -> Result<Connection, ConnectError> {
-        let options = ConnectOptions::new().with_transport_config(self.config.clone());
+        let fallback = protocol.fallback().map(|earlier| earlier.alpn().to_vec());
+        let options = ConnectOptions::new()
+            .with_transport_config(self.config.clone())
+            .with_additional_alpns(fallback.into_iter().collect());
         let connecting = self.endpoint.connect_with_opts(address, protocol.alpn(), options).await?;
         Ok(connecting.await?)
     }

@@ -41,9 +41,7 @@ struct OpenConnection {
 impl OpenConnection {
     /// Whether it carries requests to or from the peer. Joins do not, and close on their own.
     fn connects_to(&self, peer: EndpointKey) -> bool {
-        self.peer == peer
-            && self.protocol != Protocol::Join
-            && self.connection.close_reason().is_none()
+        self.peer == peer && !self.protocol.is_join() && self.connection.close_reason().is_none()
     }
 }
 

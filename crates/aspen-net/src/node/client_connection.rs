@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, ReadError,
     RequestHandler, WriteError, WriteFailure, runtime,
 };
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use iroh::endpoint::Connection;
-use irpc::WithChannels;
 use irpc::channel::mpsc;
-use tracing::Instrument;
+use irpc::{RpcMessage, WithChannels};
+use tracing::{Instrument, Span};
 
-use crate::client::encoded_size::response_bytes_max;
+use crate::client::encoded_size::{encoded_response_bytes_max, response_bytes_max};
 use crate::connection::close::{CloseCode, close};
 use crate::connection::registry::Connections;
 use crate::node::rate_limit::TicketBudget;
 use crate::propagation;
-use crate::protocol::{ClientMessage, TracedCall};
+use crate::protocol::{ClientMessage, EncodedCall, TracedCall};
 
 /// A message of responses is sent once it has this many bytes: the client decodes one while the
 /// next is on its way, and each stays in the processor's cache while it is copied and encrypted.
@@ -46,6 +47,44 @@ impl ClientConnection {
                 let span = propagation::incoming(trace);
                 self.answer_batch(vec![*request], tx).instrument(span).await;
             }
+            ClientMessage::Encoded(WithChannels {
+                inner: EncodedCall(trace, requests),
+                tx,
+                ..
+            }) => {
+                let span = trace.map_or_else(Span::none, propagation::incoming);
+                self.answer_encoded(requests, tx).instrument(span).await;
+            }
+        }
+    }
+
+    /// Counts a batch, or closes the connection and returns false if its grant has expired.
+    fn admit(&self, requests: usize) -> bool {
+        if self.caller.expires_ms.is_some_and(|expires_ms| runtime::unix_time_ms() >= expires_ms) {
+            let reason = "the grant has expired; ask for a new ticket";
+            close(&self.connection, CloseCode::Denied, reason);
+            return false;
+        }
+        self.connections.count_batch(requests);
+        true
+    }
+
+    async fn answer_encoded(
+        &self,
+        requests: Vec<EncodedRequest>,
+        tx: mpsc::Sender<Vec<EncodedResponse>>,
+    ) {
+        if !self.admit(requests.len()) {
+            return;
+        }
+        let handling = requests.into_iter().map(|request| self.handle_encoded(request));
+        send_responses(&tx, join_all(handling).await, encoded_within_limit).await;
+    }
+
+    async fn handle_encoded(&self, request: EncodedRequest) -> EncodedResponse {
+        match &self.budget {
+            Some(budget) => budget.handle_encoded(&*self.handler, self.caller, request).await,
+            None => self.handler.handle_encoded(self.caller, request).await,
         }
     }
 
@@ -61,11 +100,9 @@ impl ClientConnection {
         requests: Vec<ClientRequest>,
         tx: mpsc::Sender<Vec<ClientResponse>>,
     ) {
-        if self.caller.expires_ms.is_some_and(|expires_ms| runtime::unix_time_ms() >= expires_ms) {
-            let reason = "the grant has expired; ask for a new ticket";
-            return close(&self.connection, CloseCode::Denied, reason);
+        if !self.admit(requests.len()) {
+            return;
         }
-        self.connections.count_batch(requests.len());
         // A query whose caller has gone would only take time from others.
         let only_queries = requests
             .iter()
@@ -76,12 +113,16 @@ impl ClientConnection {
             responses = handling => responses,
             () = tx.closed(), if only_queries => return,
         };
-        send_responses(&tx, responses).await;
+        send_responses(&tx, responses, within_limit).await;
     }
 }
 
 /// Sends the responses, in as many messages as their sizes need.
-async fn send_responses(tx: &mpsc::Sender<Vec<ClientResponse>>, responses: Vec<ClientResponse>) {
+async fn send_responses<R: RpcMessage>(
+    tx: &mpsc::Sender<Vec<R>>,
+    responses: Vec<R>,
+    within_limit: impl Fn(R) -> (R, usize),
+) {
     let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
     for response in responses {
         let (response, len) = within_limit(response);
@@ -104,7 +145,7 @@ fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
     if len <= MESSAGE_BYTES_MAX {
         return (response, len);
     }
-    let limit = InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len);
+    let limit = too_large(len);
     let response = match response {
         ClientResponse::Read(_) => ClientResponse::Read(Err(ReadError::Invalid(limit))),
         ClientResponse::Scan(_) => ClientResponse::Scan(Err(ReadError::Invalid(limit))),
@@ -123,4 +164,19 @@ fn within_limit(response: ClientResponse) -> (ClientResponse, usize) {
     };
     let len = response_bytes_max(&response);
     (response, len)
+}
+
+/// The same for the response to a request of the open set.
+fn encoded_within_limit(response: EncodedResponse) -> (EncodedResponse, usize) {
+    let len = encoded_response_bytes_max(&response);
+    if len <= MESSAGE_BYTES_MAX {
+        return (response, len);
+    }
+    let response = Err(RequestError::invalid(too_large(len).to_string()).maybe_applied());
+    let len = encoded_response_bytes_max(&response);
+    (response, len)
+}
+
+fn too_large(len: usize) -> InvalidRequest {
+    InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len)
 }

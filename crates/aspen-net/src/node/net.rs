@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinReply, JoinRequest, NodeId,
     NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
@@ -225,6 +226,19 @@ impl NodeNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         self.batchers.call(peer, request, timeout).await
+    }
+
+    /// Sends a request of the open set to a member, with all rights.
+    ///
+    /// # Errors
+    /// See [`CallError`], which says whether the request may have been handled.
+    pub async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        self.batchers.batcher(peer)?.request(request, timeout).await
     }
 
     /// Issues a grant for a ticket; it never expires when `ttl_ms` is `None`. A shorter life limits

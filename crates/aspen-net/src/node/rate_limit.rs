@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, ControlError, ControlRequest, LeaseRequest,
@@ -118,6 +119,19 @@ impl TicketBudget {
         self.buckets.lock().bytes.tokens -= bytes as f64;
         let mut answers = answers.into_iter();
         refusals.into_iter().map_while(|refusal| refusal.or_else(|| answers.next())).collect()
+    }
+
+    /// Handles a request of the open set if it is within the budget.
+    pub(crate) async fn handle_encoded(
+        &self,
+        handler: &dyn RequestHandler,
+        caller: Caller,
+        request: EncodedRequest,
+    ) -> EncodedResponse {
+        self.charge(request.len_bytes()).map_err(ReadError::Overloaded)?;
+        let response = handler.handle_encoded(caller, request).await?;
+        self.buckets.lock().bytes.tokens -= response.len() as f64;
+        Ok(response)
     }
 
     fn refuse(&self, rights: Rights, request: &ClientRequest) -> Option<ClientResponse> {

@@ -132,9 +132,10 @@ impl Server {
             return close(&connection, CloseCode::Busy, "too many connections");
         };
         self.connections.track(&connection, protocol);
-        match protocol {
-            Protocol::Join => self.serve_join(&connection).await,
-            _ => self.serve_client(&connection).await,
+        if protocol.is_join() {
+            self.serve_join(&connection).await;
+        } else {
+            self.serve_client(&connection).await;
         }
     }
 

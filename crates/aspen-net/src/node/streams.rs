@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::protocol::{REQUEST_BYTES_MAX, Request};
 
 /// How many requests of one connection are read and handled at a time; further streams wait in the
-/// transport. Above what a well-behaved client has in flight (4 lanes of 4 batches, one of 32, and
+/// transport. Above what a well-behaved client has in flight (7 lanes of 4 batches, one of 32, and
 /// its unbatched calls) and what the groups of a node send to one peer at once.
 const STREAMS_PER_CONNECTION_MAX: usize = 1024;
 

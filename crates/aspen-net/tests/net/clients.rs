@@ -321,6 +321,7 @@ async fn a_call_is_a_datagram_each_way_and_some_acknowledgements() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_reached_over_ipv6_and_over_both() {
     if std::net::UdpSocket::bind("[::1]:0").is_err() {
+        assert!(std::env::var_os("ASPEN_TEST_FULL").is_none(), "cannot run without IPv6");
         return eprintln!("skipped: this machine has no IPv6");
     }
     for (listen, families) in [("[::1]:0", 1), ("[::]:0", 2)] {

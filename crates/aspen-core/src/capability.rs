@@ -1,0 +1,104 @@
+//! Capabilities: features that a cluster may use only once every node supports them.
+//!
+//! A capability stays disabled during a rolling upgrade, so that any node can still be downgraded.
+//! Finishing the upgrade enables it permanently. New clusters start with all of them enabled.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// A feature that nodes of earlier releases lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capability(&'static str);
+
+macro_rules! capabilities {
+    ($($(#[doc = $doc:literal])+ $constant:ident = $name:literal;)+) => {
+        impl Capability {
+            $($(#[doc = $doc])+ pub const $constant: Self = Self($name);)+
+
+            const ALL: &[Self] = &[$(Self::$constant),+];
+        }
+    };
+}
+
+// Names are stored in the registry and in data directories: never rename or remove one.
+capabilities! {
+    /// Changing the replication factor of a running cluster.
+    REPLICATION_CHANGE = "replication-change";
+    /// Log entries that carry extended commands.
+    EXTENDED_COMMANDS = "extended-commands";
+}
+
+impl fmt::Display for Capability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+/// A set of capabilities. It may contain names from a later release.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Capabilities(BTreeSet<String>);
+
+impl Capabilities {
+    /// Returns every capability of this build.
+    pub fn supported() -> Self {
+        Capability::ALL.iter().map(|capability| capability.0).collect()
+    }
+
+    /// Returns whether the set contains `capability`.
+    pub fn contains(&self, capability: Capability) -> bool {
+        self.0.contains(capability.0)
+    }
+
+    /// Returns whether the set is empty.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the names in alphabetical order.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// Returns the capabilities that are in this set but not in `other`.
+    #[must_use]
+    pub fn without(&self, other: &Self) -> Self {
+        Self(self.0.difference(&other.0).cloned().collect())
+    }
+
+    /// Returns the capabilities that are in either set.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        self.names().chain(other.names()).collect()
+    }
+}
+
+impl<'a> FromIterator<&'a str> for Capabilities {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(names: I) -> Self {
+        Self(names.into_iter().map(str::to_owned).collect())
+    }
+}
+
+/// The names separated by commas, or `none`.
+impl fmt::Display for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return f.write_str("none");
+        }
+        f.write_str(&self.names().collect::<Vec<_>>().join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_names_stay_supported() {
+        let released = Capabilities::from_iter(["extended-commands", "replication-change"]);
+        assert_eq!(released.without(&Capabilities::supported()), Capabilities::default());
+        assert_eq!(Capabilities::supported().names().count(), Capability::ALL.len());
+    }
+}

@@ -1,0 +1,135 @@
+//! The open set of client requests.
+//!
+//! [`crate::ClientRequest`] is frozen, because a new variant would break exhaustive matches. Every
+//! newer request is a type that implements [`Request`] and travels as an [`EncodedRequest`].
+//!
+//! Clients resend a request whose response was lost, so every request must be safe to repeat. Once
+//! released, the encodings of a request and its response are fixed; a change takes a new id.
+
+pub mod replication;
+pub mod upgrade;
+
+mod error;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub use error::RequestError;
+
+use crate::capability::Capability;
+use crate::{GroupId, Rights, codec};
+
+/// A request, with everything that clients, transports and nodes need to know about it.
+pub trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The result of a successful request.
+    type Response: Serialize + DeserializeOwned + Send;
+
+    /// The properties of all requests of this type.
+    const SPEC: RequestSpec;
+
+    /// Returns the group whose leader serves the request, or `None` if any node does.
+    fn leader_of(&self) -> Option<GroupId>;
+}
+
+/// The properties of a type of request. None of them has a default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RequestSpec {
+    /// Identifies the type on the wire.
+    pub id: RequestId,
+    /// The `kind` label in metrics, and the name in error messages.
+    pub label: &'static str,
+    /// The least right that allows the request.
+    pub rights: Rights,
+    /// Which other requests may share its batch.
+    pub batch: BatchClass,
+    /// The capability that the cluster must have enabled.
+    pub capability: Option<Capability>,
+}
+
+/// The number of a type of request. Numbers are never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RequestId(u16);
+
+/// What a request waits for. A batch is answered as a whole, so it holds requests of one class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchClass {
+    /// Nothing: the node answers from its own state.
+    Local,
+    /// A quorum that confirms the leader.
+    Read,
+    /// A log entry.
+    Write,
+    /// Other nodes or an event. The request is sent in a batch of its own.
+    Alone,
+}
+
+/// A request in the form that transports carry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncodedRequest {
+    id: RequestId,
+    payload: Bytes,
+    /// Only the sender batches.
+    #[serde(skip, default = "alone")]
+    batch: BatchClass,
+}
+
+fn alone() -> BatchClass {
+    BatchClass::Alone
+}
+
+/// The encoded [`Request::Response`], or the reason why there is none.
+pub type EncodedResponse = Result<Bytes, RequestError>;
+
+impl EncodedRequest {
+    /// Encodes a request.
+    ///
+    /// # Errors
+    /// If a field exceeds its limit.
+    pub fn new<R: Request>(request: &R) -> Result<Self, RequestError> {
+        let payload = codec::encode(request).map_err(|error| invalid::<R>(&error))?;
+        Ok(Self { id: R::SPEC.id, payload, batch: R::SPEC.batch })
+    }
+
+    /// Returns the id of the request's type.
+    pub fn id(&self) -> RequestId {
+        self.id
+    }
+
+    /// Returns the batch class of the request's type.
+    pub fn batch_class(&self) -> BatchClass {
+        self.batch
+    }
+
+    /// Returns the length of the encoded fields.
+    pub fn len_bytes(&self) -> usize {
+        self.payload.len()
+    }
+
+    /// Decodes the request as the type that [`EncodedRequest::id`] names.
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn decode<R: Request>(&self) -> Result<R, RequestError> {
+        codec::decode(&self.payload).map_err(|error| invalid::<R>(&error))
+    }
+}
+
+/// Decodes the response to a request of type `R`.
+///
+/// # Errors
+/// The error that the node sent, or a bug if its response is malformed.
+pub fn decode_response<R: Request>(response: EncodedResponse) -> Result<R::Response, RequestError> {
+    codec::decode(&response?).map_err(|error| {
+        let message = format!("malformed response to `{}`: {error}", R::SPEC.label);
+        RequestError::new(crate::ErrorKind::Bug, message).maybe_applied()
+    })
+}
+
+fn invalid<R: Request>(error: &codec::CodecError) -> RequestError {
+    RequestError::invalid(format!("invalid request `{}`: {error}", R::SPEC.label))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,66 @@
+//! Requests that show and change the replication factor.
+
+use serde::{Deserialize, Serialize};
+
+use super::{BatchClass, Request, RequestId, RequestSpec};
+use crate::capability::Capability;
+use crate::{GroupId, Rights};
+
+/// Sets the number of replicas of every shard. The cluster adds or removes replicas in the
+/// background; [`GetReplication`] reports the progress.
+///
+/// It is refused if too few nodes can hold a replica, and during a resize.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetReplication {
+    /// The new replication factor: 1, 3 or 5.
+    pub factor: u8,
+}
+
+impl Request for SetReplication {
+    type Response = ();
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(5),
+        label: "set_replication",
+        rights: Rights::Admin,
+        batch: BatchClass::Write,
+        capability: Some(Capability::REPLICATION_CHANGE),
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(GroupId::META)
+    }
+}
+
+/// Asks for the replication factor, and for the number of shards that have reached it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetReplication;
+
+impl Request for GetReplication {
+    type Response = ReplicationStatus;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(6),
+        label: "replication_status",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(GroupId::META)
+    }
+}
+
+/// The replication factor, and the progress towards it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationStatus {
+    /// The replication factor.
+    pub factor: u8,
+    /// The number of shards.
+    pub shards: u16,
+    /// The number of shards that have exactly `factor` voters.
+    pub shards_done: u16,
+    /// Whether every shard is done and no replica is moving.
+    pub is_done: bool,
+    /// Why the remaining shards cannot reach the factor at the moment, one sentence each.
+    pub problems: Vec<String>,
+}

@@ -1,0 +1,80 @@
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+use std::fmt::Debug;
+
+use super::replication::{GetReplication, ReplicationStatus, SetReplication};
+use super::upgrade::{
+    BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, MemberBuild, SyncCapabilities,
+    UpgradeStatus,
+};
+use super::*;
+use crate::capability::Capabilities;
+use crate::{ErrorKind, NodeId, NotLeader};
+
+/// Asserts the bytes of a request and of its response. A failure means that released clients and
+/// nodes no longer understand this build.
+fn pin<R>(request: &R, request_bytes: &[u8], response: &R::Response, response_bytes: &[u8])
+where
+    R: Request<Response: PartialEq + Debug> + PartialEq + Debug,
+{
+    assert_eq!(codec::encode(&EncodedRequest::new(request).unwrap()).unwrap(), request_bytes);
+    let received: EncodedRequest = codec::decode(request_bytes).unwrap();
+    assert_eq!((received.id(), &received.decode::<R>().unwrap()), (R::SPEC.id, request));
+    let encoded = codec::encode(response).unwrap();
+    assert_eq!(encoded, response_bytes);
+    assert_eq!(&decode_response::<R>(Ok(encoded)).unwrap(), response);
+}
+
+#[test]
+fn upgrade_requests_are_pinned() {
+    let capabilities = Capabilities::from_iter(["c"]);
+    let build = BuildInfo {
+        version: "v".to_owned(),
+        commit: Some("h".to_owned()),
+        capabilities: capabilities.clone(),
+    };
+    pin(&GetBuildInfo, &[1, 0], &build, b"\x01v\x01\x01h\x01\x01c");
+    let status = UpgradeStatus {
+        enabled: Capabilities::default(),
+        pending: capabilities.clone(),
+        members: vec![MemberBuild { node: NodeId::new(7), is_online: true, build: None }],
+        waiting_for: vec!["w".to_owned()],
+        finishes_at_ms: Some(9),
+    };
+    pin(&GetUpgradeStatus, &[2, 0], &status, b"\x00\x01\x01c\x01\x07\x01\x00\x01\x01w\x01\x09");
+    pin(&FinishUpgrade, &[3, 0], &capabilities, b"\x01\x01c");
+    pin(&SyncCapabilities, &[4, 0], &(), &[]);
+}
+
+#[test]
+fn replication_requests_are_pinned() {
+    pin(&SetReplication { factor: 3 }, &[5, 1, 3], &(), &[]);
+    let problems = vec!["p".to_owned()];
+    let status =
+        ReplicationStatus { factor: 5, shards: 4, shards_done: 2, is_done: false, problems };
+    pin(&GetReplication, &[6, 0], &status, b"\x05\x04\x02\x00\x01\x01p");
+}
+
+#[test]
+fn errors_are_pinned_and_unknown_causes_decode() {
+    let error = RequestError::not_enabled("m").maybe_applied();
+    assert_eq!(codec::encode(&error).unwrap(), &b"\x05\x02\x01\x00\x01m"[..]);
+    let later: RequestError = codec::decode(b"\x03\x63\x00\x00\x01m").unwrap();
+    assert_eq!((later.kind(), later.to_string()), (ErrorKind::Invalid, "m".to_owned()));
+    assert!(!later.is_unsupported() && !later.is_not_enabled());
+}
+
+#[test]
+fn a_write_error_keeps_its_leader_and_its_uncertainty() {
+    let hint = NotLeader { group: GroupId::META, leader: Some(NodeId::new(2)), address: None };
+    let error = RequestError::from(crate::WriteError::maybe_applied(hint.clone()));
+    assert_eq!((error.not_leader(), error.may_have_happened()), (Some(&hint), true));
+}
+
+#[test]
+fn malformed_fields_name_the_request() {
+    let received: EncodedRequest = codec::decode(&[5, 2, 3, 3]).unwrap();
+    let error = received.decode::<SetReplication>().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert!(error.to_string().contains("set_replication"), "{error}");
+}
