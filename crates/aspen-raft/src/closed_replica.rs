@@ -7,6 +7,7 @@ use std::sync::Arc;
 use aspen_core::{
     Command, GroupId, LogIndex, NodeId, NodeRecord, Proposal, ProposalBatch, Term, codec, runtime,
 };
+use aspen_storage::state::apply::LogBatch;
 use aspen_storage::{AppliedState, GroupLog, StateMachine};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, TryStreamExt};
@@ -104,9 +105,8 @@ impl ClosedReplica {
             match &entry.payload {
                 Payload::Blank => {}
                 Payload::Normal(batch) => {
-                    let batch: ProposalBatch =
-                        codec::decode(&batch.bytes).map_err(Malformed::from)?;
-                    status.last_write_ms = status.last_write_ms.max(Some(batch.time_ms));
+                    let batch = LogBatch::decode(&batch.bytes).map_err(Malformed::from)?;
+                    status.last_write_ms = status.last_write_ms.max(Some(batch.time_ms()));
                 }
                 Payload::Membership(membership) => {
                     status.voters = membership.voter_ids().map(NodeId::new).collect();

@@ -5,14 +5,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::runtime::{self, Elapsed};
 use aspen_core::{
     Command, GroupId, GroupMetrics, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
     NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadReply,
     ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
-    Validation, WriteError,
+    Validation, WriteError, WriteFailure,
 };
 use aspen_storage::StateMachine;
+use aspen_storage::state::apply::ExtendedProposal;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
@@ -75,6 +77,23 @@ impl Group {
     ) -> BoxFuture<'_, Vec<Result<Reply, WriteError>>> {
         proposals.iter_mut().for_each(|proposal| self.draw_lease(proposal));
         Box::pin(self.proposer.propose(proposals))
+    }
+
+    /// Replicates an extended command. `enabled` are the capabilities that the cluster has enabled.
+    ///
+    /// # Errors
+    /// As [`Group::propose`]; `Unavailable` if the command's capability is not enabled.
+    pub async fn propose_extended(
+        &self,
+        proposal: ExtendedProposal,
+        enabled: &Capabilities,
+    ) -> Result<Reply, WriteError> {
+        let needed = proposal.command.capability();
+        if !enabled.contains(needed) {
+            let detail = format!("`{needed}` is not enabled yet; finish the upgrade first");
+            return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
+        }
+        self.proposer.propose_extended(proposal).await
     }
 
     /// Reads: the same order, one result per request. All linearizable requests share one ReadIndex

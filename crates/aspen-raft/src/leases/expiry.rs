@@ -211,7 +211,7 @@ async fn propose(
     leases: Vec<ExpiringLease>,
 ) -> Result<(), String> {
     let command = Command::ExpireLeases { leases };
-    let batch = encode_batch(vec![Proposal { session: None, command }]);
+    let batch = encode_batch(vec![Proposal { session: None, command }], Vec::new());
     let batch = batch.map_err(|error| error.to_string())?;
     let (responder, written) = OneshotResponder::new_pair();
     let request = keeper.replica.raft.write(batch).with_leader(leader).responder(responder);

@@ -98,12 +98,12 @@ impl Batcher {
     fn gather(&mut self, first: WaitingProposals) -> Vec<WaitingProposals> {
         let options = &self.replica.options;
         let (count_max, bytes_max) = (options.batch_proposals_max, options.batch_bytes_max);
-        let (mut count, mut len_bytes) = (first.proposals.len(), first.len_bytes);
+        let (mut count, mut len_bytes) = (first.count(), first.len_bytes);
         let mut batch = vec![first];
         while !runtime::buggify("raft-batch-alone")
             && let Some(next) = self.next()
         {
-            count += next.proposals.len();
+            count += next.count();
             len_bytes += next.len_bytes;
             if count > count_max || len_bytes > bytes_max {
                 self.held = Some(next);
@@ -116,17 +116,22 @@ impl Batcher {
 }
 
 /// Replicates one batch and answers every caller that waits for it.
-async fn carry_out(replica: Arc<Replica>, batch: Vec<WaitingProposals>) {
-    let (mut proposals, mut timelines) = (Vec::new(), Vec::new());
+async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
+    // Callers must be in the order of the replies, and those to extended proposals come last.
+    if batch.iter().any(|waiting| waiting.extended.is_some()) {
+        batch.sort_by_key(|waiting| waiting.extended.is_some());
+    }
+    let (mut proposals, mut extended, mut timelines) = (Vec::new(), Vec::new(), Vec::new());
     let mut callers = Vec::with_capacity(batch.len());
     for waiting in batch {
-        let count = waiting.proposals.len();
+        let count = waiting.count();
         proposals.extend(waiting.proposals);
+        extended.extend(waiting.extended.map(|proposal| *proposal));
         timelines.extend(waiting.timeline);
         callers.push(BatchCaller { count, answer: waiting.answer, _permit: waiting.permit });
     }
-    let expected = proposals.len();
-    let replies = match encode_batch(proposals) {
+    let expected = proposals.len() + extended.len();
+    let replies = match encode_batch(proposals, extended) {
         Ok(batch) => {
             let batch = EncodedBatch { timelines: EntryTimelines::new(timelines), ..batch };
             replicate(&replica, batch).await.and_then(|replies| check(replies, expected))

@@ -9,7 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::trace::{Stage, Timeline};
-use aspen_core::{Proposal, ProposalBatch, Reply, WriteError, WriteFailure, runtime};
+use aspen_core::{
+    InvalidRequest, Proposal, ProposalBatch, Reply, TRANSACTION_BYTES_MAX, WriteError,
+    WriteFailure, codec, runtime,
+};
+use aspen_storage::state::apply::{ExtendedProposal, LogBatch};
 use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 
@@ -47,6 +51,25 @@ impl Proposer {
         let results = self.propose_in_parts(proposals).await;
         self.replica.counters.count_proposals(began, &results);
         results
+    }
+
+    /// Proposes one extended command, and waits for its reply.
+    pub(crate) async fn propose_extended(
+        &self,
+        proposal: ExtendedProposal,
+    ) -> Result<Reply, WriteError> {
+        let encoded = codec::encode(&proposal.command);
+        let len = encoded.map_err(|error| InvalidRequest::new(error.to_string()))?.len();
+        InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, len)?;
+        let (began, permit) = (runtime::now(), self.admit(1)?);
+        Timeline::enter_current(Stage::Propose);
+        let (answer, receiver) = oneshot::channel();
+        let waiting = WaitingProposals::extended(proposal, len, answer, permit);
+        self.queue.try_send(waiting).map_err(|_| stopped())?;
+        let mut results = self.outcome(receiver, 1).await;
+        self.replica.counters.count_proposals(began, &results);
+        let missing = || WriteError::maybe_applied(WriteFailure::Bug("no reply".into()));
+        results.pop().ok_or_else(missing)?
     }
 
     async fn propose_in_parts(&self, proposals: Vec<Proposal>) -> WriteResults {
@@ -149,9 +172,10 @@ fn in_parts(proposals: Vec<Proposal>, count_max: usize, bytes_max: usize) -> Vec
 /// The batch as one entry's payload.
 pub(crate) fn encode_batch(
     proposals: Vec<Proposal>,
+    extended: Vec<ExtendedProposal>,
 ) -> Result<crate::adapter::types::EncodedBatch, WriteError> {
     let batch = ProposalBatch { time_ms: runtime::unix_time_ms(), proposals };
-    let bytes = aspen_core::codec::encode(&batch);
+    let bytes = LogBatch::new(batch, extended).encode();
     bytes.map(crate::adapter::types::EncodedBatch::new).map_err(|error| {
         not_applied(WriteFailure::Bug(format!("a batch does not encode: {error}")))
     })

@@ -2,6 +2,7 @@
 
 use aspen_core::trace::Timeline;
 use aspen_core::{Command, Proposal, Transaction};
+use aspen_storage::state::apply::ExtendedProposal;
 use tokio::sync::oneshot;
 
 use crate::writes::in_flight::InFlightPermit;
@@ -20,6 +21,8 @@ const EXPIRING_LEASE_BYTES: usize = 18;
 /// The proposals of one call.
 pub(crate) struct WaitingProposals {
     pub(crate) proposals: Vec<Proposal>,
+    /// Set instead of `proposals`.
+    pub(crate) extended: Option<Box<ExtendedProposal>>,
     pub(crate) len_bytes: usize,
     pub(crate) answer: oneshot::Sender<WriteResults>,
     pub(crate) permit: InFlightPermit,
@@ -33,15 +36,34 @@ impl WaitingProposals {
         permit: InFlightPermit,
     ) -> Self {
         let len_bytes = proposals.iter().map(proposal_len_bytes).sum();
-        Self { proposals, len_bytes, answer, permit, timeline: Timeline::current() }
+        let timeline = Timeline::current();
+        Self { proposals, extended: None, len_bytes, answer, permit, timeline }
+    }
+
+    /// One extended proposal, whose command is encoded in `command_bytes`.
+    pub(crate) fn extended(
+        proposal: ExtendedProposal,
+        command_bytes: usize,
+        answer: oneshot::Sender<WriteResults>,
+        permit: InFlightPermit,
+    ) -> Self {
+        let len_bytes = PROPOSAL_OVERHEAD_BYTES + command_bytes;
+        let extended = Some(Box::new(proposal));
+        Self { extended, len_bytes, ..Self::new(Vec::new(), answer, permit) }
+    }
+
+    /// Returns the number of proposals.
+    pub(crate) fn count(&self) -> usize {
+        self.proposals.len() + usize::from(self.extended.is_some())
     }
 
     /// Whether they may be deferred, because no caller waits for any of them.
     pub(crate) fn is_deferrable(&self) -> bool {
-        self.proposals.iter().all(|proposal| match &proposal.command {
-            Command::Commit(step) => step.is_patient(),
-            _ => false,
-        })
+        self.extended.is_none()
+            && self.proposals.iter().all(|proposal| match &proposal.command {
+                Command::Commit(step) => step.is_patient(),
+                _ => false,
+            })
     }
 }
 

@@ -9,6 +9,7 @@ mod wire;
 
 mod appends;
 mod basics;
+mod extended;
 mod failover;
 mod faults;
 mod full_disk;

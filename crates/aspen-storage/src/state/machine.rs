@@ -36,7 +36,7 @@ pub struct Entry {
 pub enum EntryPayload {
     /// Nothing: a new leader's first entry.
     Blank,
-    /// An encoded [`aspen_core::ProposalBatch`].
+    /// An encoded [`super::apply::LogBatch`]: mostly just an [`aspen_core::ProposalBatch`].
     Batch(Bytes),
     /// The group's membership from here on, encoded by consensus.
     Membership(Bytes),

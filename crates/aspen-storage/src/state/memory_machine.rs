@@ -8,16 +8,15 @@ use std::sync::Arc;
 
 use aspen_core::runtime::watch;
 use aspen_core::{
-    Access, GroupId, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ProposalBatch, ReadConflict,
-    ReadReply, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation,
-    runtime,
+    Access, GroupId, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply,
+    Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation, runtime,
 };
 use async_trait::async_trait;
 
 pub use disk::MemoryDisk;
 use disk::{DiskHandle, DiskState};
 
-use super::apply::{self, apply_batch};
+use super::apply::{self, LogBatch, apply_log_batch};
 use super::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine, Tables,
@@ -67,9 +66,9 @@ fn apply_entry(state: &mut DiskState, entry: Entry) -> Result<Vec<Reply>, StateE
     let replies = match entry.payload {
         EntryPayload::Blank => Vec::new(),
         EntryPayload::Batch(bytes) => {
-            let batch: ProposalBatch = aspen_core::codec::decode(&bytes)
+            let batch = LogBatch::decode(&bytes)
                 .map_err(|error| StateError::Corrupt(format!("log entry: {error}")))?;
-            apply_batch(&mut state.tables, batch)?
+            apply_log_batch(&mut state.tables, batch)?
         }
         EntryPayload::Membership(bytes) => {
             state.applied.membership = Some((entry.position.clone(), bytes));

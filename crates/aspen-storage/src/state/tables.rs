@@ -117,7 +117,12 @@ pub trait Tables {
 
     /// Puts versions in place of everything that is known of their keys; a deletion removes the
     /// key. They are no changes: `apply` makes the next revision, above all of them, the horizon.
-    fn load(&mut self, versions: Vec<(Key, Version)>) -> Result<(), StateError>;
+    ///
+    /// Only restores and resizes call it. The default fails, which stops the state machine.
+    fn load(&mut self, _versions: Vec<(Key, Version)>) -> Result<(), StateError> {
+        let detail = "`Tables::load` is not implemented; restores and resizes need it";
+        Err(StateError::Stopped(detail.to_owned()))
+    }
 
     /// Removes what only revisions below `horizon` that are not pinned need: versions superseded at
     /// or before it, and deletions at or before it. May be lazy: a reader never asks for such a

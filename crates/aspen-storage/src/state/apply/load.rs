@@ -33,14 +33,17 @@ pub(super) fn refuse(group: &GroupState, command: &Command) -> Option<Reply> {
         | Command::Commit(CommitStep::Prepare { .. } | CommitStep::Decide { .. })
         | Command::GrantLease { .. }
         | Command::RevokeLease { .. }
-        | Command::PinRevision { .. } => {
-            let detail = "the shard is being restored; it accepts writes when that has ended";
-            Some(Reply::Rejected(match LoadId::resize_number(mark) {
-                Some(_) => Rejection::Moving,
-                None => Rejection::Invalid(detail.to_owned()),
-            }))
-        }
+        | Command::PinRevision { .. } => Some(closed(mark)),
     }
+}
+
+/// Returns the rejection of a write to a shard that `mark` has closed.
+pub(super) fn closed(mark: LeaseId) -> Reply {
+    let detail = "the shard is being restored; it accepts writes when that has ended";
+    Reply::Rejected(match LoadId::resize_number(mark) {
+        Some(_) => Rejection::Moving,
+        None => Rejection::Invalid(detail.to_owned()),
+    })
 }
 
 /// Carries out a step.

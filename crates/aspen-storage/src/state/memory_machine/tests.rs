@@ -1,7 +1,9 @@
 //! Tests of the memory state machine.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use aspen_core::{Command, KeyRange, LogIndex, Operation, Proposal, Transaction, Value};
+use aspen_core::{
+    Command, KeyRange, LogIndex, Operation, Proposal, ProposalBatch, Transaction, Value,
+};
 use bytes::Bytes;
 
 use super::*;

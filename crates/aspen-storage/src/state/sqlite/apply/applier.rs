@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::{
-    Access, ClientId, Command, LeaseId, PartsReply, PartsRequest, ProposalBatch, ReadConflict,
-    Reply, Transaction, TransactionId, TransactionPart, Validation, codec, runtime,
+    Access, ClientId, Command, LeaseId, PartsReply, PartsRequest, ReadConflict, Reply, Transaction,
+    TransactionId, TransactionPart, Validation, runtime,
 };
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 use super::tables::HeadTables;
-use crate::state::apply::{self, apply_batch};
+use crate::state::apply::{self, LogBatch, apply_log_batch};
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::core::StateCore;
@@ -109,7 +109,7 @@ impl Applier {
                 EntryPayload::Batch(bytes) => {
                     let batch = decode(&bytes)?;
                     touch(&mut self.touched, &batch);
-                    answers = apply_batch(&mut tables, batch)?;
+                    answers = apply_log_batch(&mut tables, batch)?;
                 }
             }
             self.applied.position = Some(entry.position);
@@ -288,12 +288,13 @@ pub(crate) fn apply_next(
     result
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> Result<ProposalBatch, StateError> {
-    codec::decode(bytes).map_err(|error| StateError::Corrupt(format!("log entry: {error}")))
+pub(crate) fn decode(bytes: &[u8]) -> Result<LogBatch, StateError> {
+    LogBatch::decode(bytes).map_err(|error| StateError::Corrupt(format!("log entry: {error}")))
 }
 
 /// Adds the clients whose sessions a batch may change.
-fn touch(touched: &mut BTreeSet<ClientId>, batch: &ProposalBatch) {
+fn touch(touched: &mut BTreeSet<ClientId>, LogBatch { batch, extended }: &LogBatch) {
+    touched.extend(extended.0.iter().filter_map(|proposal| Some(proposal.session?.client)));
     for proposal in &batch.proposals {
         touched.extend(proposal.session.map(|stamp| stamp.client));
         if let Command::OpenSession { client } = &proposal.command {

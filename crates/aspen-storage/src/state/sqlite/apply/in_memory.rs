@@ -10,6 +10,7 @@ use aspen_core::{
 use tokio::sync::mpsc;
 
 use super::applier::{self, Applier};
+use crate::state::apply::LogBatch;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
 use crate::state::sqlite::head::layers::Head;
@@ -42,10 +43,11 @@ fn is_small(core: &StateCore, applier: &Applier, entries: &[Entry]) -> bool {
     if bytes.len() > ENTRY_BYTES_MAX || !applier.is_next(position) {
         return false;
     }
-    let Ok(batch) = applier::decode(bytes) else { return false };
+    let Ok(LogBatch { batch, extended }) = applier::decode(bytes) else { return false };
     let head = core.head.read();
     // If a key is evicted before it is changed, its row is read after all.
-    batch.proposals.len() <= PROPOSALS_MAX
+    extended.0.is_empty()
+        && batch.proposals.len() <= PROPOSALS_MAX
         && batch.proposals.iter().all(|it| is_known(&head, applier, it))
 }
 

@@ -1,14 +1,15 @@
 //! Tests of reads during a load.
 
 use aspen_core::{
-    Command, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep, Projection, Proposal, Revision,
-    ScanRequest, Value,
+    ClientId, Command, KeyRange, KeyValue, LoadEntry, LoadId, LoadStep, Projection, Proposal,
+    ProposalBatch, Reply, Revision, ScanRequest, SessionStamp, Value,
 };
 use tokio::sync::oneshot;
 
 use super::support::{entry, key, open};
+use crate::state::apply::{ExtendedCommand, ExtendedProposal, LogBatch};
 use crate::state::sqlite::read::pool::ReadJob;
-use crate::state::{Entry, StateError, StateMachine};
+use crate::state::{Entry, EntryPayload, StateError, StateMachine};
 
 const LOAD: LoadId = LoadId::new(7);
 const BEGUN: u64 = 100;
@@ -63,4 +64,32 @@ async fn loaded_keys_come_together_with_their_revision() {
         assert_eq!(read.values.iter().flatten().count() as u64, read.revision.get() - BEGUN);
         tokio::task::yield_now().await;
     }
+}
+
+/// The stored reply of a retry must reach the database, or a restarted replica would differ.
+#[tokio::test]
+async fn an_extended_command_is_refused_by_a_closed_shard_and_its_reply_is_durable() {
+    let (dir, client) = (tempfile::tempdir().unwrap(), ClientId::new([1; 16]));
+    let barrier = |index, sequence| {
+        let session = Some(SessionStamp { client, sequence, settled_below: 0 });
+        let extended = vec![ExtendedProposal { session, command: ExtendedCommand::Barrier }];
+        let bytes = LogBatch::new(ProposalBatch::default(), extended).encode().unwrap();
+        Entry { payload: EntryPayload::Batch(bytes), ..entry(index, Vec::new()) }
+    };
+    let plain = |index, command| entry(index, vec![Proposal { session: None, command }]);
+    let mut replies = Vec::new();
+    let begin = LoadStep::Begin { load: LOAD, range: KeyRange::all(), revision: Revision::new(9) };
+    for entry in [
+        plain(1, Command::OpenSession { client }),
+        barrier(2, 0),
+        plain(3, Command::Load(begin)),
+        barrier(4, 0),
+        barrier(5, 1),
+    ] {
+        let machine = open(dir.path());
+        replies.extend(machine.apply(vec![entry]).await.unwrap().concat());
+        machine.close().await.unwrap();
+    }
+    assert!(matches!(replies[1], Reply::Transaction(_)) && replies[3] == replies[1], "{replies:?}");
+    assert!(matches!(replies[4], Reply::Rejected(_)), "{replies:?}");
 }

@@ -1,0 +1,58 @@
+//! Extended commands: gated by their capability, batched with other commands, and applied once.
+
+use aspen_core::capability::Capabilities;
+use aspen_core::{Applied, ClientId, Command, Proposal, Reply, Revision, SessionStamp, WriteError};
+use aspen_raft::Group;
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
+use futures_util::future::{join, join_all};
+
+use crate::cluster::*;
+
+async fn barrier(group: &Group, session: Option<SessionStamp>) -> Result<Revision, WriteError> {
+    let proposal = ExtendedProposal { session, command: ExtendedCommand::Barrier };
+    match group.propose_extended(proposal, &Capabilities::supported()).await? {
+        Reply::Transaction(outcome) if outcome.results.is_empty() => Ok(outcome.revision),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_command_is_not_proposed_before_its_capability_is_enabled() {
+    let cluster = Cluster::new(1, patient()).await;
+    cluster.put("k", "v").await;
+    let (group, end) = (cluster.group(1), cluster.end(1));
+    let proposal = ExtendedProposal { session: None, command: ExtendedCommand::Barrier };
+    let error = group.propose_extended(proposal, &Capabilities::default()).await.unwrap_err();
+    assert!(error.to_string().contains("`extended-commands` is not enabled"), "{error}");
+    assert_eq!((error.applied, cluster.end(1)), (Applied::No, end));
+}
+
+/// On one thread, all of the proposals wait for the same entry.
+#[tokio::test]
+async fn callers_that_share_an_entry_get_their_own_replies() {
+    let cluster = Cluster::new(3, patient()).await;
+    let before = cluster.put("first", "v").await.revision;
+    let group = cluster.group(cluster.leader().await);
+    let pair = async |n| join(barrier(&group, None), write(&group, put("k", n))).await;
+    for (barrier, put) in join_all(["1", "2", "3"].map(pair)).await {
+        assert_eq!(barrier.unwrap().get(), before.get() + 3);
+        assert_eq!(put.unwrap().results.len(), 1);
+    }
+    cluster.converge().await;
+}
+
+#[tokio::test]
+async fn a_retry_gets_the_first_reply_even_after_a_restart() {
+    let mut cluster = Cluster::new(1, patient()).await;
+    let before = cluster.put("k", "1").await.revision;
+    let client = ClientId::new([1; 16]);
+    let open = Proposal { session: None, command: Command::OpenSession { client } };
+    propose(&cluster.group(1), open).await.unwrap();
+    let stamp = Some(SessionStamp { client, sequence: 0, settled_below: 0 });
+    assert_eq!(barrier(&cluster.group(1), stamp).await.unwrap(), before);
+    cluster.stop(1).await;
+    let group = cluster.start(1).await;
+    let after = cluster.put("k", "2").await.revision;
+    assert_eq!(barrier(&group, stamp).await.unwrap(), before);
+    assert_eq!(barrier(&group, None).await.unwrap(), after);
+}

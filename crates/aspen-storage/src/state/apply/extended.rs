@@ -1,0 +1,70 @@
+//! The open set of log commands: their declarations and their effects.
+//!
+//! [`aspen_core::Command`] is frozen, so every newer command is a variant of [`ExtendedCommand`].
+//! It responds with an existing [`Reply`], which sessions store for retries like any other.
+
+use aspen_core::capability::Capability;
+use aspen_core::{Reply, SessionStamp, TransactionOutcome};
+use serde::{Deserialize, Serialize};
+
+use super::load;
+use crate::state::{StateError, Tables};
+
+/// A replicated command that was added after version 0.1.1.
+// Variants are encoded by position: only append, and never change a released one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ExtendedCommand {
+    /// Changes nothing. Responds like an empty transaction, with the revision at its position in
+    /// the log.
+    Barrier,
+}
+
+/// The properties of a command. None of them has a default.
+struct CommandSpec {
+    capability: Capability,
+    /// Whether it is applied while a restore or a resize has closed the shard.
+    runs_while_closed: bool,
+}
+
+impl ExtendedCommand {
+    /// Returns the capability that must be enabled before the command is proposed. A replica that
+    /// lacks it cannot decode the command, and stops.
+    pub fn capability(&self) -> Capability {
+        self.spec().capability
+    }
+
+    fn spec(&self) -> CommandSpec {
+        match self {
+            Self::Barrier => {
+                CommandSpec { capability: Capability::EXTENDED_COMMANDS, runs_while_closed: false }
+            }
+        }
+    }
+}
+
+/// An extended command with the session that makes it apply at most once.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExtendedProposal {
+    /// The sender; `None` for the store's own commands.
+    pub session: Option<SessionStamp>,
+    /// The command.
+    pub command: ExtendedCommand,
+}
+
+pub(super) fn apply<T: Tables + ?Sized>(
+    tables: &mut T,
+    command: ExtendedCommand,
+) -> Result<Reply, StateError> {
+    if !command.spec().runs_while_closed
+        && let Some(mark) = tables.group().leases.load_mark()
+    {
+        return Ok(load::closed(mark));
+    }
+    match command {
+        ExtendedCommand::Barrier => {
+            let (revision, results) = (tables.group().revision, Vec::new());
+            Ok(Reply::Transaction(TransactionOutcome { revision, succeeded: true, results }))
+        }
+    }
+}
