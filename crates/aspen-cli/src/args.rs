@@ -48,7 +48,8 @@ that trace.";
 
 /// Aspen: an ordered, transactional, replicated key-value store.
 #[derive(Debug, Parser)]
-#[command(name = "aspen", version, after_help = EXIT_CODES, propagate_version = true)]
+#[command(name = "aspen", version = aspen_client::version::long_version())]
+#[command(after_help = EXIT_CODES, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: GlobalArgs,

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_client::sharding::placement::GrowthAdvice;
+use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
     ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, NodeId, NodeReport, runtime,
 };
+use futures_util::future::join;
 
 /// How long to wait for the reports. Nodes of version 0.1.0 never give any.
 const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -20,13 +22,24 @@ pub(crate) struct ClusterSample {
     pub(crate) status: ClusterStatus,
     /// Of the nodes that gave one.
     pub(crate) reports: Vec<NodeReport>,
+    /// `None` if no node runs version 0.1.2 or later.
+    pub(crate) upgrade: Option<UpgradeStatus>,
 }
 
 impl ClusterSample {
     pub(crate) async fn take(client: &Client) -> Result<Self, ControlError> {
         let status = client.status().await?;
-        let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports()).await;
-        Ok(Self { status, reports: reports.ok().and_then(Result::ok).unwrap_or_default() })
+        let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
+        let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
+        let (reports, upgrade) = join(reports, upgrade).await;
+        let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
+        Ok(Self { status, reports, upgrade: upgrade.ok().and_then(Result::ok) })
+    }
+
+    /// Returns the commit that a node was built from, if it is online and that is known.
+    pub(crate) fn commit(&self, node: NodeId) -> Option<&str> {
+        let member = self.upgrade.as_ref()?.members.iter().find(|it| it.node == node)?;
+        member.build.as_ref().filter(|_| member.is_online)?.commit.as_deref()
     }
 
     pub(crate) fn report(&self, node: NodeId) -> Option<&NodeReport> {

@@ -4,6 +4,7 @@ use std::io;
 
 use aspen_client::txn::TransactionError;
 use aspen_client::{ConnectError, DiscoveryError};
+use aspen_core::request::RequestError;
 use aspen_core::{
     Applied, ControlError, ErrorKind, InvalidRequest, ReadError, SqlError, WatchError, WriteError,
 };
@@ -86,6 +87,8 @@ pub(crate) enum CliError {
     #[error(transparent)]
     Control(#[from] ControlError),
     #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
     Watch(#[from] WatchError),
     #[error(transparent)]
     Coordination(#[from] CoordinationError),
@@ -133,6 +136,8 @@ impl CliError {
             Self::Write(error) => ExitStatus::of_kind(error.kind()),
             Self::Control(ControlError::Timeout(_)) => ExitStatus::Unknown,
             Self::Control(error) => ExitStatus::of_kind(error.kind()),
+            Self::Request(error) if error.may_have_happened() => ExitStatus::Unknown,
+            Self::Request(error) => ExitStatus::of_kind(error.kind()),
             Self::Watch(error) => ExitStatus::of_kind(error.kind()),
             Self::Coordination(error) if error.may_have_applied() => ExitStatus::Unknown,
             Self::Coordination(error) => ExitStatus::of_kind(error.kind()),

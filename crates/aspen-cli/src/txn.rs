@@ -59,11 +59,21 @@ fn error(place: impl Into<String>, problem: impl Into<String>) -> TxnError {
 
 /// Parses a description of either format, with or without the mark that some editors put first.
 pub(crate) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
-    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-    match text.trim_ascii_start().first() {
-        Some(b'{' | b'[') => json::parse(text),
-        _ => script::parse(text),
-    }
+    let text = without_mark(text);
+    if is_json(text) { json::parse(text) } else { script::parse(text) }
+}
+
+/// Returns a warning about a description that parses, but may not mean what its author intended.
+pub(crate) fn warning(text: &[u8]) -> Option<String> {
+    Some(without_mark(text)).filter(|text| !is_json(text)).and_then(script::changed_meaning)
+}
+
+fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
+}
+
+fn is_json(text: &[u8]) -> bool {
+    matches!(text.trim_ascii_start().first(), Some(b'{' | b'['))
 }
 
 #[cfg(test)]

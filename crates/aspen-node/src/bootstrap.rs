@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterController, ControlError, ErrorKind, GroupId, runtime};
 use aspen_sharding::Topology;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -43,6 +44,7 @@ async fn write_topology(core: &Core, founding: &Founding) -> Result<Topology, Co
     operations.extend([
         registry::set_topology(&first).map_err(|error| ControlError::Bug(error.to_string()))?,
         registry::set_replication(founding.replication_factor()),
+        registry::set_enabled(&Capabilities::supported()),
     ]);
     let decide = |registry: &Registry| match registry.topology {
         Some(_) => Ok::<_, ()>(Vec::new()),

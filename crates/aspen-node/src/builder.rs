@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::{Config, Node, ReachSetting, SecretText, StartError};
+use crate::{Config, Node, NodeOptions, ReachSetting, SecretText, StartError};
 
 /// What a program says about a node before it starts; the rest has defaults, as in [`Config`].
 ///
@@ -20,7 +20,7 @@ use crate::{Config, Node, ReachSetting, SecretText, StartError};
 /// ```
 #[derive(Clone, Debug)]
 pub struct NodeBuilder {
-    config: Config,
+    pub(crate) options: NodeOptions,
 }
 
 impl NodeBuilder {
@@ -32,49 +32,49 @@ impl NodeBuilder {
     /// The cluster's shared secret; required.
     #[must_use]
     pub fn cookie(mut self, cookie: impl Into<String>) -> Self {
-        self.config.cookie = SecretText::new(cookie);
+        self.options.config.cookie = SecretText::new(cookie);
         self
     }
 
     /// Where to listen; by default on loopback, at a port that the system chooses once.
     #[must_use]
     pub fn listen(mut self, address: SocketAddr) -> Self {
-        self.config.listen = address;
+        self.options.config.listen = address;
         self
     }
 
     /// Who can reach the node; by default only this machine.
     #[must_use]
     pub fn reach(mut self, reach: ReachSetting) -> Self {
-        self.config.reach = reach;
+        self.options.config.reach = reach;
         self
     }
 
     /// Start a new cluster when the directory is empty.
     #[must_use]
     pub fn bootstrap(mut self) -> Self {
-        self.config.bootstrap = true;
+        self.options.config.bootstrap = true;
         self
     }
 
     /// How many shards the new cluster has, 1 to 256; by default one.
     #[must_use]
     pub fn shards(mut self, count: u16) -> Self {
-        self.config.shards = Some(count);
+        self.options.config.shards = Some(count);
         self
     }
 
     /// On how many nodes the new cluster keeps each shard: 1, 3 or 5; by default 3.
     #[must_use]
     pub fn replication(mut self, replicas: u8) -> Self {
-        self.config.replication = Some(replicas);
+        self.options.config.replication = Some(replicas);
         self
     }
 
     /// Join the ticket's cluster when the directory is empty.
     #[must_use]
     pub fn join(mut self, ticket: impl Into<String>) -> Self {
-        self.config.join = Some(ticket.into());
+        self.options.config.join = Some(ticket.into());
         self
     }
 
@@ -83,12 +83,12 @@ impl NodeBuilder {
     #[cfg(feature = "discovery")]
     #[must_use]
     pub fn discover_lan(mut self) -> Self {
-        self.config.discover = crate::DiscoverSetting::Lan;
-        if self.config.reach == ReachSetting::Loopback {
-            self.config.reach = ReachSetting::Lan;
+        self.options.config.discover = crate::DiscoverSetting::Lan;
+        if self.options.config.reach == ReachSetting::Loopback {
+            self.options.config.reach = ReachSetting::Lan;
         }
-        if self.config.listen.ip().is_loopback() {
-            self.config.listen.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
+        if self.options.config.listen.ip().is_loopback() {
+            self.options.config.listen.set_ip(std::net::Ipv4Addr::UNSPECIFIED.into());
         }
         self
     }
@@ -96,14 +96,14 @@ impl NodeBuilder {
     /// Serve `/health`, `/ready` and `/metrics` there.
     #[must_use]
     pub fn ops_listen(mut self, address: SocketAddr) -> Self {
-        self.config.ops_listen = Some(address);
+        self.options.config.ops_listen = Some(address);
         self
     }
 
-    /// Sets anything else.
+    /// Sets any other field of [`Config`].
     #[must_use]
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
-        change(&mut self.config);
+        change(&mut self.options.config);
         self
     }
 
@@ -112,12 +112,18 @@ impl NodeBuilder {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(self) -> Result<Node, StartError> {
-        Node::start(self.config).await
+        Node::start_with(self.options, None).await
     }
 }
 
 impl From<Config> for NodeBuilder {
     fn from(config: Config) -> Self {
-        Self { config }
+        NodeOptions::from(config).into()
+    }
+}
+
+impl From<NodeOptions> for NodeBuilder {
+    fn from(options: NodeOptions) -> Self {
+        Self { options }
     }
 }

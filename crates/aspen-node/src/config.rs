@@ -14,8 +14,9 @@ mod values;
 pub use error::ConfigError;
 #[cfg(feature = "program")]
 pub use layers::Layers;
-pub use settings::{Config, Setting, settings};
+pub(crate) use settings::OpenSettings;
+pub use settings::{Config, NodeOptions, Setting, settings};
 #[cfg(feature = "program")]
-use settings::{Kind, SETTINGS};
+use settings::{Kind, OPEN_NAMES, SETTINGS};
 pub(crate) use values::list_items;
 pub use values::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};

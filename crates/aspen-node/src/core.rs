@@ -8,7 +8,7 @@ use std::time::Duration;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
-    NotLeader, Rights,
+    NotLeader, ReadError, Rights,
 };
 use aspen_net::{ClusterUnknown, Ticket};
 use aspen_raft::{Group, Listener, RaftHost};
@@ -26,10 +26,8 @@ use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
+use crate::upgrade::UpgradeState;
 use crate::watches::Watches;
-
-/// The program's version.
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The parts of a running node.
 pub(crate) struct Core {
@@ -65,6 +63,8 @@ pub(crate) struct Core {
     pub(crate) placement_result: Mutex<PlacementResult>,
     /// The progress of the resize that this node coordinates.
     pub(crate) resize: ResizeProgress,
+    /// This node's part in rolling upgrades.
+    pub(crate) upgrade: UpgradeState,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
@@ -94,6 +94,15 @@ impl Core {
         self.meta.leader() == Some(self.node)
     }
 
+    /// Fails with the leader to ask instead, unless this node leads the meta group.
+    pub(crate) fn require_meta_leader(&self) -> Result<(), NotLeader> {
+        let leader = self.meta.leader();
+        if leader == Some(self.node) {
+            return Ok(());
+        }
+        Err(self.directory.locate(NotLeader { group: GroupId::META, leader, address: None }))
+    }
+
     /// A ticket that names every node now known, with a grant of `rights`; `ttl_ms` of `None` never
     /// ends.
     pub(crate) fn ticket(
@@ -121,6 +130,12 @@ impl Core {
             }
         }
         self.registry()
+    }
+
+    /// Reads the registry with a quorum's confirmation, and returns it or a newer one.
+    pub(crate) async fn latest_registry(&self) -> Result<Arc<Registry>, ReadError> {
+        self.keep_newer(Registry::load(&self.meta, Consistency::Linearizable).await?);
+        Ok(self.registry())
     }
 
     fn keep_newer(&self, registry: Registry) {

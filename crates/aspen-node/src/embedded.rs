@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Channel;
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ControlRequest, GroupId, ReadReply, ReadRequest,
     RequestHandler, Rights, runtime,
@@ -45,15 +46,17 @@ impl LocalChannel {
             )
     }
 
+    fn caller(&self) -> Caller {
+        Caller { endpoint: self.core.endpoint, rights: Rights::Admin, expires_ms: None }
+    }
+
     async fn call_locally(
         &self,
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        let endpoint = self.core.endpoint;
-        let caller = Caller { endpoint, rights: Rights::Admin, expires_ms: None };
         let label = RequestLabel::from(&request);
-        let handling = self.service.handle(caller, vec![request]);
+        let handling = self.service.handle(self.caller(), vec![request]);
         let Ok(mut answers) = runtime::timeout(timeout, handling).await else {
             self.core.requests.record_timeout(label, timeout);
             return Err(CallError::Timeout);
@@ -78,5 +81,18 @@ impl Channel for LocalChannel {
             true => self.call_locally(request, timeout).await,
             false => self.core.links.call(peer, request, timeout).await,
         }
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        if peer.endpoint != self.core.endpoint {
+            return self.core.links.request(peer, request, timeout).await;
+        }
+        let handling = self.service.handle_encoded(self.caller(), request);
+        runtime::timeout(timeout, handling).await.map_err(|_| CallError::Timeout)
     }
 }

@@ -107,7 +107,7 @@ pub(crate) fn program() -> Program {
              underscores) and in the environment (ASPEN_ and its name in capitals). Flags override \
              the environment, which overrides the file.",
         )
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(aspen_client::version::long_version())
         .subcommand_negates_reqs(true)
         .args_conflicts_with_subcommands(true)
         .subcommand(check)

@@ -26,7 +26,7 @@
 //! ```
 //!
 //! * [`NodeBuilder`] starts a [`Node`] inside any program; the `aspen-node` program is a thin shell
-//!   around [`Config`] and [`Node::start`].
+//!   around [`NodeOptions`] and that builder.
 //! * A node owns a data directory. `identity.json` says which node of which cluster it is; a lock
 //!   keeps a second process out; everything else there is the log, the groups' state, and files
 //!   that only save time.
@@ -65,6 +65,7 @@ mod request_metrics;
 mod resize;
 mod service;
 mod tasks;
+mod upgrade;
 
 pub use join::JoinFailure;
 
@@ -99,8 +100,8 @@ pub use check::{Findings, check_dir};
 pub use config::Layers;
 #[cfg(not(madsim))]
 pub use config::{
-    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, PeerList, ReachSetting,
-    SecretText, Setting, settings,
+    AddressList, Config, ConfigError, DiscoverSetting, LogFormat, NodeOptions, PeerList,
+    ReachSetting, SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
 pub use data_dir::DataDirError;

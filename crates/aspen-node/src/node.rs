@@ -14,7 +14,7 @@ use aspen_core::{
 
 use crate::compose::{ComposedNode, DiskProbe};
 use crate::start::Started;
-use crate::{Config, StartError};
+use crate::{Config, NodeOptions, StartError};
 
 /// A node that serves. End it with [`Node::shutdown`]: dropping it leaves its network endpoint and
 /// files open until the process ends, as a crash would find them.
@@ -29,14 +29,14 @@ impl Node {
     /// # Errors
     /// See [`StartError`]; what was opened is closed again.
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with(config, None).await
+        Self::start_with(config.into(), None).await
     }
 
     pub(crate) async fn start_with(
-        config: Config,
+        options: NodeOptions,
         probe: Option<Arc<dyn DiskProbe>>,
     ) -> Result<Self, StartError> {
-        let mut started = Started::prepare(config).await?;
+        let mut started = Started::prepare(options).await?;
         match started.bring_up(probe).await {
             Ok(composed) => {
                 let (node, cluster) = (composed.id(), composed.cluster());

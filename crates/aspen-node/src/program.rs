@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use aspen_core::runtime::worker_threads;
-use aspen_node::{Config, Layers, check_dir, flush_traces};
+use aspen_node::{Layers, NodeOptions, check_dir, flush_traces};
 
 use crate::flags::{Command, Flags, program};
 use crate::recover_command::recover;
@@ -33,7 +33,7 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
             Command::Check { dir } => check(dir).await,
             Command::Recover { dir, yes } => recover(dir, *yes).await,
             Command::PrintConfig => {
-                print!("{}", config(&flags)?.to_toml()?);
+                print!("{}", options(&flags)?.to_toml()?);
                 Ok(ExitCode::SUCCESS)
             }
             Command::Completions(shell) => {
@@ -47,7 +47,7 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
                 clap_mangen::generate_to(program(), dir)?;
                 Ok(ExitCode::SUCCESS)
             }
-            Command::Serve => serve(config(&flags)?).await,
+            Command::Serve => serve(options(&flags)?).await,
         }
     });
     // A blocking call that hangs, on a dead disk for instance, must not keep the process.
@@ -56,7 +56,7 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
     code
 }
 
-fn config(flags: &Flags) -> Result<Config, Failure> {
+fn options(flags: &Flags) -> Result<NodeOptions, Failure> {
     let layers = match &flags.config {
         Some(path) => Layers::new().file(path)?,
         None => Layers::new(),
@@ -65,7 +65,7 @@ fn config(flags: &Flags) -> Result<Config, Failure> {
     let layers = layers.environment(environment())?.texts("flag", settings)?;
     // Logging is not set up yet: its settings are among these.
     layers.warnings().iter().for_each(|warning| eprintln!("aspen-node: {warning}"));
-    Ok(layers.build()?)
+    Ok(layers.build_options()?)
 }
 
 /// Variables that are not Unicode are not settings of Aspen.

@@ -13,7 +13,12 @@
 //! * `shards-next`: the topology that comes next, in its own encoding;
 //! * `shards-past/<epoch as 20 digits>`: earlier shards that still answer, [`PastShards`];
 //! * `shards-since`: the revision from which on the present shards count;
-//! * `topology`: the [`Topology`], in its own encoding.
+//! * `topology`: the [`Topology`], in its own encoding;
+//! * `upgrade/enabled`: the [`Capabilities`] that the cluster has enabled; none when absent;
+//! * `upgrade/node/<id as 20 digits>`: what the node supports, a [`SupportRecord`].
+//!
+//! Versions before 0.1.2 read only up to `topology`, and warn about keys there that they do not
+//! know.
 //!
 //! This is the desired state; each group's leader brings the members there, step by step.
 
@@ -26,6 +31,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{
     Consistency, GroupId, NodeId, NodeRecord, Projection, ReadError, Revision, ScanPage,
     ScanRequest, ShardId,
@@ -41,11 +47,13 @@ pub(crate) use eras::{GroupEra, PastShards};
 #[cfg(not(madsim))]
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
-    registration, removal, set_draining, set_move_request, set_next_topology, set_past,
-    set_replication, set_resize, set_since, set_topology, set_voters, set_zone,
+    registration, removal, set_draining, set_enabled, set_move_request, set_next_topology,
+    set_past, set_replication, set_resize, set_since, set_support, set_topology, set_voters,
+    set_zone,
 };
 
 use crate::resize::ResizeRecord;
+use crate::upgrade::SupportRecord;
 
 /// The registry at one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +84,10 @@ pub(crate) struct Registry {
     pub(crate) past: BTreeMap<u64, (PastShards, Arc<Topology>)>,
     /// The revision from which on the present shards count.
     pub(crate) since: Revision,
+    /// The capabilities that the cluster may use.
+    pub(crate) enabled: Capabilities,
+    /// What each node has recorded that it supports. A node without a record supports nothing.
+    pub(crate) support: BTreeMap<NodeId, SupportRecord>,
 }
 
 impl Registry {
@@ -173,6 +185,12 @@ impl Registry {
                 })
             }
             Some(keys::RegistryKey::Since) => keys::decode(value).map(|since| self.since = since),
+            Some(keys::RegistryKey::Enabled) => {
+                keys::decode(value).map(|enabled| self.enabled = enabled)
+            }
+            Some(keys::RegistryKey::Support(id)) => keys::decode(value).map(|record| {
+                self.support.insert(id, record);
+            }),
             None => None,
         };
         if taken.is_none() {

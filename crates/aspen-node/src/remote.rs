@@ -1,11 +1,13 @@
-//! Requests to the leader of a shard's group, wherever it runs.
+//! Requests to other nodes, and to the leader of a group wherever it runs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, Request, RequestError, decode_response};
 use aspen_core::{
-    ClientRequest, ClientResponse, Consistency, ControlRequest, ControlResponse, GroupId,
-    GroupMetrics, GroupRole, NodeId, ReadRequest,
+    ClientRequest, ClientResponse, Command, Consistency, ControlRequest, ControlResponse, GroupId,
+    GroupMetrics, GroupRole, NodeId, Operation, Proposal, ReadRequest, Transaction, WriteError,
+    WriteFailure,
 };
 use aspen_net::PeerAddress;
 use aspen_sharding::ShardPlacement;
@@ -70,6 +72,42 @@ pub(crate) async fn ask(
     node: NodeId,
     request: ClientRequest,
 ) -> Option<ClientResponse> {
+    core.links.call(&online_peer(core, node)?, request, ANSWER_TIMEOUT).await.ok()
+}
+
+fn online_peer(core: &Core, node: NodeId) -> Option<PeerAddress> {
     let record = core.directory.node(node).filter(|_| core.links.peer_online(node))?;
-    core.links.call(&PeerAddress::from(&record), request, ANSWER_TIMEOUT).await.ok()
+    Some(PeerAddress::from(&record))
+}
+
+/// Sends a request of the open set to another node; `None` if it does not respond.
+pub(crate) async fn request<R: Request>(
+    core: &Core,
+    node: NodeId,
+    request: &R,
+) -> Option<Result<R::Response, RequestError>> {
+    let (peer, encoded) = (online_peer(core, node)?, EncodedRequest::new(request).ok()?);
+    let response = core.links.request(&peer, encoded, ANSWER_TIMEOUT).await;
+    response.ok().map(decode_response::<R>)
+}
+
+/// Writes to the registry through the meta group's leader. The operation must be safe to repeat.
+pub(crate) async fn write_registry(core: &Core, operation: Operation) -> Result<(), WriteError> {
+    let transaction = Transaction { success: vec![operation], ..Transaction::default() };
+    let (session, command) = (None, Command::Transaction(transaction));
+    if core.leads_meta() {
+        let mut written = core.meta.propose(vec![Proposal { session, command }]).await;
+        return written.pop().map_or_else(|| Err(no_answer()), |answer| answer.map(drop));
+    }
+    let request = ClientRequest::Propose { group: GroupId::META, session, command };
+    let leader = core.meta.leader().ok_or_else(no_answer)?;
+    match ask(core, leader, request).await {
+        Some(ClientResponse::Propose(answer)) => answer.map(drop),
+        _ => Err(no_answer()),
+    }
+}
+
+fn no_answer() -> WriteError {
+    let detail = "the meta group's leader does not answer".to_owned();
+    WriteError::maybe_applied(WriteFailure::Unavailable(detail))
 }

@@ -3,19 +3,22 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 #[cfg(not(madsim))]
 use aspen_core::DurationCounts;
+use aspen_core::request::RequestError;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     ClientRequest, ClientResponse, DurationHistogram, ErrorKind, LatencyCounts, ReadError,
     Rejection, Reply, SqlError, Validation, WatchPollError, WriteError, WriteFailure,
 };
+use parking_lot::Mutex;
 
 /// The kinds of requests, as labels.
-const REQUESTS: [&str; 9] =
+pub(crate) const REQUESTS: [&str; 9] =
     ["read", "scan", "write", "control", "watch", "lease", "sql", "validate", "parts"];
 
 /// A place in [`REQUESTS`].
@@ -87,15 +90,39 @@ enum ErrorLabel {
     Bug,
 }
 
-/// The requests that this node has answered. Recording takes no lock and allocates nothing.
+/// The requests that this node has answered. Recording a [`ClientRequest`] takes no lock and
+/// allocates nothing.
 #[derive(Default)]
 pub(crate) struct RequestMetrics {
     /// For each kind those that succeeded, and those that failed.
     durations: [[DurationHistogram; 2]; REQUESTS.len()],
     errors: [[AtomicU64; ERRORS.len()]; REQUESTS.len()],
+    /// The kinds of the open set that were requested so far, by label.
+    encoded: Mutex<BTreeMap<&'static str, KindMetrics>>,
+}
+
+#[derive(Default)]
+struct KindMetrics {
+    durations: [DurationHistogram; 2],
+    errors: [AtomicU64; ERRORS.len()],
 }
 
 impl RequestMetrics {
+    /// Counts a request of the open set that is answered now.
+    pub(crate) fn record_encoded(
+        &self,
+        label: &'static str,
+        began: Instant,
+        error: Option<&RequestError>,
+    ) {
+        let mut kinds = self.encoded.lock();
+        let kind = kinds.entry(label).or_default();
+        kind.durations[usize::from(error.is_some())].record(began.elapsed());
+        if let Some(error) = error {
+            kind.errors[ErrorLabel::from(error.kind()) as usize].fetch_add(1, Relaxed);
+        }
+    }
+
     /// Counts a batch that began at a time and is answered now, as a whole.
     pub(crate) fn record(&self, began: Instant, responses: &[ClientResponse]) {
         let elapsed = began.elapsed();
@@ -134,18 +161,30 @@ impl RequestMetrics {
     pub(crate) fn durations(
         &self,
     ) -> impl Iterator<Item = (&'static str, &'static str, DurationCounts)> + '_ {
-        REQUESTS.into_iter().zip(&self.durations).flat_map(|(request, [succeeded, failed])| {
+        let snapshots = |request, [succeeded, failed]: &[DurationHistogram; 2]| {
             [(request, "ok", succeeded.snapshot()), (request, "error", failed.snapshot())]
-        })
+        };
+        let encoded: Vec<_> = self
+            .encoded
+            .lock()
+            .iter()
+            .map(|(label, it)| snapshots(*label, &it.durations))
+            .collect();
+        let frozen = REQUESTS.into_iter().zip(&self.durations);
+        frozen.map(move |(request, it)| snapshots(request, it)).chain(encoded).flatten()
     }
 
     /// How many requests failed, by kind of request and of error.
     #[cfg(not(madsim))]
     pub(crate) fn errors(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> + '_ {
-        REQUESTS.into_iter().zip(&self.errors).flat_map(|(request, errors)| {
-            let counts = errors.iter().map(|count| count.load(Relaxed));
-            ERRORS.into_iter().zip(counts).map(move |(error, count)| (request, error, count))
-        })
+        let counts = |request, errors: &[AtomicU64; ERRORS.len()]| {
+            let counts = ERRORS.into_iter().zip(errors.each_ref().map(|it| it.load(Relaxed)));
+            counts.map(move |(error, count)| (request, error, count))
+        };
+        let encoded: Vec<_> =
+            self.encoded.lock().iter().map(|(label, it)| counts(*label, &it.errors)).collect();
+        let frozen = REQUESTS.into_iter().zip(&self.errors);
+        frozen.map(move |(request, it)| counts(request, it)).chain(encoded).flatten()
     }
 }
 

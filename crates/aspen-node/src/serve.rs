@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use aspen_node::{Config, Node, StartError, start_logging};
+use aspen_node::{Node, NodeBuilder, NodeOptions, StartError, start_logging};
 use sd_notify::NotifyState;
 
 use crate::program::{FAILED, Failure};
@@ -24,14 +24,14 @@ enum ServiceEnd {
 
 /// Runs a node until a signal stops it. After a failure of its disk it is started again, as often
 /// as needed; an error that a new start cannot cure ends the program.
-pub(crate) async fn serve(config: Config) -> Result<ExitCode, Failure> {
-    start_logging(&config)?;
+pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
+    start_logging(options.config())?;
     let mut signals = Signals::install()?;
     let mut has_served = false;
     loop {
         let started = tokio::select! {
             biased;
-            started = Node::start(config.clone()) => started,
+            started = NodeBuilder::from(options.clone()).start() => started,
             name = signals.next() => return Ok(stopped_while_down(name)),
         };
         match started {

@@ -9,6 +9,8 @@ mod data;
 mod node_reports;
 mod owners;
 mod refusal;
+mod replication;
+mod requests;
 mod rights;
 mod slow_requests;
 mod status;
@@ -19,6 +21,8 @@ mod wait_for_members;
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use aspen_core::capability::Capabilities;
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, GroupId, JoinReply, JoinRequest, ReadReply, ReadRequest,
     RequestHandler, runtime,
@@ -117,6 +121,14 @@ impl RequestHandler for Service {
     }
 
     async fn join(&self, request: JoinRequest) -> JoinReply {
-        admission::admit(&self.core, request).await
+        self.join_with(request, Capabilities::supported()).await
+    }
+
+    async fn join_with(&self, request: JoinRequest, supported: Capabilities) -> JoinReply {
+        admission::admit(&self.core, request, &supported).await
+    }
+
+    async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
+        requests::dispatch(&self.core, caller, request).await
     }
 }

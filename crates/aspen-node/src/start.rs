@@ -23,10 +23,11 @@ use tokio::net::TcpListener;
 use crate::compose::{
     self, ComposedNode, DiskLimits, DiskProbe, OpenNode, PlacementSettings, Running, Settings,
 };
+use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
 use crate::disk_guard::FileSystemProbe;
 use crate::tasks::save_ticket;
-use crate::{Config, StartError, ops, recovery};
+use crate::{Config, NodeOptions, StartError, ops, recovery};
 
 use peer_files::PeerFiles;
 use storage::Storage;
@@ -35,6 +36,7 @@ use storage::Storage;
 /// failure half way leaves nothing open.
 pub(crate) struct Started {
     config: Config,
+    open: OpenSettings,
     dir: DataDir,
     storage: Option<Arc<Storage>>,
     net: Option<Arc<NodeNet>>,
@@ -43,7 +45,8 @@ pub(crate) struct Started {
 
 impl Started {
     /// Checks the configuration and takes the data directory.
-    pub(crate) async fn prepare(config: Config) -> Result<Self, StartError> {
+    pub(crate) async fn prepare(options: NodeOptions) -> Result<Self, StartError> {
+        let NodeOptions { config, open } = options;
         for warning in config.validate()? {
             tracing::warn!("{warning}");
         }
@@ -53,7 +56,7 @@ impl Started {
         if dir.identity().stage == Stage::Recovering {
             return Err(recovery::interrupted(dir.path()).into());
         }
-        Ok(Self { config, dir, storage: None, net: None, running: None })
+        Ok(Self { config, open, dir, storage: None, net: None, running: None })
     }
 
     /// Brings everything else up, in order.
@@ -76,6 +79,8 @@ impl Started {
             disk: probe.unwrap_or_else(|| Arc::new(FileSystemProbe::new(self.dir.path()))),
         };
         let node = OpenNode::open(settings(&self.config), parts).await?;
+        let delay = Duration::from_millis(self.open.upgrade_finish_after_ms);
+        let node = node.finish_upgrade_after(Some(delay).filter(|delay| !delay.is_zero()));
         self.running = Some(node.running());
         let is_back = self.dir.identity().cluster.is_some();
         // After everything that takes time: once a node is admitted, its peers try to reach it.

@@ -9,6 +9,7 @@ mod peers;
 mod placement_controller;
 mod reconcile;
 mod resolve_transactions;
+mod upgrade;
 mod zone;
 
 use std::future::Future;
@@ -47,9 +48,13 @@ impl Tasks {
         self.handles.lock().push(handle);
     }
 
-    /// Starts the tasks for peers, registration, placement and membership.
+    /// Starts the tasks for peers, upgrades, registration, placement and membership.
     pub(crate) fn start_membership(&self, core: &Arc<Core>, sink: Option<Arc<dyn PeerSink>>) {
+        if let Some(sink) = &sink {
+            core.upgrade.set_sink(sink.clone());
+        }
         self.start(peers::keep_current(core.clone(), sink));
+        self.start(upgrade::run(core.clone()));
         self.start(announce::announce(core.clone()));
         self.start(placement_controller::run(core.clone()));
         self.start(hosting::host(core.clone()));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_client::sharding::placement::ReplicationFactor;
 use aspen_core::{GroupId, NodeId, NodeRecord, Rights, ShardId};
 use clap::{Args, Subcommand};
 
@@ -67,6 +68,27 @@ pub(crate) enum ClusterCommand {
         #[arg(long, default_value = "shard-0", value_parser = parse_group)]
         group: GroupId,
     },
+    /// Show the replication factor, or change it and wait until every shard has that many voters.
+    Replication {
+        /// The number of replicas of each shard: 1, 3 or 5.
+        #[arg(value_parser = parse_factor)]
+        factor: Option<u8>,
+        /// Return once the change has begun.
+        #[arg(long, requires = "factor")]
+        detach: bool,
+    },
+    /// Show or finish a rolling upgrade.
+    #[command(subcommand)]
+    Upgrade(UpgradeCommand),
+}
+
+/// Show or finish a rolling upgrade.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UpgradeCommand {
+    /// Show each node's version, and which capabilities are enabled or pending.
+    Status,
+    /// Enable the new version's capabilities. Nodes cannot be downgraded afterwards.
+    Finish,
 }
 
 /// Show nodes.
@@ -112,6 +134,11 @@ pub(super) fn parse_node(text: &str) -> Result<NodeId, String> {
         Ok(0) | Err(_) => Err("expected a node's id, a number from 1".to_owned()),
         Ok(id) => Ok(NodeId::new(id)),
     }
+}
+
+fn parse_factor(text: &str) -> Result<u8, String> {
+    let factor = text.parse().ok().filter(|it| ReplicationFactor::new(usize::from(*it)).is_ok());
+    factor.ok_or_else(|| "expected 1, 3 or 5".to_owned())
 }
 
 fn parse_rights(text: &str) -> Result<Rights, String> {

@@ -40,7 +40,7 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         }],
         ..NodeReport::default()
     };
-    ClusterSample { status, reports: NODES.map(report).into() }
+    ClusterSample { status, reports: NODES.map(report).into(), upgrade: None }
 }
 
 pub(crate) fn latencies(count: u64, each_ms: u64) -> LatencyCounts {

@@ -8,7 +8,7 @@ use aspen_core::{
 };
 use serde_json::json;
 
-use super::cluster_view;
+use super::{cluster_view, replication, upgrade};
 use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
@@ -22,8 +22,12 @@ pub(super) async fn run(
     match command {
         ClusterCommand::Status => {
             let sample = ClusterSample::take(client).await?;
-            cluster_view::status(&sample.status, sample.growth(), output)
+            cluster_view::status(&sample, output)
         }
+        ClusterCommand::Replication { factor, detach } => {
+            replication::run(client, factor, detach, output).await
+        }
+        ClusterCommand::Upgrade(command) => upgrade::run(client, command, output).await,
         ClusterCommand::Connect { peer: peers } => {
             for peer in peers {
                 expect_done(client.control(ControlRequest::ConnectPeer { peer }).await?)?;

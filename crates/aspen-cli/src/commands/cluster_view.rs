@@ -4,10 +4,12 @@ mod placement;
 pub(super) mod resize;
 mod shards;
 
-use aspen_client::sharding::placement::GrowthAdvice;
+use aspen_client::version::with_commit;
 use aspen_core::{ClusterStatus, GroupMetrics, GroupRole, LogIndex, NodeId, NodeState, NodeStatus};
 use serde_json::{Map, Value as Json, json};
 
+use super::upgrade;
+use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -18,22 +20,31 @@ pub(super) const GROUP_COLUMNS: &[&str] =
     &["group", "leader", "term", "revision", "applied", "voters", "learners", "lag"];
 
 /// The whole cluster.
-pub(super) fn status(
-    status: &ClusterStatus,
-    growth: Option<GrowthAdvice>,
-    output: &mut Output,
-) -> Result<(), CliError> {
+pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), CliError> {
+    let (status, growth) = (&sample.status, sample.growth());
+    let commit = |node: &NodeStatus| sample.commit(node.record.id);
     if output.is_json() {
         let mut json = status_json(status);
+        for (at, node) in status.nodes.iter().enumerate() {
+            json["nodes"][at]["commit"] = json!(commit(node));
+        }
         json["growth"] =
             json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
+        json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
         return output.json(&json);
     }
     output.line(format!("cluster {}", status.cluster))?;
-    nodes_table(status, output)?;
+    let rows = status.nodes.iter().map(|node| {
+        let version = node.version.as_ref().map(|version| with_commit(version, commit(node)));
+        node_row(&NodeStatus { version, ..node.clone() }, status)
+    });
+    output.table(NODE_COLUMNS, rows)?;
     shards::table(status, output)?;
     output.table(GROUP_COLUMNS, status.groups.iter().map(|group| group_row(&group.metrics)))?;
     placement::lines(status, output)?;
+    if let Some(unfinished) = sample.upgrade.as_ref().filter(|it| !it.is_finished()) {
+        output.line(format!("upgrade: {}", upgrade::summary(unfinished)))?;
+    }
     growth.map_or(Ok(()), |advice| output.line(format!("growth: {advice}")))
 }
 

@@ -29,6 +29,9 @@ pub(super) async fn run(
     let description = input::description_from(file)?;
     let transaction = txn::parse(&description)
         .map_err(|error| CliError::Invalid(error.to_string()).at(file.display().to_string()))?;
+    if let Some(warning) = txn::warning(&description) {
+        output.remark(format!("warning: {}: {warning}", file.display()));
+    }
     print_branch(&write(store, transaction).await?, output)
 }
 

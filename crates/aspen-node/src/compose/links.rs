@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
@@ -42,6 +43,19 @@ pub trait Links: Send + Sync + 'static {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
+
+    /// The same for a request of the open set.
+    ///
+    /// # Errors
+    /// As [`Links::call`].
+    async fn request(
+        &self,
+        _peer: &PeerAddress,
+        _request: EncodedRequest,
+        _timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        Ok(Err(RequestError::not_carried("Links::request")))
+    }
 
     /// Asks a node to register this one.
     ///

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
@@ -37,6 +38,15 @@ impl Links for NodeNet {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
         NodeNet::call(self, peer, request, timeout).await
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        NodeNet::request(self, peer, request, timeout).await
     }
 
     async fn join(

@@ -20,6 +20,7 @@ use crate::placement::PlacementSettings;
 use crate::proposal_counters::ProposalCounters;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
+use crate::upgrade::{self, UpgradeState};
 use crate::watches::Watches;
 
 /// The settings of a composed node.
@@ -71,6 +72,7 @@ pub struct OpenNode {
     disk: Arc<dyn DiskProbe>,
     meta: Arc<Group>,
     running: Arc<Running>,
+    finish_upgrade_after: Option<Duration>,
 }
 
 impl OpenNode {
@@ -84,12 +86,22 @@ impl OpenNode {
         let host = RaftHost::new(links.record().id, transport, settings.raft.clone());
         let running = Arc::new(Running::new(host));
         match open_groups(&running.host, &log, &*source).await {
-            Ok(meta) => Ok(Self { settings, links, log, source, disk, meta, running }),
+            Ok(meta) => {
+                let finish_upgrade_after = Some(upgrade::FINISH_AFTER_DEFAULT);
+                Ok(Self { settings, links, log, source, disk, meta, running, finish_upgrade_after })
+            }
             Err(error) => {
                 running.stop().await;
                 Err(error)
             }
         }
+    }
+
+    /// Sets how long after the last member was upgraded the cluster finishes the upgrade: 24 hours
+    /// by default, never with `None`. The longest time of any member applies.
+    #[must_use]
+    pub fn finish_upgrade_after(self, delay: Option<Duration>) -> Self {
+        Self { finish_upgrade_after: delay, ..self }
     }
 
     /// Makes it a node of a cluster, for good: its log refuses any other from then on.
@@ -126,6 +138,7 @@ impl OpenNode {
             placement: self.settings.placement,
             placement_result: Mutex::default(),
             resize: ResizeProgress::default(),
+            upgrade: UpgradeState::new(self.finish_upgrade_after),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
         };

@@ -1,6 +1,7 @@
 //! Storage for what a node learns of its peers.
 
 use aspen_core::NodeRecord;
+use aspen_core::capability::Capabilities;
 use aspen_net::Ticket;
 use async_trait::async_trait;
 
@@ -14,4 +15,10 @@ pub trait PeerSink: Send + Sync + 'static {
     /// Keeps a ticket that names every node now known; answers whether that worked. It is offered
     /// again until it did.
     async fn save_ticket(&self, ticket: Ticket) -> bool;
+
+    /// Stores the capabilities that the cluster has enabled, so that a version that lacks one
+    /// refuses to open the node's files. Returns whether that worked; it is retried until it does.
+    async fn save_capabilities(&self, _enabled: Capabilities) -> bool {
+        true
+    }
 }

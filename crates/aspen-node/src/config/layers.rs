@@ -6,16 +6,16 @@ use serde::Deserialize;
 use toml::{Table, Value};
 
 use super::settings::Setting;
-use super::{Config, ConfigError, Kind, SETTINGS};
+use super::{Config, ConfigError, Kind, NodeOptions, OPEN_NAMES, OpenSettings, SETTINGS};
 
 /// The prefix of the environment variables of settings.
 const ENVIRONMENT_PREFIX: &str = "ASPEN_";
 
 /// Variables with the prefix that are no settings: the client's ticket and log filter, the token
-/// that `aspen lock` hands to its command, and the name of the configuration file, which is read
-/// before the layers.
+/// that `aspen lock` hands to its command, the name of the configuration file, which is read before
+/// the layers, and an input of the build.
 const ENVIRONMENT_OTHER: &[&str] =
-    &["ASPEN_TICKET", "ASPEN_LOG", "ASPEN_LOCK_TOKEN", "ASPEN_CONFIG"];
+    &["ASPEN_TICKET", "ASPEN_LOG", "ASPEN_LOCK_TOKEN", "ASPEN_CONFIG", "ASPEN_BUILD_COMMIT"];
 
 /// Layers of settings; each overrides the ones before it.
 #[derive(Clone, Debug, Default)]
@@ -85,13 +85,28 @@ impl Layers {
     /// The configuration that the layers give; not validated as a whole yet.
     ///
     /// # Errors
+    /// If a layer has a setting that [`Config`] lacks; use [`Layers::build_options`] for those.
+    pub fn build(self) -> Result<Config, ConfigError> {
+        if let Some(name) = OPEN_NAMES.iter().find(|name| self.merged.contains_key(**name)) {
+            return Err(ConfigError::Value {
+                origin: "configuration".into(),
+                name: (*name).into(),
+                detail: "is not part of `Config`; use `Layers::build_options`".into(),
+            });
+        }
+        Ok(self.build_options()?.config)
+    }
+
+    /// Returns every setting that the layers give; not validated as a whole yet.
+    ///
+    /// # Errors
     /// None that [`Layers::file`] and the others have not reported before.
-    pub fn build(mut self) -> Result<Config, ConfigError> {
+    pub fn build_options(mut self) -> Result<NodeOptions, ConfigError> {
         if self.merged.get("discover").and_then(Value::as_str) == Some("lan") {
             self.merged.entry("reach").or_insert("lan".into());
             self.merged.entry("listen").or_insert("0.0.0.0:0".into());
         }
-        Config::deserialize(self.merged).map_err(|error| ConfigError::Value {
+        deserialize(self.merged).map_err(|error| ConfigError::Value {
             origin: "configuration".into(),
             name: "?".into(),
             detail: error.message().to_owned(),
@@ -114,7 +129,7 @@ impl Layers {
             return Err(ConfigError::Unknown { origin: origin.to_owned(), name: name.to_owned() });
         }
         let alone = Table::from_iter([(name.to_owned(), value.clone())]);
-        Config::deserialize(alone).map_err(|error| ConfigError::Value {
+        deserialize(alone).map_err(|error| ConfigError::Value {
             origin: origin.to_owned(),
             name: name.to_owned(),
             detail: format!("cannot be used: {}", error.message()),
@@ -122,6 +137,11 @@ impl Layers {
         self.merged.insert(name.to_owned(), value);
         Ok(self)
     }
+}
+
+fn deserialize(mut table: Table) -> Result<NodeOptions, toml::de::Error> {
+    let open: Table = OPEN_NAMES.iter().filter_map(|name| table.remove_entry(*name)).collect();
+    Ok(NodeOptions { config: Config::deserialize(table)?, open: OpenSettings::deserialize(open)? })
 }
 
 fn unknown_variable(variable: &str, name: &str) -> String {

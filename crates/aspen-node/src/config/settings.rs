@@ -9,6 +9,29 @@ use aspen_storage::state::HEAD_BYTES_DEFAULT;
 use serde::{Deserialize, Serialize};
 
 use super::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};
+use crate::{NodeBuilder, upgrade};
+
+/// Every setting of a node: a [`Config`], and the newer settings, which have methods on
+/// [`NodeBuilder`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeOptions {
+    pub(crate) config: Config,
+    pub(crate) open: OpenSettings,
+}
+
+impl NodeOptions {
+    /// Returns the settings that are fields of [`Config`].
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+}
+
+/// The newer settings get their defaults.
+impl From<Config> for NodeOptions {
+    fn from(config: Config) -> Self {
+        Self { config, open: OpenSettings::default() }
+    }
+}
 
 /// A setting as the layers see it.
 #[derive(Clone, Copy, Debug)]
@@ -86,11 +109,17 @@ const fn dashed<const N: usize>(name: &str) -> [u8; N] {
     bytes
 }
 
-/// Generates the struct, its defaults, its documentation and the names of all layers from one list,
-/// so that they cannot differ.
+/// Generates the structs, their defaults, the builder's methods and the names in all layers from
+/// one list, so that they cannot differ.
 macro_rules! settings {
-    ($($(#[doc = $doc:literal])+ $name:ident: $type:ty = $default:expr, $kind:ident;)+) => {
-        /// Everything that can be set about a node.
+    (
+        frozen { $($(#[doc = $doc:literal])+ $name:ident: $type:ty = $default:expr, $kind:ident;)+ }
+        open {
+            $($(#[doc = $open_doc:literal])+
+            $open:ident: $open_type:ty = $open_default:expr, $open_kind:ident;)+
+        }
+    ) => {
+        /// The settings of version 0.1.1. This struct is frozen; [`NodeOptions`] has all settings.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields, default)]
         pub struct Config {
@@ -103,6 +132,34 @@ macro_rules! settings {
             }
         }
 
+        /// The settings that were added after [`Config`] was frozen.
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(deny_unknown_fields, default)]
+        pub(crate) struct OpenSettings {
+            $(pub(crate) $open: $open_type,)+
+        }
+
+        impl Default for OpenSettings {
+            fn default() -> Self {
+                Self { $($open: $open_default,)+ }
+            }
+        }
+
+        impl NodeBuilder {
+            $($(#[doc = $open_doc])+
+            #[must_use]
+            pub fn $open(mut self, value: $open_type) -> Self {
+                self.options.open.$open = value;
+                self
+            })+
+        }
+
+        #[cfg(feature = "program")]
+        pub(crate) const OPEN_NAMES: &[&str] = &[$(stringify!($open)),+];
+
+        settings!(@table $($($doc)+, $name, $kind;)+ $($($open_doc)+, $open, $open_kind;)+);
+    };
+    (@table $($($doc:literal)+, $name:ident, $kind:ident;)+) => {
         pub(crate) const SETTINGS: &[Setting] = &[
             $(Setting {
                 name: stringify!($name),
@@ -122,6 +179,7 @@ macro_rules! settings {
 }
 
 settings! {
+frozen {
     /// The node's id, 1 or more; unique in the cluster and never reused, not even after removal.
     id: u64 = 0, Integer;
     /// The data directory, of this node alone. A fast disk makes fast writes: every write is synced
@@ -168,8 +226,8 @@ settings! {
     /// cluster needs it, once; `aspen shard resize` changes it. More spread the load over more
     /// nodes and cores; with one, a revision is one of the whole store.
     shards: Option<u16> = None, Integer;
-    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. Chosen once,
-    /// for good. More bear the loss of more nodes, and every write waits for more of them.
+    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. `aspen cluster
+    /// replication` changes it. More survive the loss of more nodes, and slow down writes.
     replication: Option<u8> = None, Integer;
     /// A ticket of the cluster to join, when the data directory is empty.
     join: Option<String> = None, Text;
@@ -247,4 +305,12 @@ settings! {
     /// Where to send the spans of traced requests, by OTLP over HTTP, such as
     /// `http://localhost:4318/v1/traces`; nowhere when not set. Needs the feature `otlp`.
     otlp_url: Option<String> = None, Text;
+}
+// New settings go here. Each gets a method of the same name on `NodeBuilder`.
+open {
+    /// Milliseconds after the last member was upgraded until the cluster finishes the upgrade; 0
+    /// for never. The longest time of any member applies. Nodes can be downgraded until then, and
+    /// new features are available afterwards.
+    upgrade_finish_after_ms: u64 = upgrade::FINISH_AFTER_DEFAULT.as_millis() as u64, Integer;
+}
 }

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use super::{
-    AddressList, Config, ConfigError, Kind, Layers, LogFormat, ReachSetting, SETTINGS, SecretText,
+    AddressList, Config, ConfigError, Kind, Layers, LogFormat, NodeOptions, ReachSetting, SETTINGS,
+    SecretText,
 };
 
 fn valid() -> Config {
@@ -247,7 +248,7 @@ fn every_setting_documents_itself_and_its_kind_fits() {
         ticket_bytes_per_s_max: Some(1),
         ..Config::default()
     };
-    let table = toml::Table::try_from(config).unwrap();
+    let table: toml::Table = NodeOptions::from(config).to_toml().unwrap().parse().unwrap();
     for setting in SETTINGS {
         assert!(!setting.doc.trim().is_empty(), "{}", setting.name);
         let kind = match table.get(setting.name) {
@@ -286,4 +287,16 @@ fn the_name_of_a_zone_has_limits() {
         let error = Config { zone: Some(zone), ..valid() }.validate().unwrap_err().to_string();
         assert!(error.contains("ZONE_BYTES_MAX"), "{error}");
     }
+}
+
+#[test]
+fn a_setting_outside_of_config_has_layers_and_a_builder_method_and_is_never_dropped() {
+    let layers = Layers::new().environment([variable("ASPEN_UPGRADE_FINISH_AFTER_MS", "5")]);
+    let layers = layers.unwrap().texts("flag", [("id", "3")]).unwrap();
+    let options = layers.clone().build_options().unwrap();
+    assert_eq!(options, crate::NodeBuilder::new(3, "").upgrade_finish_after_ms(5).options);
+    assert!(options.to_toml().unwrap().ends_with("upgrade_finish_after_ms = 5\n"));
+    assert!(layers.build().unwrap_err().to_string().contains("build_options"));
+    let bad = Layers::new().texts("flag", [("upgrade_finish_after_ms", "-1")]).unwrap_err();
+    assert!(bad.to_string().contains("`upgrade_finish_after_ms`"), "{bad}");
 }

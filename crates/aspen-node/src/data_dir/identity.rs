@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterId, NodeId, runtime};
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +15,11 @@ const FORMAT: u64 = 1;
 /// The format while a recovery is under way: programs that do not know of recoveries refuse it.
 const FORMAT_RECOVERING: u64 = 2;
 
+/// The format once the cluster has enabled a capability: versions that have none refuse it.
+const FORMAT_CAPABILITIES: u64 = 3;
+
 /// The newest format that this program knows.
-const FORMAT_KNOWN: u64 = FORMAT_RECOVERING;
+const FORMAT_KNOWN: u64 = FORMAT_CAPABILITIES;
 
 /// The progress of a node's entry into its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +51,8 @@ pub(crate) struct Identity {
     pub(crate) replaces: Option<ClusterId>,
     /// When the directory was made, in Unix milliseconds.
     pub(crate) created_ms: u64,
+    /// The capabilities that a binary needs to open the directory.
+    pub(crate) capabilities: Capabilities,
 }
 
 /// The file, in JSON. The cluster is in hexadecimal for people who compare it with a ticket.
@@ -59,6 +65,8 @@ struct StoredIdentity {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<String>,
     created_ms: u64,
+    #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
+    capabilities: Capabilities,
 }
 
 /// The field that every version of the file has.
@@ -83,22 +91,44 @@ impl Identity {
         if dir.join("log.redb").exists() {
             return Err(DataDirError::NoIdentity { path: dir.to_owned() });
         }
-        let created_ms = runtime::unix_time_ms();
-        let identity = Self { node, cluster: None, stage: Stage::New, replaces: None, created_ms };
+        let identity = Self {
+            node,
+            cluster: None,
+            stage: Stage::New,
+            replaces: None,
+            created_ms: runtime::unix_time_ms(),
+            capabilities: Capabilities::default(),
+        };
         identity.save(dir)?;
         Ok(identity)
     }
 
+    /// Adds to the capabilities that the directory of a running node requires, durably.
+    pub(crate) fn require(dir: &Path, enabled: &Capabilities) -> Result<(), DataDirError> {
+        let missing = || DataDirError::NoIdentity { path: dir.to_owned() };
+        let identity = Self::load(dir)?.ok_or_else(missing)?;
+        let capabilities = identity.capabilities.union(enabled);
+        if capabilities == identity.capabilities {
+            return Ok(());
+        }
+        Self { capabilities, ..identity }.save(dir)
+    }
+
     /// Writes the identity, durably.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), DataDirError> {
-        let is_recovering = self.stage == Stage::Recovering;
+        let format = match self.stage {
+            _ if !self.capabilities.is_empty() => FORMAT_CAPABILITIES,
+            Stage::Recovering => FORMAT_RECOVERING,
+            Stage::New | Stage::Founding | Stage::Member => FORMAT,
+        };
         let stored = StoredIdentity {
-            format: if is_recovering { FORMAT_RECOVERING } else { FORMAT },
+            format,
             node: self.node.get(),
             cluster: self.cluster.map(|cluster| cluster.to_string()),
             stage: self.stage,
             replaces: self.replaces.map(|cluster| cluster.to_string()),
             created_ms: self.created_ms,
+            capabilities: self.capabilities.clone(),
         };
         let path = file(dir);
         let json = serde_json::to_vec_pretty(&stored)
@@ -119,6 +149,14 @@ impl Identity {
         }
         let stored: StoredIdentity =
             serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        let lacking = stored.capabilities.without(&Capabilities::supported());
+        if !lacking.is_empty() {
+            let detail = format!(
+                "the cluster has enabled {lacking}, which this version does not support; a node \
+                 cannot be downgraded after an upgrade is finished, so start the newer version"
+            );
+            return Err(DataDirError::Io { path: dir.to_owned(), detail });
+        }
         let cluster_of = |hex: Option<String>, field: &str| match hex {
             Some(hex) => match ClusterId::from_hex(&hex) {
                 Some(cluster) => Ok(Some(cluster)),
@@ -132,6 +170,7 @@ impl Identity {
             stage: stored.stage,
             replaces: cluster_of(stored.replaces, "replaces")?,
             created_ms: stored.created_ms,
+            capabilities: stored.capabilities,
         };
         match identity.is_consistent() {
             true => Ok(identity),

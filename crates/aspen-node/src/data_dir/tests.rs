@@ -2,9 +2,10 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterId, EndpointKey, NodeId, NodeRecord};
 
-use super::{DataDir, DataDirError, Stage, write_atomically};
+use super::{DataDir, DataDirError, Identity, Stage, write_atomically};
 
 const NODE: NodeId = NodeId::new(1);
 const CLUSTER: ClusterId = ClusterId::new([7; 16]);
@@ -129,4 +130,24 @@ fn secrets_are_for_their_owner_only() {
     write_atomically(&path, b"two").unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), b"two");
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+}
+
+#[test]
+fn a_directory_keeps_the_released_format_until_a_capability_is_enabled() {
+    let dir = tempfile::tempdir().unwrap();
+    DataDir::open(dir.path(), NODE).unwrap().enter(CLUSTER, Stage::Member).unwrap();
+    let format = |enabled: &Capabilities| {
+        Identity::require(dir.path(), enabled).unwrap();
+        let text = std::fs::read_to_string(dir.path().join("identity.json")).unwrap();
+        serde_json::from_str::<serde_json::Value>(&text).unwrap()["format"].clone()
+    };
+    assert_eq!(format(&Capabilities::default()), 1);
+    assert_eq!(format(&Capabilities::supported()), 3);
+    // A replica that lags behind must not lower it again, and neither must a recovery.
+    DataDir::open(dir.path(), NODE).unwrap().begin_recovery(ClusterId::new([8; 16])).unwrap();
+    assert_eq!(format(&Capabilities::default()), 3);
+
+    format(&Capabilities::from_iter(["of-a-later-release"]));
+    let error = DataDir::open(dir.path(), NODE).unwrap_err().to_string();
+    assert!(error.contains("of-a-later-release") && error.contains("downgraded"), "{error}");
 }

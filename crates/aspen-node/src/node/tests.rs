@@ -41,7 +41,7 @@ async fn start(dir: &Path) -> (Node, Arc<Dial>) {
         ..Config::default()
     };
     let dial = Arc::new(Dial(AtomicU8::new(50)));
-    (Node::start_with(config, Some(dial.clone())).await.unwrap(), dial)
+    (Node::start_with(config.into(), Some(dial.clone())).await.unwrap(), dial)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,8 @@ use crate::disk_guard::DiskLevel;
 pub(crate) struct Report {
     /// The program's version.
     pub(crate) version: &'static str,
+    /// The commit that it was built from, if known.
+    pub(crate) commit: Option<&'static str>,
     /// Every group here.
     pub(crate) groups: Vec<GroupSample>,
     /// How full the disk is, in percent.
@@ -122,8 +124,9 @@ impl Report {
     }
 
     fn metrics(self) -> String {
-        let version = vec![("version", self.version.to_owned())];
-        let help = "The program's version, as a label.";
+        let mut version = vec![("version", self.version.to_owned())];
+        version.extend(self.commit.map(|commit| ("commit", commit.to_owned())));
+        let help = "The version, and the commit if it is known, as labels.";
         let mut families = vec![Family::gauges("aspen_build_info", help, [(version, 1_u64)])];
         families.extend(group_metrics::families(&self.groups));
         families.extend(self.node_metrics);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aspen_client::version::{COMMIT, VERSION};
 use aspen_core::runtime;
 use aspen_net::NetMetrics;
 use aspen_raft::{Group, HostMetrics};
@@ -13,8 +14,9 @@ use futures_util::future::{join, join_all};
 use super::disk_checks::DiskChecks;
 use super::http::Response;
 use super::{Family, GroupSample, Report, deprecated};
-use crate::core::{Core, VERSION};
+use crate::core::Core;
 use crate::disk_guard::DiskUsage;
+use crate::upgrade;
 
 /// How long a healthy replica may take to apply committed entries. Under writes there is always
 /// something left to apply, for a moment.
@@ -65,6 +67,7 @@ impl Monitor {
         };
         Report {
             version: VERSION,
+            commit: COMMIT,
             groups: groups.iter().zip(behind).map(sample).collect(),
             disk_used_percent: core.guard.used_percent(),
             disk_level: core.guard.level(),
@@ -99,6 +102,11 @@ impl Monitor {
                 moves,
             ),
             Family::gauge("aspen_watches", "Open watches.", core.watches.count()),
+            Family::gauge(
+                "aspen_upgrade_pending_capabilities",
+                "Capabilities of this node that wait for the upgrade to be finished.",
+                upgrade::pending_here(&core.registry()).names().count(),
+            ),
         ];
         families.extend(self.request_metrics());
         families.extend(raft_metrics(core.host.host_metrics()));

@@ -61,17 +61,20 @@ async fn lose_first_of_two(root: &Path) {
 }
 
 /// Looks at a directory as soon as nobody has it open any more.
-async fn prepare(dir: &Path) -> Recovery {
+async fn try_prepare(dir: &Path) -> Result<Recovery, RecoveryError> {
     let free = async {
         loop {
             match Recovery::prepare(dir).await {
-                Ok(recovery) => return recovery,
                 Err(RecoveryError::Files(_)) => runtime::sleep(Duration::from_millis(20)).await,
-                Err(error) => panic!("{error}"),
+                decided => return decided,
             }
         }
     };
     runtime::timeout(TIMEOUT, free).await.unwrap()
+}
+
+async fn prepare(dir: &Path) -> Recovery {
+    try_prepare(dir).await.unwrap()
 }
 
 async fn serves_everything(node: &Node) {
@@ -129,6 +132,6 @@ async fn process_a_recovery_may_be_interrupted_after_every_step() {
     let node = builder(root.path(), 2).start().await.unwrap();
     serves_everything(&node).await;
     node.shutdown().await;
-    let refused = Recovery::prepare(&dir).await.map(|_| ()).unwrap_err();
+    let refused = try_prepare(&dir).await.map(|_| ()).unwrap_err();
     assert!(matches!(refused, RecoveryError::NotNeeded { .. }), "{refused}");
 }

@@ -1,8 +1,9 @@
 //! Atomic changes of the registry.
 
+use aspen_core::request::RequestError;
 use aspen_core::{
-    Command, Consistency, Operation, Proposal, ReadConflict, ReadError, Rejection, Reply,
-    Transaction, WriteError,
+    Command, Consistency, ErrorKind, Operation, Proposal, ReadConflict, ReadError, Rejection,
+    Reply, Transaction, WriteError,
 };
 use aspen_raft::Group;
 
@@ -27,6 +28,17 @@ pub(crate) enum ChangeError<R> {
     /// Other changes came first, every time.
     #[error("the registry changes too often")]
     Contended,
+}
+
+impl From<ChangeError<RequestError>> for RequestError {
+    fn from(error: ChangeError<Self>) -> Self {
+        match error {
+            ChangeError::Refused(refusal) => refusal,
+            ChangeError::Read(error) => error.into(),
+            ChangeError::Write(error) => error.into(),
+            ChangeError::Contended => Self::new(ErrorKind::Retry, error.to_string()),
+        }
+    }
 }
 
 /// Lets `decide` choose the operations on a current registry, and runs them if the registry is

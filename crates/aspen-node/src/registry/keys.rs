@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::codec::CodecError;
 use aspen_core::{Key, KeyRange, NodeId, NodeRecord, Operation, Revision, ShardId, Value};
 use aspen_sharding::Topology;
@@ -12,6 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::PastShards;
 use crate::resize::ResizeRecord;
+use crate::upgrade::SupportRecord;
 
 /// The start of the range of all entries.
 const FIRST: &str = "node";
@@ -27,6 +29,10 @@ const NEXT_TOPOLOGY: &str = "shards-next";
 const PAST: &str = "shards-past/";
 const SINCE: &str = "shards-since";
 const TOPOLOGY: &str = "topology";
+const ENABLED: &str = "upgrade/enabled";
+const SUPPORT: &str = "upgrade/node/";
+/// The end of the range of all entries: the first key after those that begin with `upgrade/`.
+const END: &str = "upgrade0";
 
 /// The key of an entry, decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +49,13 @@ pub(super) enum RegistryKey {
     Past(u64),
     Since,
     Topology,
+    Enabled,
+    Support(NodeId),
 }
 
 /// The range of all entries.
 pub(super) fn range() -> KeyRange {
-    let end = Bytes::from([TOPOLOGY.as_bytes(), &[0]].concat());
+    let end = Bytes::from_static(END.as_bytes());
     KeyRange { start: Bytes::from_static(FIRST.as_bytes()), end: Some(end) }
 }
 
@@ -61,6 +69,7 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
         NEXT_TOPOLOGY => return Some(RegistryKey::NextTopology),
         SINCE => return Some(RegistryKey::Since),
         TOPOLOGY => return Some(RegistryKey::Topology),
+        ENABLED => return Some(RegistryKey::Enabled),
         _ => {}
     }
     let node = |digits: &str| digits.parse().ok().map(NodeId::new);
@@ -76,6 +85,9 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
     }
     if let Some(digits) = text.strip_prefix(ZONE) {
         return node(digits).map(RegistryKey::Zone);
+    }
+    if let Some(digits) = text.strip_prefix(SUPPORT) {
+        return node(digits).map(RegistryKey::Support);
     }
     if let Some(digits) = text.strip_prefix(PAST) {
         return digits.parse().ok().map(RegistryKey::Past);
@@ -109,6 +121,7 @@ pub(crate) fn removal(record: &NodeRecord, voters: Option<&BTreeSet<NodeId>>) ->
         Operation::put(node_key(REMOVED, record.id), encode(record)),
         Operation::Delete { key: node_key(DRAINING, record.id) },
         set_zone(record.id, None),
+        set_support(record.id, None),
     ];
     operations.extend(voters.map(|voters| {
         let left: BTreeSet<_> = voters.iter().filter(|id| **id != record.id).collect();
@@ -191,6 +204,20 @@ pub(crate) fn set_past(epoch: u64, past: Option<&PastShards>) -> Operation {
 /// Sets the replication factor.
 pub(crate) fn set_replication(replication: ReplicationFactor) -> Operation {
     Operation::put(key(REPLICATION), encode(&replication))
+}
+
+/// Sets the capabilities that the cluster may use.
+pub(crate) fn set_enabled(enabled: &Capabilities) -> Operation {
+    Operation::put(key(ENABLED), encode(enabled))
+}
+
+/// Records what a node supports, or removes the record.
+pub(crate) fn set_support(node: NodeId, record: Option<&SupportRecord>) -> Operation {
+    let key = node_key(SUPPORT, node);
+    match record {
+        Some(record) => Operation::put(key, encode(record)),
+        None => Operation::Delete { key },
+    }
 }
 
 fn node_key(prefix: &str, node: NodeId) -> Key {

@@ -4,8 +4,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use aspen_core::{
-    ClientRequest, ClientResponse, ControlError, ControlRequest, ControlResponse, GroupId, NodeId,
-    NotLeader, Operation, ResizePhase, ResizeRequest, runtime,
+    ClientRequest, ClientResponse, ControlError, ControlRequest, ControlResponse, NodeId,
+    Operation, ResizePhase, ResizeRequest, runtime,
 };
 use aspen_sharding::placement::place_new_generation;
 use aspen_sharding::{Epoch, ShardCount};
@@ -25,11 +25,7 @@ pub(crate) async fn answer(
     core: &Core,
     request: ResizeRequest,
 ) -> Result<ControlResponse, ControlError> {
-    if !core.leads_meta() {
-        let leader = core.meta.leader();
-        let hint = NotLeader { group: GroupId::META, leader, address: None };
-        return Err(ControlError::NotLeader(hint));
-    }
+    core.require_meta_leader()?;
     if let ResizeRequest::Start { shards, mb_per_s } = request {
         start(core, shards, mb_per_s).await?;
     } else if request != ResizeRequest::Status {
@@ -197,7 +193,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use std::sync::Arc;
 
-    use aspen_core::{EndpointKey, NodeRecord, ShardId};
+    use aspen_core::{EndpointKey, GroupId, NodeRecord, ShardId};
     use aspen_sharding::Topology;
 
     use super::*;

@@ -1,12 +1,18 @@
 //! Admission of joining nodes to the cluster.
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Operation, WriteFailure};
 
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
+use crate::upgrade;
 
 /// Registers a node, redirects it to the leader, or refuses it.
-pub(super) async fn admit(core: &Core, request: JoinRequest) -> JoinReply {
+pub(super) async fn admit(
+    core: &Core,
+    request: JoinRequest,
+    supported: &Capabilities,
+) -> JoinReply {
     if let Some(refusal) = refuse_foreign(core.cluster, &request) {
         return JoinReply::Refused(refusal);
     }
@@ -14,7 +20,11 @@ pub(super) async fn admit(core: &Core, request: JoinRequest) -> JoinReply {
         return redirect(core, core.meta.leader());
     }
     let node = request.node;
-    let decided = registry::change(&core.meta, |registry| decide(registry, &node)).await;
+    let decided = registry::change(&core.meta, |registry| {
+        let operations = decide(registry, &node)?;
+        upgrade::check_member(registry, supported).map(|()| operations)
+    });
+    let decided = decided.await;
     match decided {
         Ok(mut registry) => {
             tracing::info!(node = %node.id, endpoint = %node.endpoint, "node is registered");

@@ -163,11 +163,7 @@ async fn request(
     core: &Core,
     decide: impl Fn(&Registry) -> Result<Vec<Operation>, ControlError>,
 ) -> Result<(), ControlError> {
-    if !core.leads_meta() {
-        let leader = core.meta.leader();
-        let hint = NotLeader { group: GroupId::META, leader, address: None };
-        return Err(ControlError::NotLeader(hint));
-    }
+    core.require_meta_leader()?;
     let changed = registry::change(&core.meta, decide).await;
     changed.map_err(control_error)?;
     core.registry_changed.notify_one();

@@ -1,7 +1,8 @@
 //! Access rights that each request needs.
 
 use aspen_core::{
-    ClientRequest, ClientResponse, ControlRequest, GroupId, LeaseRequest, ResizeRequest, Rights,
+    ClientRequest, ClientResponse, Command, ControlRequest, GroupId, LeaseRequest, ResizeRequest,
+    Rights,
 };
 
 use super::refusal::Refusal;
@@ -11,12 +12,18 @@ pub(super) fn check(
     rights: Rights,
     request: ClientRequest,
 ) -> Result<ClientRequest, ClientResponse> {
-    let needed = needed(&request);
-    if rights >= needed {
-        return Ok(request);
+    match require(rights, needed(&request)) {
+        Ok(()) => Ok(request),
+        Err(detail) => Err(Refusal::Denied(detail).answer(&request)),
     }
-    let detail = format!("the ticket grants {rights:?}, this needs {needed:?}; use another ticket");
-    Err(Refusal::Denied(detail).answer(&request))
+}
+
+/// Fails with the reason if `rights` are less than `needed`.
+pub(super) fn require(rights: Rights, needed: Rights) -> Result<(), String> {
+    if rights >= needed {
+        return Ok(());
+    }
+    Err(format!("the ticket grants {rights:?}, this needs {needed:?}; use another ticket"))
 }
 
 /// Whether a request changes nothing.
@@ -36,23 +43,50 @@ fn needed(request: &ClientRequest) -> Rights {
         | ClientRequest::Parts { .. } => Rights::Read,
         // A write to the meta group changes the cluster: it holds the registry.
         ClientRequest::Propose { group, .. } if *group == GroupId::META => Rights::Admin,
-        ClientRequest::Propose { command: aspen_core::Command::Load(_), .. } => Rights::Admin,
-        ClientRequest::Propose { .. } => Rights::Write,
-        ClientRequest::Control(
-            ControlRequest::Status
-            | ControlRequest::Metrics { .. }
-            | ControlRequest::Ticket { .. }
-            | ControlRequest::Shards
-            | ControlRequest::ShardEras
-            | ControlRequest::NodeReports
-            | ControlRequest::Resize(ResizeRequest::Status),
-        ) => Rights::Read,
-        ClientRequest::Control(_) => Rights::Admin,
+        ClientRequest::Propose { command, .. } => needed_by_command(command),
+        ClientRequest::Control(request) => needed_by_control(request),
         ClientRequest::Lease { request, .. } => match request {
             LeaseRequest::TimeToLive { .. }
             | LeaseRequest::List { .. }
             | LeaseRequest::Ttls { .. } => Rights::Read,
             LeaseRequest::KeepAlive { .. } => Rights::Write,
         },
+    }
+}
+
+fn needed_by_command(command: &Command) -> Rights {
+    match command {
+        Command::Load(_) => Rights::Admin,
+        Command::Transaction(_)
+        | Command::OpenSession { .. }
+        | Command::Compact { .. }
+        | Command::GrantLease { .. }
+        | Command::RevokeLease { .. }
+        | Command::ExpireLeases { .. }
+        | Command::PinRevision { .. }
+        | Command::Commit(_) => Rights::Write,
+    }
+}
+
+fn needed_by_control(request: &ControlRequest) -> Rights {
+    match request {
+        ControlRequest::Status
+        | ControlRequest::Metrics { .. }
+        | ControlRequest::Ticket { .. }
+        | ControlRequest::Shards
+        | ControlRequest::ShardEras
+        | ControlRequest::NodeReports
+        | ControlRequest::Resize(ResizeRequest::Status) => Rights::Read,
+        ControlRequest::Init { .. }
+        | ControlRequest::AddLearner { .. }
+        | ControlRequest::ChangeMembership { .. }
+        | ControlRequest::RemoveNode { .. }
+        | ControlRequest::TransferLeader { .. }
+        | ControlRequest::TriggerSnapshot { .. }
+        | ControlRequest::MoveShard { .. }
+        | ControlRequest::BalanceShards
+        | ControlRequest::DrainNode { .. }
+        | ControlRequest::Resize(_)
+        | ControlRequest::ConnectPeer { .. } => Rights::Admin,
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_client::version::VERSION;
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ClusterStatus, ControlRequest, ControlResponse, GroupId,
     GroupMetrics, GroupRole, GroupStatus, NodeRecord, NodeState, NodeStatus, PLACEMENT_LINES_MAX,
@@ -13,7 +14,7 @@ use aspen_net::PeerAddress;
 use aspen_raft::Group;
 use futures_util::future::join_all;
 
-use crate::core::{Core, VERSION};
+use crate::core::Core;
 
 /// How long a node may take to answer before it counts as offline. All are asked at once, so this
 /// is also about how long a status takes.

@@ -35,8 +35,9 @@ fn ignored(config: &Config, registry: &Registry) -> Vec<String> {
     });
     let say = |(name, told, is)| {
         format!(
-            "setting `{name}` ({told}) is chosen when a cluster is founded; this one was founded \
-             with {is}, which stays"
+            "setting `{name}` ({told}) is chosen when a cluster is founded; this one runs with \
+             {is}, which `aspen {}` changes",
+            if name == "shards" { "shard resize" } else { "cluster replication" }
         )
     };
     differing.map(say).collect()

@@ -1,16 +1,18 @@
-//! Files with the node's known peers and the clients' ticket.
+//! Files with the node's known peers, the clients' ticket and the enabled capabilities.
 
 use std::path::PathBuf;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{NodeRecord, runtime};
 use aspen_net::Ticket;
 use async_trait::async_trait;
 
 use crate::compose::PeerSink;
-use crate::data_dir::{DataDir, DataDirError, write_atomically};
+use crate::data_dir::{DataDir, DataDirError, Identity, write_atomically};
 
 /// Keeps the peers for the next run, and the ticket for clients.
 pub(super) struct PeerFiles {
+    dir: PathBuf,
     peers: PathBuf,
     ticket: PathBuf,
 }
@@ -18,7 +20,7 @@ pub(super) struct PeerFiles {
 impl PeerFiles {
     /// In a data directory.
     pub(super) fn new(dir: &DataDir) -> Self {
-        Self { peers: dir.peers_file(), ticket: dir.ticket_file() }
+        Self { dir: dir.path().to_owned(), peers: dir.peers_file(), ticket: dir.ticket_file() }
     }
 }
 
@@ -32,6 +34,11 @@ impl PeerSink for PeerFiles {
     async fn save_ticket(&self, ticket: Ticket) -> bool {
         let path = self.ticket.clone();
         save("ticket", move || write_atomically(&path, format!("{ticket}\n").as_bytes())).await
+    }
+
+    async fn save_capabilities(&self, enabled: Capabilities) -> bool {
+        let dir = self.dir.clone();
+        save("identity", move || Identity::require(&dir, &enabled)).await
     }
 }
 

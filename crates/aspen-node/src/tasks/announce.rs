@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::capability::Capabilities;
 use aspen_core::{JoinRequest, runtime};
 use aspen_net::PeerAddress;
 
@@ -10,6 +11,7 @@ use super::zone::register_zone;
 use crate::core::Core;
 use crate::join::{JoinAnswer, ask_any};
 use crate::registry::{self, ChangeError, Registry};
+use crate::upgrade;
 
 /// How often to compare while the registry is up to date.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
@@ -27,8 +29,8 @@ enum RegistrationState {
     /// The same, but it hears from no leader. It may have been away while new nodes joined, and
     /// refuse the leader because it does not know it.
     WithoutLeader,
-    /// It was removed from the cluster.
-    Removed,
+    /// It was removed from the cluster, or lacks an enabled capability.
+    Refused(String),
     /// It is not registered, or with other addresses, or the replica cannot tell.
     Unknown,
 }
@@ -45,8 +47,8 @@ pub(super) async fn announce(core: Arc<Core>) {
                 ask_after = runtime::now() + ASK_EVERY;
                 runtime::sleep(COMPARE_EVERY).await;
             }
-            RegistrationState::Removed => {
-                *core.refusal.lock() = Some("this node was removed from the cluster".to_owned());
+            RegistrationState::Refused(reason) => {
+                *core.refusal.lock() = Some(reason);
                 runtime::sleep(COMPARE_EVERY).await;
             }
             RegistrationState::WithoutLeader | RegistrationState::Unknown => {
@@ -63,7 +65,10 @@ pub(super) async fn announce(core: Arc<Core>) {
 async fn registration_state(core: &Core) -> RegistrationState {
     let (own, registry) = (core.record(), core.current_registry().await);
     if registry.removed.contains_key(&own.id) {
-        return RegistrationState::Removed;
+        return RegistrationState::Refused("this node was removed from the cluster".to_owned());
+    }
+    if let Err(reason) = upgrade::check_member(&registry, &Capabilities::supported()) {
+        return RegistrationState::Refused(reason);
     }
     match (registry.nodes.get(&own.id) == Some(&own), core.meta.hears_leader()) {
         (true, true) => RegistrationState::Registered,

@@ -88,6 +88,10 @@ fn a_change_of_the_number_of_shards_is_told_by_its_parts() {
     assert!(!text.contains("shards:"), "{text}");
 }
 
+fn sampled(status: ClusterStatus) -> ClusterSample {
+    ClusterSample { status, reports: Vec::new(), upgrade: None }
+}
+
 fn printed(json: bool, print: impl FnOnce(&mut Output) -> Result<(), CliError>) -> String {
     let sink = Captured::default();
     print(&mut Output::new(json, Box::new(sink.clone()))).unwrap();
@@ -97,7 +101,7 @@ fn printed(json: bool, print: impl FnOnce(&mut Output) -> Result<(), CliError>) 
 #[test]
 fn status_as_json_has_what_scripts_rely_on() {
     let json: Json =
-        serde_json::from_str(&printed(true, |out| status(&sample(), None, out))).unwrap();
+        serde_json::from_str(&printed(true, |out| status(&sampled(sample()), out))).unwrap();
     assert_eq!(json["cluster_id"], "01".repeat(16));
     assert_eq!(json["nodes"][1]["state"], "offline");
     assert_eq!(json["nodes"][0]["address"], "127.0.0.1:1");
@@ -115,7 +119,7 @@ fn status_as_json_has_what_scripts_rely_on() {
 
 #[test]
 fn status_as_tables_shows_nodes_and_groups() {
-    let text = printed(false, |out| status(&sample(), None, out));
+    let text = printed(false, |out| status(&sampled(sample()), out));
     for expected in ["cluster 0101", "offline", "40 %", "cellar", "meta", "2:2"] {
         assert!(text.contains(expected), "{expected}:\n{text}");
     }
@@ -138,13 +142,12 @@ fn what_placement_does_and_cannot_do_is_told() {
         under_way: vec!["shard 1: node 4 joins".to_owned()],
         blocked: vec!["shard 2: no node can take a replica".to_owned()],
     };
-    let sample = ClusterStatus { placement: Some(told), ..sample() };
-    let text = printed(false, |out| status(&sample, None, out));
+    let sample = sampled(ClusterStatus { placement: Some(told), ..sample() });
+    let text = printed(false, |out| status(&sample, out));
     assert!(text.contains("done: step 19") && !text.contains("done: step 11\n"), "{text}");
     assert!(text.contains("moving: shard 1: node 4 joins"), "{text}");
     assert!(text.contains("stuck: shard 2: no node can take"), "{text}");
-    let json: Json =
-        serde_json::from_str(&printed(true, |out| status(&sample, None, out))).unwrap();
+    let json: Json = serde_json::from_str(&printed(true, |out| status(&sample, out))).unwrap();
     assert_eq!(json["placement"]["done"].as_array().unwrap().len(), 20);
     assert_eq!(json["placement"]["under_way"], json!(["shard 1: node 4 joins"]));
 }

@@ -8,6 +8,7 @@ use super::finding::Severity::{Critical, Note, Warning};
 use super::finding::{Finding, judge_disk, judge_syncs};
 use crate::cluster_sample::ClusterSample;
 use crate::commands::cluster_view::ids;
+use crate::commands::upgrade::summary;
 
 /// The entries that a member may lack at both looks.
 const LAG_ENTRIES_TOLERATED: u64 = 1_000;
@@ -23,7 +24,7 @@ const GROUPS_NAMED_MAX: usize = 4;
 
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
-    let checks = [majorities, leaders, versions, clocks, zones, voters, growth];
+    let checks = [majorities, leaders, versions, upgrade, clocks, zones, voters, growth];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
     for node in &sample.status.nodes {
         let id = node.record.id;
@@ -121,6 +122,16 @@ fn versions(sample: &ClusterSample) -> Option<Finding> {
     }
     let problem = "no node gives a report, so syncs, clocks and paths were not examined";
     sample.reports.is_empty().then(|| Note.of("no_reports", problem, "upgrade the nodes"))
+}
+
+fn upgrade(sample: &ClusterSample) -> Option<Finding> {
+    let status = sample.upgrade.as_ref()?;
+    let action = "see `aspen cluster upgrade status`";
+    if !status.is_finished() {
+        return Some(Note.of("upgrade_unfinished", summary(status), action));
+    }
+    let problem = format!("a node lacks an enabled capability: {}", status.waiting_for.first()?);
+    Some(Warning.of("missing_capability", problem, action))
 }
 
 fn clocks(sample: &ClusterSample) -> Option<Finding> {

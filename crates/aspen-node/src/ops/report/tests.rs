@@ -39,6 +39,7 @@ fn report() -> Report {
     };
     Report {
         version: "0.1.0",
+        commit: None,
         groups: vec![group],
         disk_used_percent: 40,
         disk_level: DiskLevel::Normal,
