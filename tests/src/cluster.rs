@@ -145,15 +145,33 @@ impl ProcessCluster {
 
     /// A cluster whose nodes run another program, each until it is [upgraded](Self::upgrade).
     pub fn of_program(program: PathBuf) -> Self {
-        let mut cluster = Self::new(|_| Vec::new());
-        cluster.program = Some(program);
-        cluster
+        Self::new(|_| Vec::new()).running(program)
+    }
+
+    /// The same for a cluster with flags of its own.
+    #[must_use]
+    pub fn running(mut self, program: PathBuf) -> Self {
+        self.program = Some(program);
+        self
     }
 
     /// Shuts a node down gracefully and starts it with the program under test.
     pub async fn upgrade(&mut self, id: u64) {
+        self.upgrade_with(id, &[]).await;
+    }
+
+    /// The same, with more flags from now on.
+    pub async fn upgrade_with(&mut self, id: u64, flags: &[&str]) {
         self.terminate(id).await;
         self.node(id).program = None;
+        self.node(id).arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
+        self.restart(id);
+    }
+
+    /// Shuts a node down gracefully and starts it with the cluster's original program.
+    pub async fn downgrade(&mut self, id: u64) {
+        self.terminate(id).await;
+        self.node(id).program = self.program.clone();
         self.restart(id);
     }
 

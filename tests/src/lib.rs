@@ -25,4 +25,4 @@ mod programs;
 #[cfg(not(madsim))]
 pub use cluster::{NodeProcess, ProcessCluster, shard_flags};
 #[cfg(not(madsim))]
-pub use programs::{cargo, program};
+pub use programs::{cargo, program, skip};

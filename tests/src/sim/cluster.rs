@@ -44,6 +44,8 @@ pub(crate) struct SimCluster {
     cluster: ClusterId,
     directory: PathBuf,
     pub(crate) oracle: Arc<Oracle>,
+    /// The replication factor that the shards should reach.
+    pub(crate) replication: Mutex<u8>,
 }
 
 impl SimCluster {
@@ -56,6 +58,7 @@ impl SimCluster {
             cluster: ClusterId::new([7; 16]),
             directory: directory.to_owned(),
             oracle: Oracle::new(),
+            replication: Mutex::new(setup.replication),
             setup,
         });
         for number in 0..cluster.setup.nodes {

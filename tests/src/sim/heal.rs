@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::replication::GetReplication;
 use aspen_core::runtime::sim::{Skew, buggify_nowhere, sleep};
 use aspen_core::{
     ControlRequest, ControlResponse, GroupId, GroupMetrics, LogIndex, NodeId, ResizePhase,
@@ -36,6 +37,7 @@ pub(crate) async fn heal(world: &World) -> Result<(), Violation> {
     let mut revived = Revived::default();
     restore_members(world, &mut revived).await?;
     finish_resize(world, &mut revived).await?;
+    learn_replication(world, &mut revived).await?;
     let converged = world.cluster.wait_for(HEAL_PATIENCE, |cluster| {
         revived.look(cluster);
         has_converged(cluster)
@@ -129,6 +131,25 @@ async fn finish_resize(world: &World, revived: &mut Revived) -> Result<(), Viola
     }
 }
 
+/// Asks which replication factor is in force: a change whose response was lost may have been made.
+async fn learn_replication(world: &World, revived: &mut Revived) -> Result<(), Violation> {
+    let deadline = runtime::now() + MEMBERS_PATIENCE;
+    loop {
+        revived.look(&world.cluster);
+        match world.operator().request(&GetReplication).await {
+            Ok(status) => {
+                *world.cluster.replication.lock() = status.factor;
+                return Ok(());
+            }
+            Err(error) if runtime::now() >= deadline => {
+                let detail = format!("replication: {error}\n{}", world.cluster.describe());
+                return Err(Violation::new(LIVENESS, detail));
+            }
+            Err(_) => sleep(Duration::from_millis(500)).await,
+        }
+    }
+}
+
 fn is_under_way(status: Option<&ResizeStatus>) -> bool {
     let is_over = |phase| matches!(phase, ResizePhase::Done | ResizePhase::Cancelled);
     status.is_some_and(|status| !is_over(status.phase))
@@ -175,7 +196,7 @@ async fn insist(
 /// it.
 pub(crate) fn has_converged(cluster: &SimCluster) -> bool {
     let living: BTreeSet<NodeId> = cluster.living().iter().map(|machine| machine.node).collect();
-    let replicas = living.len().min(usize::from(cluster.setup.replication));
+    let replicas = living.len().min(usize::from(*cluster.replication.lock()));
     cluster.groups().all(|group| {
         let Some(nodes) = cluster.wanted(group) else { return false };
         if !nodes.is_subset(&living) || (group != GroupId::META && nodes.len() != replicas) {

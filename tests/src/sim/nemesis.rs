@@ -29,7 +29,7 @@ pub(crate) use disk::{BitRot, DiskFull, DiskSlow, LoseDisk};
 pub(crate) use links::{Direction, Isolate, KindTrouble, Split, Swizzle, Weather};
 pub(crate) use members::{AddNode, RemoveNode, SetVoters};
 pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_unknown_node};
-pub(crate) use placing::{Balance, DrainNode, MoveReplica};
+pub(crate) use placing::{Balance, ChangeReplication, DrainNode, MoveReplica};
 pub(crate) use resize::{ChangeOfMind, LateCoordinator, Resize};
 pub(crate) use target::{Target, Which};
 
@@ -63,6 +63,7 @@ pub(crate) enum Fault {
     MoveReplica(MoveReplica),
     DrainNode(DrainNode),
     Balance(Balance),
+    ChangeReplication(ChangeReplication),
     Resize(Resize),
     LateCoordinator(LateCoordinator),
 }
@@ -101,6 +102,7 @@ impl Fault {
             Self::MoveReplica(fault) => fault.strike(world).await,
             Self::DrainNode(fault) => fault.strike(world, lasts).await,
             Self::Balance(fault) => fault.strike(world).await,
+            Self::ChangeReplication(fault) => fault.strike(world, lasts).await,
             Self::LateCoordinator(fault) => fault.strike(world, lasts).await,
             Self::Resize(fault) => fault.strike(world, lasts).await,
         }
@@ -124,8 +126,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// How many kinds of faults there are to draw from; changes of the number of shards are one.
-    pub const KINDS: usize = draw::KINDS.len() + draw::PLACING.len() + 1;
+    /// How many kinds of faults there are to draw from; resizes and replication changes included.
+    pub const KINDS: usize = draw::KINDS.len() + draw::PLACING.len() + 2;
 
     /// What goes wrong, by the names of its kinds.
     pub fn kinds(&self) -> impl Iterator<Item = String> + '_ {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_client::Client;
@@ -28,6 +28,8 @@ pub(crate) struct World {
     departing: Mutex<BTreeSet<NodeId>>,
     /// Nodes that operators have marked to hold no shards.
     drained: Mutex<BTreeSet<NodeId>>,
+    /// Set once operators have asked for a single replica.
+    keeps_all_disks: AtomicBool,
     healing: watch::Sender<bool>,
     faults: AtomicU64,
     next_node: AtomicU64,
@@ -43,6 +45,7 @@ impl World {
             membership: tokio::sync::Mutex::default(),
             departing: Mutex::default(),
             drained: Mutex::default(),
+            keeps_all_disks: AtomicBool::new(false),
             healing: watch::Sender::new(false),
             faults: AtomicU64::new(0),
         })
@@ -69,6 +72,15 @@ impl World {
     /// Ends every fault that lasts.
     pub(crate) fn heal(&self) {
         self.healing.send_replace(true);
+    }
+
+    /// Rules out the loss of a disk for the rest of the run.
+    pub(crate) fn keep_all_disks(&self) {
+        self.keeps_all_disks.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn keeps_all_disks(&self) -> bool {
+        self.keeps_all_disks.load(Ordering::Relaxed)
     }
 
     /// A name for the next fault's rules.

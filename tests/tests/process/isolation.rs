@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aspen_tests::program;
+use aspen_tests::{program, skip};
 
 /// Set in the process that runs inside the namespaces.
 const INSIDE: &str = "ASPEN_TEST_ISOLATED";
@@ -27,7 +27,7 @@ pub(crate) fn isolated(name: &str, test: impl Future<Output = ()>) {
         return runtime.worker_threads(2).enable_all().build().unwrap().block_on(test);
     }
     if !is_possible() {
-        return eprintln!("{name}: skipped, since `unshare {}` is refused", UNSHARE.join(" "));
+        return skip(&format!("`unshare {}` is refused", UNSHARE.join(" ")));
     }
     // Building may need the network.
     program("aspen-node");

@@ -11,8 +11,12 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_core::{Applied, Key, KeyValueStore, Value};
 use aspen_tests::ProcessCluster;
+use futures_util::stream::{self, StreamExt};
 
 const WRITERS: usize = 8;
+
+/// Concurrent reads share a batch and a quorum round, which makes the check many times faster.
+const READS_AT_ONCE: usize = 128;
 
 /// The outcomes of one writer's puts.
 struct Written {
@@ -104,11 +108,17 @@ async fn write(
 
 async fn check(client: &Client, writer: usize, written: Written) {
     assert!(written.counted > 0, "writer {writer} never succeeded");
-    for number in &written.acknowledged {
-        let found = client.get(key(writer, *number)).await.unwrap();
-        let value = found.map(|kv| kv.value.as_bytes().to_vec());
-        assert_eq!(value, Some(number.to_be_bytes().to_vec()), "writer {writer} write {number}");
-    }
+    let reads =
+        stream::iter(written.acknowledged).for_each_concurrent(READS_AT_ONCE, async |number| {
+            let found = client.get(key(writer, number)).await.unwrap();
+            let value = found.map(|kv| kv.value.as_bytes().to_vec());
+            assert_eq!(
+                value,
+                Some(number.to_be_bytes().to_vec()),
+                "writer {writer} write {number}"
+            );
+        });
+    reads.await;
     let version = client.get(counter(writer)).await.unwrap().map_or(0, |kv| kv.version);
     let possible = written.counted..=written.counted + written.unknown;
     assert!(possible.contains(&version), "writer {writer}: {version} puts applied, {possible:?}");

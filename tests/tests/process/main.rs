@@ -32,6 +32,7 @@ mod rate_limits;
 mod recovery;
 mod relays;
 mod released;
+mod replication;
 mod resizing;
 mod sharding;
 mod slow_link;

@@ -31,6 +31,7 @@ async fn process_every_command_of_the_page_works() {
             .replace("remove-node ID", "remove-node 5")
             .replace("ID", "4")
             .replace("resize N", "resize 2")
+            .replace("replication N", "replication 3")
             .replace("show N", "show 0")
             .replace("URL", &format!("{url} node list"))
             .replace(['[', ']'], "");

@@ -200,9 +200,7 @@ async fn process_a_recovered_follower_has_every_write_up_to_its_last() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_node_of_a_released_cluster_is_recovered() {
     let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released(directory.path()) else {
-        return eprintln!("skipped: there are no released programs beside the repository");
-    };
+    let Some(program) = released("5435214", directory.path()) else { return };
     let mut old = ProcessCluster::of_program(program);
     old.launch(3).await;
     let writers = Writers::start(&old).await;

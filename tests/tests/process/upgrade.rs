@@ -1,31 +1,36 @@
-//! Rolling upgrade of a cluster of the last release while clients work.
+//! Rolling upgrades of clusters of earlier releases while clients work.
 //!
 //! Invariants: transfers keep the sum and nothing acknowledged is lost, in any mixture of versions.
+//! A node can be downgraded until the upgrade is finished, and not afterwards.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aspen_tests::ProcessCluster;
+use aspen_tests::{ProcessCluster, skip};
+use serde_json::{Value as Json, json};
 
 use crate::load::Load;
+use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
-/// Programs of earlier releases, beside the repository.
-const RELEASED: &str = "../../shared/released/5435214/programs.tar.xz";
+/// The binaries of earlier releases, beside the repository: one directory for each commit.
+const RELEASED: &str = "../../shared/released";
 
-/// Unpacks the released programs; `None` where there are none.
-pub(crate) fn released(into: &Path) -> Option<PathBuf> {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
-    let unpacked = Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(into).output().ok()?;
-    let program = into.join("aspen-node");
-    (unpacked.status.success() && program.exists()).then_some(program)
+/// Unpacks the binaries of a release and returns its `aspen-node`; skips the test without them.
+pub(crate) fn released(commit: &str, into: &Path) -> Option<PathBuf> {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
+    let archive = releases.join(commit).join("programs.tar.xz");
+    if !archive.exists() {
+        skip(&format!("{} is missing", archive.display()));
+        return None;
+    }
+    output(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(into)).unwrap();
+    Some(into.join("aspen-node"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_released_cluster_is_upgraded_node_by_node() {
     let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released(directory.path()) else {
-        return eprintln!("skipped: there are no released programs beside the repository");
-    };
+    let Some(program) = released("5435214", directory.path()) else { return };
     let mut cluster = ProcessCluster::of_program(program);
     cluster.launch(3).await;
     let load = Load::start(&cluster, &["transactions", "leases"], 7).await;
@@ -36,4 +41,106 @@ async fn process_a_released_cluster_is_upgraded_node_by_node() {
         load.more_writes(100, &cluster).await;
     }
     load.finish(&cluster).await;
+}
+
+fn run(cluster: &ProcessCluster, command: &str) -> Result<String, String> {
+    output(&mut aspen(&cluster.ticket(), command))
+}
+
+fn assert_refused(cluster: &ProcessCluster, command: &str, reason: &str) {
+    eventually(|| with(reason, run(cluster, command).unwrap_err()));
+}
+
+fn wait_for_status(cluster: &ProcessCluster, holds: impl Fn(&Json) -> bool) -> Json {
+    eventually(|| {
+        let text = run(cluster, "cluster upgrade status --json")?;
+        serde_json::from_str(&text).ok().filter(&holds).ok_or(text)
+    })
+}
+
+fn finishes_at_ms(cluster: &ProcessCluster) -> u64 {
+    let status = wait_for_status(cluster, |status| status["finishes_at_ms"].is_u64());
+    status["finishes_at_ms"].as_u64().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_node_can_be_downgraded_until_the_upgrade_is_finished() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(program) = released("a200506", directory.path()) else { return };
+    let flags = |_| vec!["--replication".to_owned(), "3".to_owned()];
+    let mut cluster = ProcessCluster::new(flags).running(program.clone());
+    cluster.launch(3).await;
+    let load = Load::start(&cluster, &["transactions", "leases"], 7).await;
+    assert_refused(&cluster, "cluster replication 1", "older version");
+    for id in cluster.ids() {
+        cluster.upgrade(id).await;
+        cluster.wait_converged().await;
+        load.more_writes(50, &cluster).await;
+        if id < 3 {
+            assert_refused(&cluster, "cluster upgrade finish", "node 3 runs 0.1.1 or older");
+            assert_refused(&cluster, "cluster replication 1", "node 3 runs 0.1.1 or older");
+        }
+    }
+    let first_deadline_ms = finishes_at_ms(&cluster);
+    assert_refused(&cluster, "cluster replication 1", "all nodes are upgraded");
+
+    cluster.downgrade(2).await;
+    cluster.wait_converged().await;
+    load.more_writes(50, &cluster).await;
+    assert_refused(&cluster, "cluster upgrade finish", "node 2 runs 0.1.1 or older");
+    let logs = || [1, 3].map(|id| read(&cluster.node_directory(id).join("log")).unwrap()).concat();
+    eventually(|| with("node was downgraded", logs()));
+    let log = read(&cluster.node_directory(2).join("log")).unwrap();
+    assert!(!log.contains("not understood"), "{log}");
+    cluster.upgrade(2).await;
+    cluster.wait_converged().await;
+    assert!(finishes_at_ms(&cluster) > first_deadline_ms, "the delay restarts");
+
+    run(&cluster, "cluster upgrade finish").unwrap();
+    wait_for_status(&cluster, |it| it["finished"] == true && it["pending"] == json!([]));
+    run(&cluster, "cluster replication 1").unwrap();
+    load.more_writes(50, &cluster).await;
+    load.finish(&cluster).await;
+    released_clients_work(&cluster);
+    old_nodes_are_refused(&mut cluster, &program).await;
+}
+
+fn released_clients_work(cluster: &ProcessCluster) {
+    for commit in ["5435214", "a200506"] {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(node) = released(commit, directory.path()) else { continue };
+        let run = |command: &str| {
+            let mut client = Command::new(node.with_file_name("aspen"));
+            output(client.env("ASPEN_TICKET", cluster.ticket()).args(command.split(' '))).unwrap()
+        };
+        run(&format!("kv set client {commit}"));
+        assert_eq!(run("kv get client").trim(), commit);
+        with(env!("CARGO_PKG_VERSION"), run("cluster status")).unwrap();
+    }
+}
+
+async fn old_nodes_are_refused(cluster: &mut ProcessCluster, program: &Path) {
+    let (dir, join) = (cluster.directory(), format!("--join {}", cluster.ticket()));
+    let mut joiner = Command::new(program);
+    joiner.args(["--cookie", "process-test", "--id", "9", "--dir"]).arg(dir.join("9"));
+    let _joiner = Daemon::start(joiner.args(join.split(' ')), dir.join("9.log"));
+    eventually(|| with("which this node's version does not support", read(&dir.join("9.log"))?));
+    cluster.downgrade(3).await;
+    eventually(|| with("has format 3", read(&cluster.node_directory(3).join("log"))?));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_an_upgrade_finishes_by_itself_unless_a_member_turns_that_off() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(program) = released("a200506", directory.path()) else { return };
+    let mut cluster = ProcessCluster::of_program(program);
+    cluster.launch(3).await;
+    for (id, delay) in [(1, "1"), (2, "1"), (3, "0")] {
+        cluster.upgrade_with(id, &["--upgrade-finish-after-ms", delay]).await;
+        cluster.wait_converged().await;
+    }
+    let status = wait_for_status(&cluster, |status| status["waiting_for"] == json!([]));
+    assert_eq!((&status["finished"], &status["finishes_at_ms"]), (&json!(false), &Json::Null));
+    cluster.remove(3).await;
+    wait_for_status(&cluster, |status| status["finished"] == true);
 }

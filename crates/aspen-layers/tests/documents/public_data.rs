@@ -146,8 +146,10 @@ fn common(records: &Records) -> (String, String) {
 #[tokio::test]
 async fn slow_public_records_are_found_as_by_hand() {
     let Some(records) = records() else {
-        eprintln!("skipped: no {RECORDS_MIN} records here; `apt-get update` on Debian brings them");
-        return;
+        let reason =
+            format!("no {RECORDS_MIN} records here; `apt-get update` on Debian brings them");
+        assert!(std::env::var_os("ASPEN_TEST_FULL").is_none(), "cannot run: {reason}");
+        return eprintln!("skipped: {reason}");
     };
     let database = Database::new(Arc::new(Latest::default()));
     let options = CollectionOptions::default()

@@ -116,7 +116,7 @@ impl World {
             return false;
         }
         self.hold(CHANGE_TAKES).await;
-        !self.is_healing() && self.is_a_disk_spare()
+        !self.is_healing() && !self.keeps_all_disks() && self.is_a_disk_spare()
     }
 
     fn is_a_disk_spare(&self) -> bool {

@@ -2,10 +2,10 @@
 
 use super::clock::{LEASE_SKEW_PPM_MAX, SKEW_PPM_MAX};
 use super::{
-    AddNode, Balance, BitRot, ChangeOfMind, ClockChange, CrashAll, CrashOne, Direction, DiskFull,
-    DiskSlow, DrainNode, Event, Fault, Isolate, KindTrouble, LoseDisk, MoveReplica, Pause,
-    PowerCut, RemoveNode, Resize, Rolling, Schedule, SetVoters, Snapshot, Split, Swizzle,
-    SyncFailure, Target, Transfer, Weather, Which,
+    AddNode, Balance, BitRot, ChangeOfMind, ChangeReplication, ClockChange, CrashAll, CrashOne,
+    Direction, DiskFull, DiskSlow, DrainNode, Event, Fault, Isolate, KindTrouble, LoseDisk,
+    MoveReplica, Pause, PowerCut, RemoveNode, Resize, Rolling, Schedule, SetVoters, Snapshot,
+    Split, Swizzle, SyncFailure, Target, Transfer, Weather, Which,
 };
 use crate::sim::cluster::Crash;
 use crate::sim::network::Kind;
@@ -66,6 +66,7 @@ impl Schedule {
             at_ms += 1 + random.below(2 * gap_ms);
         }
         events.extend(resizes(setup));
+        events.extend(replication_changes(setup));
         events.sort_by_key(|event| event.at_ms);
         Self { events }
     }
@@ -87,6 +88,24 @@ fn resizes(setup: &Setup) -> Vec<Event> {
         };
         let fault = Fault::Resize(Resize { shards: 1 + random.below(6) as u16, then });
         events.push(Event { at_ms, lasts_ms: 1 + random.below(6_000), fault });
+        at_ms += 1 + random.below(10_000);
+    }
+    events
+}
+
+/// In one run in four the replication factor changes, several times.
+fn replication_changes(setup: &Setup) -> Vec<Event> {
+    let random = SeededRandom::new(setup.seed ^ 0x4e91);
+    if !random.one_in(4) {
+        return Vec::new();
+    }
+    let factors: Vec<u8> =
+        [1, 3, 5].into_iter().filter(|it| u64::from(*it) <= setup.nodes).collect();
+    let (mut events, mut at_ms) = (Vec::new(), random.below(setup.run_ms / 2));
+    while at_ms < setup.run_ms {
+        let factor = factors[random.below(factors.len() as u64) as usize];
+        let fault = Fault::ChangeReplication(ChangeReplication { factor });
+        events.push(Event { at_ms, lasts_ms: 1 + random.below(3_000), fault });
         at_ms += 1 + random.below(10_000);
     }
     events

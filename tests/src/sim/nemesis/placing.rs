@@ -1,14 +1,16 @@
-//! Replicas that operators send elsewhere: `aspen shard move`, `aspen cluster drain-node` and
-//! `aspen shard balance`.
+//! Replicas that operators send elsewhere: `aspen shard move`, `aspen cluster drain-node`,
+//! `aspen shard balance` and `aspen cluster replication`.
 
 use std::time::Duration;
 
+use aspen_core::request::replication::SetReplication;
 use aspen_core::{ControlRequest, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::Target;
 use super::operator::ask;
 use super::target::nth;
+use crate::sim::trace;
 use crate::sim::world::World;
 
 /// A replica of a shard moves to a node that holds none of it.
@@ -62,5 +64,36 @@ pub(crate) struct Balance {}
 impl Balance {
     pub(super) async fn strike(&self, world: &World) {
         ask(world, ControlRequest::BalanceShards).await;
+    }
+}
+
+/// How long operators wait before they retry a change that was refused.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+
+/// Operators change the replication factor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ChangeReplication {
+    pub(crate) factor: u8,
+}
+
+impl ChangeReplication {
+    pub(super) async fn strike(&self, world: &World, lasts: Duration) {
+        // A shard with one replica does not survive the loss of a disk.
+        if self.factor == 1 {
+            let _alone = world.membership.lock().await;
+            world.keep_all_disks();
+        }
+        let request = SetReplication { factor: self.factor };
+        for _ in 0..=lasts.as_millis() / RETRY_AFTER.as_millis() {
+            if world.is_healing() {
+                return;
+            }
+            let result = world.operator().request(&request).await;
+            trace::note("operator", format!("{request:?}: {result:?}"));
+            if result.is_ok() {
+                return;
+            }
+            world.hold(RETRY_AFTER).await;
+        }
     }
 }

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Channel;
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, MESSAGE_BYTES_MAX, codec, runtime};
 use aspen_net::{CallError, PeerAddress};
 use async_trait::async_trait;
 use madsim::rand::{Rng, thread_rng};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
 use super::letter::Answer;
@@ -38,18 +41,28 @@ impl Channel for ClientChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        call(&self.network, self.client, peer.endpoint, request, timeout).await
+        call(&self.network, self.client, peer.endpoint, Kind::Client, request, timeout).await
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        call(&self.network, self.client, peer.endpoint, Kind::Encoded, request, timeout).await
     }
 }
 
 /// Sends a request of `from` and waits for the answer.
-pub(super) async fn call(
+pub(super) async fn call<Response: DeserializeOwned>(
     network: &Arc<SimNetwork>,
     from: Party,
     to: EndpointKey,
-    request: ClientRequest,
+    kind: Kind,
+    request: impl Serialize,
     timeout: Duration,
-) -> Result<ClientResponse, CallError> {
+) -> Result<Response, CallError> {
     let bytes = codec::encode(&request).map_err(|error| CallError::Lost(error.to_string()))?;
     if bytes.len() > MESSAGE_BYTES_MAX {
         return Err(CallError::TooLarge { len: bytes.len() });
@@ -59,7 +72,7 @@ pub(super) async fn call(
         sleep(network.latency.draw(0) * 2).await;
         return Err(CallError::Unreachable("connection refused".to_owned()));
     };
-    let answer = network.send(from, node, Kind::Client, bytes);
+    let answer = network.send(from, node, kind, bytes);
     match runtime::timeout(timeout, answered(answer)).await {
         Err(_) => Err(CallError::Timeout),
         Ok(Err(error)) => Err(error),

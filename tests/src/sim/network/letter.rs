@@ -20,6 +20,8 @@ pub(crate) enum Kind {
     Client,
     /// Of a process that asks to become a node.
     Join,
+    /// A request of the open set.
+    Encoded,
 }
 
 impl Kind {
@@ -36,6 +38,7 @@ impl Kind {
             Self::Peer(kind) => kind,
             Self::Client => 100,
             Self::Join => 101,
+            Self::Encoded => 102,
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
     codec, runtime,
@@ -57,7 +58,18 @@ impl Links for SimLinks {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        call(&self.network, Party::Node(self.node), peer.endpoint, request, timeout).await
+        call(&self.network, Party::Node(self.node), peer.endpoint, Kind::Client, request, timeout)
+            .await
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        call(&self.network, Party::Node(self.node), peer.endpoint, Kind::Encoded, request, timeout)
+            .await
     }
 
     async fn join(

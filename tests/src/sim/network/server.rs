@@ -67,6 +67,9 @@ pub(crate) async fn serve(
                 Kind::Join => {
                     runtime::spawn(answer_join(handlers.clone(), delivery));
                 }
+                Kind::Encoded => {
+                    runtime::spawn(answer_encoded(handlers.clone(), delivery));
+                }
                 // Answered when something happens: it shares a batch with nothing.
                 Kind::Client if is_watch(&delivery) => {
                     let from = delivery.from;
@@ -129,8 +132,18 @@ async fn answer_join(handlers: Handlers, delivery: Delivery) {
     }
 }
 
+async fn answer_encoded(handlers: Handlers, delivery: Delivery) {
+    if let Ok(request) = decode(&delivery) {
+        let answer = handlers.requests.handle_encoded(caller(delivery.from), request).await;
+        reply(delivery, &answer);
+    }
+}
+
+fn caller(from: Party) -> Caller {
+    Caller { endpoint: from.endpoint(), rights: Rights::Admin, expires_ms: None }
+}
+
 async fn answer_clients(handlers: Handlers, from: Party, batch: Vec<Delivery>) {
-    let caller = Caller { endpoint: from.endpoint(), rights: Rights::Admin, expires_ms: None };
     let mut deliveries = Vec::new();
     let mut requests = Vec::new();
     for delivery in batch {
@@ -139,7 +152,7 @@ async fn answer_clients(handlers: Handlers, from: Party, batch: Vec<Delivery>) {
             deliveries.push(delivery);
         }
     }
-    let answers = handlers.requests.handle(caller, requests).await;
+    let answers = handlers.requests.handle(caller(from), requests).await;
     assert_eq!(answers.len(), deliveries.len(), "one answer per request");
     for (delivery, answer) in deliveries.into_iter().zip(answers) {
         reply(delivery, &answer);
