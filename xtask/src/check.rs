@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// One named check. A task is a list of them.
+#[derive(Clone, Copy)]
 pub(crate) struct Check {
     /// The heading of its output, and its line in the summary.
     pub(crate) name: &'static str,

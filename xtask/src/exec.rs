@@ -4,11 +4,19 @@ use crate::failure::{Failure, Outcome};
 use std::ffi::OsStr;
 use std::io::Read;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The prefixes of the environment variables that describe this program's package.
 const ABOUT_XTASK: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_CRATE_", "CARGO_BIN_"];
+
+static CARGO_VARIABLES: Mutex<Vec<(&str, &str)>> = Mutex::new(Vec::new());
+
+/// Sets an environment variable for every later [`cargo`] command.
+pub(crate) fn set_for_cargo(name: &'static str, value: &'static str) {
+    CARGO_VARIABLES.lock().unwrap_or_else(PoisonError::into_inner).push((name, value));
+}
 
 /// `cargo` itself, the same one that runs this task, in the workspace's root.
 pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Command {
@@ -20,6 +28,7 @@ pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> 
             command.env_remove(name);
         }
     }
+    command.envs(CARGO_VARIABLES.lock().unwrap_or_else(PoisonError::into_inner).iter().copied());
     command.args(arguments).current_dir(crate::workspace::root());
     command
 }

@@ -7,6 +7,7 @@
     reason = "the task runner is no part of the simulated system: it may read clocks and sleep"
 )]
 
+mod api;
 mod bench;
 mod check;
 mod cluster;
@@ -18,6 +19,7 @@ mod scope;
 mod sim;
 mod test;
 mod tidy;
+mod tools;
 mod verify;
 mod workspace;
 
@@ -34,8 +36,10 @@ struct TaskArguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run every check and every test; stop at the first that fails.
+    /// Run the checks and tests; stop at the first that fails.
     Test(test::TestArguments),
+    /// Check that the public API is compatible with the last release.
+    Api(api::ApiArguments),
     /// Run the checks that need no test run: format, clippy, tidy, documentation. Writes nothing.
     Verify,
     /// Format the code and apply the fixes that clippy is sure about.
@@ -56,6 +60,7 @@ enum Task {
 fn main() -> ExitCode {
     let result = match TaskArguments::parse().task {
         Task::Test(arguments) => test::run(&arguments),
+        Task::Api(arguments) => api::run(&arguments),
         Task::Verify => verify::run(),
         Task::Fix => fix::run(),
         Task::Tidy => tidy::run(),

@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: builds the simulator and runs it; `cargo xtask test` runs its fixed seeds.
+//! `cargo xtask sim`: builds the simulator and runs it; CI runs its fixed seeds.
 
 use crate::check::{Check, Verdict};
 use crate::exec::{cargo, run as run_command};
@@ -7,7 +7,7 @@ use crate::scope::Scope;
 use crate::workspace;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 /// Arguments of `cargo xtask sim`.
 #[derive(clap::Args)]
@@ -24,6 +24,8 @@ const FIXED_SEEDS: [u64; 6] = [42, 123, 456, 789, 1_024, 2_048];
 /// The packages of every simulating build. With fewer packages their dependencies would need fewer
 /// features, and would be built again.
 const PACKAGES: [&str; 6] = ["-p", "aspen-tests", "-p", "aspen-raft", "-p", "aspen-layers"];
+
+const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
 
 /// The tests of consensus alone, of collections with planted bugs and of the simulator itself, and
 /// the fixed seeds. No new seeds are tried here, so that only a change can make it fail.
@@ -51,12 +53,46 @@ fn simulation(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-tests") {
         return Ok(Verdict::Skipped("nothing that it simulates has changed"));
     }
-    run_command(simulating("test").args(["--test", "sim", "--test", "planted"]))?;
+    run_command(simulating("test").args(TESTS))?;
     build_simulator()?;
     for seed in FIXED_SEEDS {
         run_simulator(&["--seed".into(), seed.to_string().into()])?;
     }
     Ok(Verdict::Passed)
+}
+
+/// A build of the simulator's tests at the lowest priority. It stops when dropped. Its errors are
+/// left to the next build to report.
+pub(crate) struct BackgroundBuild(Option<Child>);
+
+impl BackgroundBuild {
+    pub(crate) fn start() -> Self {
+        let (build, mut nice) = (simulating("test"), Command::new("nice"));
+        for (name, value) in build.get_envs() {
+            match value {
+                Some(value) => nice.env(name, value),
+                None => nice.env_remove(name),
+            };
+        }
+        nice.args(["-n", "19"]).arg(build.get_program()).args(build.get_args());
+        nice.args(TESTS).arg("--no-run").current_dir(workspace::root());
+        Self(nice.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok())
+    }
+
+    /// Waits for the build, so that no compiler's work is lost.
+    pub(crate) fn finish(mut self) {
+        if let Some(mut child) = self.0.take() {
+            let _ = child.wait();
+        }
+    }
+}
+
+impl Drop for BackgroundBuild {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.0 {
+            let _ = (child.kill(), child.wait());
+        }
+    }
 }
 
 /// `cargo build` or `cargo test` for a simulating build. It has a target directory of its own,

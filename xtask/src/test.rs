@@ -1,30 +1,47 @@
 //! `cargo xtask test`: the checks and tests that must pass before a change is shared.
 
+use crate::api::API;
 use crate::check::{
     CLIPPY, Check, DENY, DOCS, FORMAT, PACKAGES, TIDY, Verdict, run_all, run_if_any,
 };
-use crate::exec::{cargo, is_installed};
+use crate::exec::{self, cargo, is_installed};
 use crate::failure::Outcome;
 use crate::scope::Scope;
-use crate::sim::SIMULATION;
+use crate::sim::{self, SIMULATION};
+use crate::tools::TOOLS;
 
 /// Arguments of `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct TestArguments {
-    /// Leave out slow tests, process tests, the documentation build and its examples.
-    #[arg(long)]
+    /// Leave out slow tests, real processes and the examples in the documentation.
+    #[arg(long, group = "tier")]
     quick: bool,
+    /// Run what CI runs after the default checks: process tests, the simulator and documentation.
+    #[arg(long, group = "tier")]
+    extended: bool,
+    /// Run everything, with the API check and the tests that need external programs. Never skips.
+    #[arg(long, group = "tier")]
+    full: bool,
     /// Look only at the packages changed since the branch BASE, and at those that depend on them.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "main")]
     changed: Option<String>,
 }
 
-const TESTS: Check = Check { name: "tests", run: |scope| tests(scope, profile()) };
-const QUICK_TESTS: Check = Check { name: "quick tests", run: |scope| tests(scope, "quick") };
+const QUICK_TESTS: Check = Check { name: "quick tests", run: |scope| tests(scope, "quick", &[]) };
+const TESTS: Check = Check { name: "tests", run: crate_tests };
+const PROCESS_TESTS: Check = Check { name: "process tests", run: process_tests };
+const IGNORED_TESTS: Check = Check { name: "soak and benchmark tests", run: ignored_tests };
 const DOC_TESTS: Check = Check { name: "examples in the documentation", run: doc_tests };
+
+const QUICK: &[Check] = &[FORMAT, CLIPPY, TIDY, QUICK_TESTS];
+const DEFAULT: &[Check] = &[FORMAT, CLIPPY, TIDY, TESTS, DOC_TESTS];
+const EXTENDED: &[Check] = &[PROCESS_TESTS, SIMULATION, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples have none; clippy compiles them.
 const WITH_TESTS: [&str; 3] = ["--lib", "--bins", "--tests"];
+
+/// The tests of real clusters under faults, except for one that the default checks run.
+const PROCESS_FILTER: &str = "package(aspen-tests) and test(/(^|::)process_/) and not test(process_kill_each_node_under_load)";
 
 /// Runs the checks that `arguments` select.
 pub(crate) fn run(arguments: &TestArguments) -> Outcome {
@@ -32,12 +49,17 @@ pub(crate) fn run(arguments: &TestArguments) -> Outcome {
         Some(base) => Scope::changed_since(base)?,
         None => Scope::Workspace,
     };
-    if arguments.quick {
-        run_all(&[FORMAT, CLIPPY, TIDY, QUICK_TESTS], &scope)
-    } else {
-        let checks = [FORMAT, CLIPPY, TIDY, DOCS, PACKAGES, DENY, TESTS, SIMULATION, DOC_TESTS];
-        run_all(&checks, &scope)
+    // Incremental builds pay off only while editing.
+    if !arguments.quick && arguments.changed.is_none() {
+        exec::set_for_cargo("CARGO_INCREMENTAL", "0");
     }
+    if arguments.full {
+        // Tests fail instead of skipping when they see it.
+        exec::set_for_cargo("ASPEN_TEST_FULL", "1");
+        return run_all(&[&[TOOLS], DEFAULT, EXTENDED, &[IGNORED_TESTS, API]].concat(), &scope);
+    }
+    let others = if arguments.extended { EXTENDED } else { DEFAULT };
+    run_all(if arguments.quick { QUICK } else { others }, &scope)
 }
 
 /// The profile for CI reports every failure; the default one stops at the first.
@@ -45,9 +67,30 @@ fn profile() -> &'static str {
     if std::env::var("CI").is_ok_and(|value| value == "true") { "ci" } else { "default" }
 }
 
-fn tests(scope: &Scope, profile: &str) -> Outcome<Verdict> {
+fn crate_tests(scope: &Scope) -> Outcome<Verdict> {
+    tests(scope, profile(), &["--filterset", &format!("not ({PROCESS_FILTER})")])
+}
+
+fn process_tests(scope: &Scope) -> Outcome<Verdict> {
+    if !scope.includes("aspen-tests") {
+        return Ok(Verdict::Skipped("nothing that they test has changed"));
+    }
+    // These tests run one at a time and mostly wait for timers, which leaves time for a build.
+    let build = sim::BackgroundBuild::start();
+    let verdict = tests(scope, profile(), &["--filterset", PROCESS_FILTER])?;
+    build.finish();
+    Ok(verdict)
+}
+
+fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {
+    // The one that is left out is the body of a process that other tests start.
+    let filter = "not test(crash::child::)";
+    tests(scope, profile(), &["--run-ignored", "only", "--no-tests", "pass", "--filterset", filter])
+}
+
+fn tests(scope: &Scope, profile: &str, selection: &[&str]) -> Outcome<Verdict> {
     let mut command = if is_installed("cargo-nextest") {
-        cargo(["nextest", "run", "--profile", profile])
+        cargo([&["nextest", "run", "--profile", profile], selection].concat())
     } else {
         eprintln!(
             "cargo-nextest is not installed: `cargo test` runs every test instead, in one process"

@@ -1,0 +1,41 @@
+//! `cargo xtask api`: fails if a change breaks programs written against the last release.
+
+use crate::check::{Check, Verdict, run_all};
+use crate::exec::{cargo, run as run_command};
+use crate::failure::Outcome;
+use crate::scope::Scope;
+use crate::{tools, workspace};
+
+/// The commit of the last release, version 0.1.1.
+const LAST_RELEASE: &str = "a200506";
+
+/// Arguments of `cargo xtask api`.
+#[derive(clap::Args)]
+pub(crate) struct ApiArguments {
+    /// Check only these crates.
+    #[arg(value_name = "CRATE")]
+    crates: Vec<String>,
+}
+
+pub(crate) const API: Check = Check { name: "public API", run: api };
+
+pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
+    let crates = arguments.crates.iter().cloned().collect();
+    let scope =
+        if arguments.crates.is_empty() { Scope::Workspace } else { Scope::Packages(crates) };
+    run_all(&[API], &scope)
+}
+
+fn api(scope: &Scope) -> Outcome<Verdict> {
+    let published = scope.without("xtask").without("aspen-tests");
+    if published.is_empty() {
+        return Ok(Verdict::Skipped("no published crate has changed"));
+    }
+    tools::install("cargo-semver-checks")?;
+    // A minor release allows additions and deprecations, whatever the version numbers say.
+    let mut command = cargo(["semver-checks", "--release-type", "minor"]);
+    command.args(["--baseline-rev", LAST_RELEASE]).args(published.arguments());
+    // Otherwise the dependencies are built again for each crate and each of its two versions.
+    command.env("CARGO_BUILD_BUILD_DIR", workspace::target().join("api"));
+    run_command(&mut command).map(|()| Verdict::Passed)
+}
