@@ -321,11 +321,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let sender =
             SnapshotSender::new(self.link.clone(), self.options.clone(), self.retained_log.clone());
-        tokio::select! {
+        let last = snapshot.meta.last_log_id;
+        let answered = tokio::select! {
             biased;
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sender.send(vote, snapshot) => sent.map(SnapshotResponse::new),
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            sent = sender.send(vote, snapshot) => sent?,
+        };
+        // openraft counts an installed snapshot as an acknowledgement of the entries in it.
+        if answered == vote {
+            self.follower_acks.advance(vote.leader_id, last);
         }
+        Ok(SnapshotResponse::new(answered))
     }
 
     async fn transfer_leader(
