@@ -3,6 +3,7 @@
 mod atomic_file;
 mod error;
 mod identity;
+mod last_run;
 mod lock;
 mod removed_groups;
 #[cfg(test)]
@@ -34,6 +35,8 @@ pub(crate) fn group_dir(dir: &Path, group: GroupId) -> PathBuf {
 pub(crate) struct DataDir {
     path: PathBuf,
     identity: Identity,
+    /// Since when no version before 0.1.2 has opened it, in Unix milliseconds.
+    pub(crate) upgraded_ms: u64,
     _lock: DirLock,
 }
 
@@ -53,7 +56,8 @@ impl DataDir {
             Some(identity) => identity,
             None => Identity::create(path, node)?,
         };
-        Ok(Self { path: path.to_owned(), identity, _lock: lock })
+        let upgraded_ms = last_run::record(path, &lock);
+        Ok(Self { path: path.to_owned(), identity, upgraded_ms, _lock: lock })
     }
 
     /// Opens an existing directory, whichever node it belongs to.

@@ -50,9 +50,7 @@ impl Tasks {
 
     /// Starts the tasks for peers, upgrades, registration, placement and membership.
     pub(crate) fn start_membership(&self, core: &Arc<Core>, sink: Option<Arc<dyn PeerSink>>) {
-        if let Some(sink) = &sink {
-            core.upgrade.set_sink(sink.clone());
-        }
+        core.upgrade.set_sink(sink.clone());
         self.start(peers::keep_current(core.clone(), sink));
         self.start(upgrade::run(core.clone()));
         self.start(announce::announce(core.clone()));

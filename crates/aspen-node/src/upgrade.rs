@@ -13,7 +13,7 @@ use aspen_client::version::{COMMIT, VERSION};
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::request::RequestError;
 use aspen_core::request::upgrade::{
-    BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, SyncCapabilities, UpgradeStatus,
+    BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities, UpgradeStatus,
 };
 use aspen_core::{Caller, ErrorKind, NodeId};
 use futures_util::future::join_all;
@@ -44,7 +44,8 @@ pub(crate) struct SupportRecord {
 /// A node's own part in upgrades.
 pub(crate) struct UpgradeState {
     pub(crate) finish_after: Option<Duration>,
-    sink: OnceLock<Arc<dyn PeerSink>>,
+    /// Set once the node has started; `None` if it keeps no files.
+    sink: OnceLock<Option<Arc<dyn PeerSink>>>,
     /// What the sink has stored. The lock is held while it writes.
     saved: Mutex<Capabilities>,
 }
@@ -54,17 +55,28 @@ impl UpgradeState {
         Self { finish_after, sink: OnceLock::new(), saved: Mutex::default() }
     }
 
-    pub(crate) fn set_sink(&self, sink: Arc<dyn PeerSink>) {
+    pub(crate) fn set_sink(&self, sink: Option<Arc<dyn PeerSink>>) {
         self.sink.get_or_init(|| sink);
     }
 
-    /// Stores the enabled capabilities, so that an older binary refuses the data directory.
-    pub(crate) async fn save(&self, enabled: &Capabilities) {
-        let Some(sink) = self.sink.get() else { return };
+    /// Stores capabilities, so that a binary that lacks one refuses the data directory. Returns
+    /// whether that worked.
+    pub(crate) async fn save(&self, required: &Capabilities) -> bool {
+        let Some(sink) = self.sink.get() else { return false };
+        let Some(sink) = sink else { return true };
         let mut saved = self.saved.lock().await;
-        if *saved != *enabled && sink.save_capabilities(enabled.clone()).await {
-            saved.clone_from(enabled);
+        if !required.without(&saved).is_empty() {
+            if !sink.save_capabilities(required.clone()).await {
+                return false;
+            }
+            *saved = saved.union(required);
         }
+        true
+    }
+
+    /// Returns when an older version last ran here at the latest; `None` until the node has started.
+    pub(crate) fn upgraded_ms(&self) -> Option<u64> {
+        Some(self.sink.get()?.as_ref().and_then(|sink| sink.upgraded_ms()).unwrap_or(0))
     }
 }
 
@@ -111,11 +123,23 @@ pub(crate) async fn require(core: &Core, capability: Capability) -> Result<(), R
 }
 
 pub(crate) async fn build_info(
-    _: &Core,
+    core: &Core,
     _: Caller,
     _: GetBuildInfo,
 ) -> Result<BuildInfo, RequestError> {
-    Ok(own_build())
+    confirmed_build(core)
+        .ok_or_else(|| RequestError::new(ErrorKind::Unavailable, "the node is starting"))
+}
+
+/// Returns this node's build, unless its record is from before a downgrade. Confirming that record
+/// could finish the upgrade without a new delay.
+fn confirmed_build(core: &Core) -> Option<BuildInfo> {
+    let registry = core.registry();
+    let record = registry.support.get(&core.node).filter(|_| !pending_here(&registry).is_empty());
+    let is_current = |record: &SupportRecord| {
+        core.upgrade.upgraded_ms().is_some_and(|at_ms| at_ms <= record.since_ms)
+    };
+    record.is_none_or(is_current).then(own_build)
 }
 
 pub(crate) async fn status(
@@ -135,13 +159,21 @@ pub(crate) async fn finish(
     _: Caller,
     _: FinishUpgrade,
 ) -> Result<Capabilities, RequestError> {
-    enable_pending(core).await
+    enable_pending(core, |_| true).await
 }
 
-/// Enables the pending capabilities if every member confirms them; returns all enabled ones.
-pub(crate) async fn enable_pending(core: &Core) -> Result<Capabilities, RequestError> {
+/// Enables the pending capabilities if that is due and every member confirms them; returns all
+/// enabled ones.
+pub(crate) async fn enable_pending(
+    core: &Core,
+    is_due: fn(&Registry) -> bool,
+) -> Result<Capabilities, RequestError> {
+    let responses = ask_members(core, &*core.latest_registry().await?).await;
+    // Read again, for the records that the members have confirmed.
     let registry = core.latest_registry().await?;
-    let responses = ask_members(core, &registry).await;
+    if !is_due(&registry) {
+        return Ok(registry.enabled.clone());
+    }
     let decide = |current: &Registry| {
         let UpgradeStatus { enabled, pending, waiting_for, .. } = progress(current, &responses);
         if pending.is_empty() {
@@ -158,20 +190,60 @@ pub(crate) async fn enable_pending(core: &Core) -> Result<Capabilities, RequestE
         return Ok(registry.enabled.clone());
     }
     core.require_meta_leader()?;
+    let status = progress(&registry, &responses);
+    require_everywhere(core, &registry, status.enabled.union(&status.pending)).await?;
     let before = registry::change(&core.meta, decide).await?;
     let enabled = before.enabled.union(&progress(&before, &responses).pending);
     tracing::info!(%enabled, "upgrade finished");
-    core.upgrade.save(&enabled).await;
-    // A member that misses this stores them when it applies the change.
-    let others = before.nodes.keys().filter(|node| **node != core.node);
-    join_all(others.map(|node| remote::request(core, *node, &SyncCapabilities))).await;
     Ok(enabled)
 }
 
-pub(crate) async fn sync(core: &Core, _: Caller, _: SyncCapabilities) -> Result<(), RequestError> {
-    let registry = core.latest_registry().await?;
-    core.upgrade.save(&registry.enabled).await;
-    Ok(())
+/// Closes every member's directory to older versions. This comes before anything is enabled, so
+/// that no crash leaves a member that could still be downgraded.
+async fn require_everywhere(
+    core: &Core,
+    registry: &Registry,
+    capabilities: Capabilities,
+) -> Result<(), RequestError> {
+    let request = RequireCapabilities { capabilities };
+    let failures = registry.nodes.keys().map(|node| async {
+        let result = match *node == core.node {
+            true => Some(store(core, &request.capabilities).await),
+            false => remote::request(core, *node, &request).await,
+        };
+        let reason =
+            result.map_or(Some("no response".to_owned()), |it| Some(it.err()?.to_string()));
+        reason.map(|reason| format!("node {}: {reason}", *node))
+    });
+    let failures: Vec<String> = join_all(failures).await.into_iter().flatten().collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    let failures = failures.join("; ");
+    let message = format!(
+        "the upgrade is not finished ({failures}), but other nodes may already refuse a downgrade; \
+         run `aspen cluster upgrade finish` again"
+    );
+    Err(RequestError::new(ErrorKind::Unavailable, message).maybe_applied())
+}
+
+pub(crate) async fn require_here(
+    core: &Core,
+    _: Caller,
+    request: RequireCapabilities,
+) -> Result<(), RequestError> {
+    store(core, &request.capabilities).await
+}
+
+async fn store(core: &Core, required: &Capabilities) -> Result<(), RequestError> {
+    let lacking = required.without(&Capabilities::supported());
+    if !lacking.is_empty() {
+        return Err(RequestError::invalid(format!("version {VERSION} does not support {lacking}")));
+    }
+    match core.upgrade.save(required).await {
+        true => Ok(()),
+        false => Err(RequestError::new(ErrorKind::Unavailable, "cannot write identity.json")),
+    }
 }
 
 async fn ask_members(core: &Core, registry: &Registry) -> Responses {
@@ -183,7 +255,7 @@ async fn ask_members(core: &Core, registry: &Registry) -> Responses {
 /// Returns `None` if the node does not respond, and `Some(None)` if it is older than 0.1.2.
 pub(crate) async fn ask_build(core: &Core, node: NodeId) -> Option<Option<BuildInfo>> {
     if node == core.node {
-        return Some(Some(own_build()));
+        return confirmed_build(core).map(Some);
     }
     match remote::request(core, node, &GetBuildInfo).await? {
         Ok(build) => Some(Some(build)),

@@ -95,6 +95,7 @@ async fn process_a_node_can_be_downgraded_until_the_upgrade_is_finished() {
     cluster.upgrade(2).await;
     cluster.wait_converged().await;
     assert!(finishes_at_ms(&cluster) > first_deadline_ms, "the delay restarts");
+    wait_for_status(&cluster, |status| status["waiting_for"] == json!([]));
 
     run(&cluster, "cluster upgrade finish").unwrap();
     wait_for_status(&cluster, |it| it["finished"] == true && it["pending"] == json!([]));
@@ -143,4 +144,18 @@ async fn process_an_upgrade_finishes_by_itself_unless_a_member_turns_that_off() 
     assert_eq!((&status["finished"], &status["finishes_at_ms"]), (&json!(false), &Json::Null));
     cluster.remove(3).await;
     wait_for_status(&cluster, |status| status["finished"] == true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_downgrade_that_no_other_node_sees_restarts_the_delay() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(program) = released("a200506", directory.path()) else { return };
+    let mut cluster = ProcessCluster::of_program(program);
+    cluster.launch(1).await;
+    cluster.upgrade(1).await;
+    let first_deadline_ms = finishes_at_ms(&cluster);
+    cluster.downgrade(1).await;
+    cluster.wait_converged().await;
+    cluster.upgrade(1).await;
+    wait_for_status(&cluster, |status| status["finishes_at_ms"].as_u64() > Some(first_deadline_ms));
 }

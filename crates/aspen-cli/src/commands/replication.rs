@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_core::request::RequestError;
 use aspen_core::request::replication::{GetReplication, ReplicationStatus, SetReplication};
-use aspen_core::{ErrorKind, runtime};
+use aspen_core::{ControlError, ErrorKind, runtime};
 use serde_json::json;
 
 use super::interrupt;
@@ -33,12 +33,15 @@ pub(super) async fn run(
     let status = match factor.filter(|_| !detach) {
         None => poll().await?,
         Some(factor) => {
-            let waited = interrupt::signals()?.or_end(wait(factor, poll, output)).await;
-            waited.inspect_err(|error| {
-                if matches!(error, CliError::Command(_)) {
+            let mut interrupts = interrupt::signals()?;
+            tokio::select! {
+                biased;
+                signal = interrupts.next() => {
                     output.remark(CONTINUES);
+                    return Err(CliError::Command(128 + u8::try_from(signal.as_raw()).unwrap_or(0)));
                 }
-            })?
+                done = wait(factor, poll, output) => done?,
+            }
         }
     };
     if !output.is_json() {
@@ -78,8 +81,7 @@ async fn wait(
             Err(error) => return Err(CliError::from(error).at(CONTINUES)),
         };
         if runtime::now() >= progressed + STUCK_MAX {
-            let stuck = RequestError::new(ErrorKind::Unavailable, line).maybe_applied();
-            return Err(CliError::from(stuck).at(CONTINUES));
+            return Err(ControlError::Timeout(format!("{line}; {CONTINUES}")).into());
         }
         if line != shown {
             output.remark(&line);

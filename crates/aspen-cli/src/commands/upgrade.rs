@@ -53,7 +53,9 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
         return "the upgrade is finished".to_owned();
     }
     if !status.waiting_for.is_empty() {
-        return "the upgrade is in progress; nodes can still be downgraded".to_owned();
+        // 0.1.0 cannot read what later versions write, whatever is enabled.
+        let to = if status.enabled.is_empty() { " to 0.1.1" } else { "" };
+        return format!("the upgrade is in progress; nodes can still be downgraded{to}");
     }
     let automatic = status.finishes_at_ms.map_or_else(String::new, |at_ms| {
         let at = UNIX_EPOCH + Duration::from_secs((at_ms / 1_000).min(TIME_S_MAX));

@@ -41,8 +41,8 @@ impl RequestError {
 
     /// Creates the error for a request that the node's version does not know.
     pub fn unsupported() -> Self {
-        let message = "the node runs an older version that does not support this request; upgrade \
-                       all nodes, then run `aspen cluster upgrade finish`";
+        let message = "a node runs an older version that does not support this request; `aspen \
+                       cluster status` shows the versions. Upgrade all nodes";
         Self { cause: Cause::UNSUPPORTED, ..Self::new(ErrorKind::Unavailable, message) }
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use super::replication::{GetReplication, ReplicationStatus, SetReplication};
 use super::upgrade::{
-    BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, MemberBuild, SyncCapabilities,
+    BuildInfo, FinishUpgrade, GetBuildInfo, GetUpgradeStatus, MemberBuild, RequireCapabilities,
     UpgradeStatus,
 };
 use super::*;
@@ -43,7 +43,8 @@ fn upgrade_requests_are_pinned() {
     };
     pin(&GetUpgradeStatus, &[2, 0], &status, b"\x00\x01\x01c\x01\x07\x01\x00\x01\x01w\x01\x09");
     pin(&FinishUpgrade, &[3, 0], &capabilities, b"\x01\x01c");
-    pin(&SyncCapabilities, &[4, 0], &(), &[]);
+    let capabilities = ["a"].into_iter().collect();
+    pin(&RequireCapabilities { capabilities }, &[4, 3, 1, 1, b'a'], &(), &[]);
 }
 
 #[test]

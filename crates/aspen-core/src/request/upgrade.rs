@@ -111,16 +111,19 @@ impl Request for FinishUpgrade {
     }
 }
 
-/// Makes one node read the enabled capabilities and store them in its data directory now, rather
-/// than within the next second.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SyncCapabilities;
+/// Makes one node's data directory require these capabilities, so that versions without them refuse
+/// it. [`FinishUpgrade`] sends it to every member before it enables them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequireCapabilities {
+    /// The capabilities, all of which the node must support.
+    pub capabilities: Capabilities,
+}
 
-impl Request for SyncCapabilities {
+impl Request for RequireCapabilities {
     type Response = ();
     const SPEC: RequestSpec = RequestSpec {
         id: RequestId(4),
-        label: "sync_capabilities",
+        label: "require_capabilities",
         rights: Rights::Admin,
         batch: BatchClass::Read,
         capability: None,

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::time::SystemTime;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -15,6 +16,9 @@ use super::DataDirError;
 #[derive(Debug)]
 pub(crate) struct DirLock {
     _file: File,
+    /// When the file was last modified, before and after this process wrote to it.
+    pub(super) modified_before: Option<SystemTime>,
+    pub(super) modified: Option<SystemTime>,
 }
 
 impl DirLock {
@@ -35,8 +39,10 @@ impl DirLock {
             Err(Errno::WOULDBLOCK) => return Err(in_use(dir, &mut file)),
             Err(error) => return Err(io(&error.into())),
         }
+        let modified = |file: &File| file.metadata().and_then(|found| found.modified()).ok();
+        let modified_before = modified(&file);
         write_owner(&mut file).map_err(|error| io(&error))?;
-        Ok(Self { _file: file })
+        Ok(Self { modified_before, modified: modified(&file), _file: file })
     }
 }
 

@@ -151,3 +151,16 @@ fn a_directory_keeps_the_released_format_until_a_capability_is_enabled() {
     let error = DataDir::open(dir.path(), NODE).unwrap_err().to_string();
     assert!(error.contains("of-a-later-release") && error.contains("downgraded"), "{error}");
 }
+
+#[test]
+fn only_a_run_of_an_older_version_changes_the_time_of_the_upgrade() {
+    let dir = tempfile::tempdir().unwrap();
+    let upgraded_ms = || DataDir::open(dir.path(), NodeId::new(1)).unwrap().upgraded_ms;
+    let (first_ms, path) = (upgraded_ms(), dir.path().join("last-run.json"));
+    let earlier = std::fs::read_to_string(&path).unwrap().replacen(&first_ms.to_string(), "7", 1);
+    std::fs::write(&path, earlier).unwrap();
+    assert_eq!([upgraded_ms(), upgraded_ms()], [7, 7]);
+    let lock = std::fs::File::create(dir.path().join("lock")).unwrap();
+    lock.set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert_ne!(upgraded_ms(), 7);
+}

@@ -34,10 +34,12 @@ fn decide(
     factor: ReplicationFactor,
     is_online: &dyn Fn(NodeId) -> bool,
 ) -> Result<Vec<Operation>, RequestError> {
-    if let Some(shortage) = shortage(registry, factor, is_online) {
+    // A change that is in force can be waited for again while one of its nodes is offline.
+    let is_in_force = registry.replication == Some(factor);
+    if let Some(shortage) = shortage(registry, factor, &|node| is_in_force || is_online(node)) {
         return Err(RequestError::invalid(shortage));
     }
-    if registry.replication == Some(factor) {
+    if is_in_force {
         return Ok(Vec::new());
     }
     // Its new shards were placed with the old factor.
@@ -93,7 +95,13 @@ pub(super) async fn status(
     let done = shards.iter().filter(is_done).count();
     let placement = core.placement_result.lock().status_at(registry.revision);
     let is_done = done == shards.len() && placement.at_rest;
-    let shortage = shortage(&registry, factor, &|node| core.links.peer_online(node));
+    let shortage = match registry.nodes.len() {
+        nodes if nodes < factor.get() => Some(format!(
+            "the cluster has {nodes} of {} nodes, so every node holds every shard",
+            factor.get()
+        )),
+        _ => shortage(&registry, factor, &|node| core.links.peer_online(node)),
+    };
     let problems = shortage.into_iter().chain(placement.blocked).filter(|_| !is_done).collect();
     // A factor is at most 5, and there are at most 256 shards.
     let (factor, shards, shards_done) = (factor.get() as u8, shards.len() as u16, done as u16);
@@ -121,6 +129,8 @@ mod tests {
         let five = decide(&registry(5), ReplicationFactor::FIVE, &|_| true).unwrap();
         assert_eq!(five, [registry::set_replication(ReplicationFactor::FIVE)]);
         assert_eq!(decide(&registry(5), ReplicationFactor::THREE, &|_| true).unwrap(), []);
+        let without_third = |node: NodeId| node.get() != 3;
+        assert_eq!(decide(&registry(3), ReplicationFactor::THREE, &without_third).unwrap(), []);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
-    FinishUpgrade, GetBuildInfo, GetUpgradeStatus, SyncCapabilities,
+    FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
 };
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
 use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
@@ -37,7 +37,7 @@ handlers! {
     GetBuildInfo => upgrade::build_info,
     GetUpgradeStatus => upgrade::status,
     FinishUpgrade => upgrade::finish,
-    SyncCapabilities => upgrade::sync,
+    RequireCapabilities => upgrade::require_here,
     SetReplication => replication::set,
     GetReplication => replication::status,
 }

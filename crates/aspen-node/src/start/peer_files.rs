@@ -15,12 +15,18 @@ pub(super) struct PeerFiles {
     dir: PathBuf,
     peers: PathBuf,
     ticket: PathBuf,
+    upgraded_ms: u64,
 }
 
 impl PeerFiles {
     /// In a data directory.
     pub(super) fn new(dir: &DataDir) -> Self {
-        Self { dir: dir.path().to_owned(), peers: dir.peers_file(), ticket: dir.ticket_file() }
+        Self {
+            dir: dir.path().to_owned(),
+            peers: dir.peers_file(),
+            ticket: dir.ticket_file(),
+            upgraded_ms: dir.upgraded_ms,
+        }
     }
 }
 
@@ -39,6 +45,10 @@ impl PeerSink for PeerFiles {
     async fn save_capabilities(&self, enabled: Capabilities) -> bool {
         let dir = self.dir.clone();
         save("identity", move || Identity::require(&dir, &enabled)).await
+    }
+
+    fn upgraded_ms(&self) -> Option<u64> {
+        Some(self.upgraded_ms)
     }
 }
 

@@ -40,8 +40,9 @@ async fn record_support(core: &Core, registry: &Registry) {
     let (known, build) = (registry.support.get(&core.node), upgrade::own_build());
     // A restart or a changed setting is no upgrade, and does not postpone the finish.
     let same_build = known.filter(|known| known.build == build);
+    let since_ms = same_build.map_or_else(runtime::unix_time_ms, |known| known.since_ms);
     let record = SupportRecord {
-        since_ms: same_build.map_or_else(runtime::unix_time_ms, |known| known.since_ms),
+        since_ms: since_ms.max(core.upgrade.upgraded_ms().unwrap_or(0)),
         finish_after_ms: core.upgrade.finish_after.map(millis),
         build,
     };
@@ -69,10 +70,12 @@ async fn forget_downgraded(core: &Core, registry: &Registry) {
 }
 
 async fn finish_if_due(core: &Core) {
-    let at_ms = upgrade::finishes_at_ms(&*core.current_registry().await);
+    let is_due = |registry: &Registry| {
+        upgrade::finishes_at_ms(registry).is_some_and(|at_ms| runtime::unix_time_ms() >= at_ms)
+    };
     if core.leads_meta()
-        && at_ms.is_some_and(|at_ms| runtime::unix_time_ms() >= at_ms)
-        && let Err(error) = upgrade::enable_pending(core).await
+        && is_due(&*core.current_registry().await)
+        && let Err(error) = upgrade::enable_pending(core, is_due).await
     {
         tracing::debug!(%error, "the upgrade cannot be finished yet");
     }

@@ -67,7 +67,7 @@ impl fmt::Display for Reason {
             Self::Draining => "the node is draining",
             Self::SameZone => "another replica is in the same zone",
             Self::Balance => "the node has more replicas than others",
-            Self::Replaced => "another replica has taken its place",
+            Self::Replaced => "another replica has taken its place, or fewer are wanted",
             Self::Abandoned => "the node was lost before it voted",
         })
     }
