@@ -1,6 +1,7 @@
 //! The errors of backups.
 
 use std::io;
+use std::path::Path;
 
 use aspen_core::{ErrorKind, InvalidRequest, ReadError, WatchError, WriteError};
 use aspen_txn::TransactionError;
@@ -44,6 +45,25 @@ impl BackupError {
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }
+    }
+
+    /// Adds the name of the file to an error that reports damage.
+    pub(crate) fn in_file(self, path: &Path) -> Self {
+        match self {
+            Self::Damaged(what) => Self::Damaged(format!("{}: {what}", path.display())),
+            Self::Io { source, .. } => {
+                Self::Io { what: format!("cannot read {}", path.display()), source }
+            }
+            other => other,
+        }
+    }
+
+    /// Returns the message without the words "the backup is damaged".
+    pub(crate) fn detail(&self) -> String {
+        match self {
+            Self::Damaged(what) => what.clone(),
+            other => other.to_string(),
+        }
     }
 
     /// Whether history was needed that is compacted: begin from the newest state.

@@ -8,13 +8,37 @@
 //! * *cuts* among the changes, about one a second: a revision of each shard that together are one
 //!   state, with the time. A restore takes a base and the changes from there to a cut.
 
+mod catalog;
 mod directory;
 mod follower;
+mod inspection;
 mod metrics;
 mod past_state;
 mod prune;
 mod recorder;
+mod retry;
 mod segment;
 
+use aspen_core::runtime;
+use futures_util::future::BoxFuture;
+
+use crate::BackupError;
+
 pub use follower::{FollowOptions, FollowStatus, follow};
+pub use inspection::{Inspection, inspect};
 pub use past_state::{PastMoment, PastState, restore_past};
+
+/// Formats a time to the millisecond, so that `restore --at` finds exactly that cut.
+fn utc(unix_ms: u64) -> String {
+    // The end of the year 9999, after which RFC 3339 has no times.
+    let since = std::time::Duration::from_millis(unix_ms.min(253_402_300_799_999));
+    humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since).to_string()
+}
+
+/// Runs work on files on a thread that may block.
+fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> BoxFuture<'static, Result<T, BackupError>> {
+    let work = runtime::spawn_blocking(work);
+    Box::pin(async { work.await.map_err(BackupError::io("cannot read the backup"))? })
+}

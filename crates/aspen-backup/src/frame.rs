@@ -22,6 +22,12 @@ pub(crate) const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const HEADER_BYTES: usize = 12;
 
+/// The reason of a [`FrameRead::Damaged`] for a frame that the file cuts off.
+pub(crate) const ENDS_EARLY: &str = "it ends early";
+
+/// How many bytes [`may_contain_frame`] checksums at most.
+const SEARCH_BYTES_MAX: usize = 256 * 1024 * 1024;
+
 /// What is read where a frame may begin.
 pub(crate) enum FrameRead {
     /// The content of a frame.
@@ -58,7 +64,7 @@ pub(crate) fn read(source: &mut impl Read) -> Result<FrameRead, BackupError> {
     match fill(source, &mut len)? {
         0 => return Ok(FrameRead::Nothing),
         4 => {}
-        _ => return Ok(FrameRead::Damaged("it ends early")),
+        _ => return Ok(FrameRead::Damaged(ENDS_EARLY)),
     }
     let len = u32::from_le_bytes(len) as usize;
     if len == 0 {
@@ -66,16 +72,16 @@ pub(crate) fn read(source: &mut impl Read) -> Result<FrameRead, BackupError> {
     }
     let mut rest = [0; HEADER_BYTES - 4];
     if fill(source, &mut rest)? < rest.len() {
-        return Ok(FrameRead::Damaged("it ends early"));
+        return Ok(FrameRead::Damaged(ENDS_EARLY));
     }
     let [a, b, c, d, crc @ ..] = rest;
     let (compressed, crc) = (u32::from_le_bytes([a, b, c, d]) as usize, u32::from_le_bytes(crc));
-    if len > FRAME_BYTES_MAX || compressed > lz4_flex::block::get_maximum_output_size(len) {
+    if !is_plausible(len, compressed) {
         return Ok(FrameRead::Damaged("the length of a block is beyond its limit"));
     }
     let mut bytes = vec![0; compressed];
     if fill(source, &mut bytes)? < compressed {
-        return Ok(FrameRead::Damaged("it ends early"));
+        return Ok(FrameRead::Damaged(ENDS_EARLY));
     }
     if crc32fast::hash(&bytes) != crc {
         return Ok(FrameRead::Damaged("the checksum of a block does not match"));
@@ -85,6 +91,28 @@ pub(crate) fn read(source: &mut impl Read) -> Result<FrameRead, BackupError> {
         Ok(found) if found == len => Ok(FrameRead::Content(content)),
         _ => Ok(FrameRead::Damaged("a block does not decompress to its length")),
     }
+}
+
+fn is_plausible(len: usize, compressed: usize) -> bool {
+    len <= FRAME_BYTES_MAX && compressed <= lz4_flex::block::get_maximum_output_size(len)
+}
+
+/// Returns whether an intact frame begins anywhere in `bytes`, or the search takes too long to tell.
+pub(crate) fn may_contain_frame(bytes: &[u8]) -> bool {
+    let mut checked = 0;
+    bytes.array_windows::<HEADER_BYTES>().enumerate().any(|(at, header)| {
+        let [len, compressed, crc] = std::array::from_fn(|field| {
+            u32::from_le_bytes(std::array::from_fn(|byte| header[4 * field + byte]))
+        });
+        let (len, compressed) = (len as usize, compressed as usize);
+        let content = bytes[at + HEADER_BYTES..].get(..compressed);
+        content.filter(|_| len > 0 && compressed > 0 && is_plausible(len, compressed)).is_some_and(
+            |content| {
+                checked += compressed;
+                checked > SEARCH_BYTES_MAX || crc32fast::hash(content) == crc
+            },
+        )
+    })
 }
 
 /// Reads as many bytes as there are, up to the length of `target`; returns how many.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyValue, LeaseId, LoadEntry};
+use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyValue, LeaseId, LoadEntry, ReadError};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
@@ -77,7 +77,11 @@ impl LeaseTtls {
         leases.retain(|lease| !ttls.contains_key(lease));
         let found = match self.is_batched {
             true => ttls_of(shard, leases).await?,
-            false => each_ttl_of(shard, leases).await?,
+            false => match each_ttl_of(shard, leases.clone()).await {
+                // After a resize, the old shard answers only this request.
+                Err(BackupError::Read(ReadError::Moved(_))) => ttls_of(shard, leases).await?,
+                found => found?,
+            },
         };
         self.remember(&found);
         ttls.extend(found);

@@ -6,7 +6,7 @@
 //!   into a store that is empty, with any number of shards. Its revisions go on above those of the
 //!   backup, so that fencing tokens rise and nothing that was saved elsewhere is mistaken for new.
 //! * [`follow`] keeps a directory with a backup and every change since, from which
-//!   [`restore_past`] brings back any moment.
+//!   [`restore_past`] brings back any moment. [`inspect`] verifies such a directory.
 //! * A [`Transfer`] copies a store into one with another number of shards while others go on
 //!   writing, until the new one can take over.
 //! * [`BackupReader`] reads and verifies a backup without a store.
@@ -39,7 +39,9 @@ mod transfer;
 pub use backup::{BackupSummary, back_up};
 pub use error::BackupError;
 pub use file::{BackupHeader, BackupReader, FileBlock, NewFile};
-pub use follow::{FollowOptions, FollowStatus, PastMoment, PastState, follow, restore_past};
+pub use follow::{
+    FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect, restore_past,
+};
 pub use lease_ttls::LEASE_TTL_MS_UNKNOWN;
 pub use moment::Moment;
 pub use progress::Progress;

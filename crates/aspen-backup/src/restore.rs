@@ -112,7 +112,11 @@ pub(crate) async fn load_blocks<R: Read + Send + 'static>(
         reader = next;
         progress.set_bytes(reader.len_bytes());
         match block {
-            Some(FileBlock::Leases(leases)) => loader.leases(leases).await?,
+            Some(FileBlock::Leases(leases)) if *range == KeyRange::all() => {
+                loader.leases(leases).await?;
+            }
+            // The store may have revoked them since. Restored keys bring their own leases along.
+            Some(FileBlock::Leases(_)) => {}
             Some(FileBlock::Keys { mut entries, .. }) => {
                 entries.retain(|entry| range.contains(entry.key().as_bytes()));
                 loader.keys(entries).await?;

@@ -70,6 +70,6 @@ fn run(cli: Cli) -> Result<(), CliError> {
 /// Logs go to standard error, at the level of `ASPEN_LOG` (`error` by default).
 fn init_tracing() {
     let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("error"));
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("error,aspen_backup=warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 }

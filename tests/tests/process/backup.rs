@@ -5,8 +5,12 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use aspen_backup::{BackupReader, FileBlock, Moment, StoreShards, back_up};
 use aspen_client::Client;
-use aspen_core::{Key, KeyRange, KeyValueStore, ScanRequest, Value};
+use aspen_core::{
+    Key, KeyRange, KeyValueStore, LoadEntry, Operation, ScanRequest, Value, WriteCommand,
+};
+use aspen_node::NodeBuilder;
 use aspen_tests::{ProcessCluster, program};
 use aspen_txn::{Database, TransactionError};
 use tokio::task::JoinHandle;
@@ -135,4 +139,28 @@ async fn process_a_destroyed_cluster_is_restored_with_other_shards() {
     transfers.more(20, &found).await;
     transfers.end().await;
     client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_spans_a_resize_keeps_ttls() {
+    let dir = tempfile::tempdir().unwrap();
+    let node =
+        NodeBuilder::new(1, dir.path()).cookie(&"c".repeat(32)).bootstrap().start().await.unwrap();
+    node.wait_until_serving(std::time::Duration::from_secs(60)).await.unwrap();
+    let put = Operation::PutTtl { key: account(1), value: money(1), ttl_ms: 3_600_000 };
+    node.store().write(WriteCommand::Batch { operations: vec![put] }).await.unwrap();
+    let store = StoreShards::new(node.client().sharded().await.unwrap());
+    let moment = Moment::newest(&store).await.unwrap();
+    crate::released::resize(&node, 2).await;
+
+    let (file, _) = back_up(&store, &moment, Vec::new(), &Arc::default()).await.unwrap();
+    let mut reader = BackupReader::open(std::io::Cursor::new(file)).unwrap();
+    let mut found = Vec::new();
+    while let Some(block) = reader.next_block().unwrap() {
+        if let FileBlock::Keys { entries, .. } = block {
+            found.extend(entries);
+        }
+    }
+    assert!(matches!(found[..], [LoadEntry::Put { ttl_ms: Some(3_600_000), .. }]), "{found:?}");
+    node.shutdown().await;
 }

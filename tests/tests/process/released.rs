@@ -2,14 +2,18 @@
 //!
 //! An archive in `released` is the directory of a node of that release, with something of every
 //! kind in it: 3,000 users, a counter, a key with a TTL, 60 documents with two indexes, and 600
-//! points in two series. Formats: directory 1, log 1, state 4 (`docs/format.md`). A new format
-//! gets its own archive, and the earlier ones stay.
+//! points in two series. Formats (`docs/format.md`): directory 1 and log 1; state 4 for 5435214;
+//! state 5 and the first backup formats for a200506. A new format gets its own archive, and the
+//! earlier ones stay.
 
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_backup::{
+    BackupReader, PastMoment, PastState, StoreShards, inspect, restore, restore_past,
+};
 use aspen_core::{
     ControlRequest, ControlResponse, Key, KeyRange, KeyValue, KeyValueStore, Projection,
     ResizePhase, ResizeRequest, ScanRequest, Value,
@@ -36,6 +40,48 @@ async fn four_shards_of_5435214_open_whole() {
     opens_whole("5435214-four-shards.tar.gz", [(1, 11, 6), (9, 10, 2)]).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_node_of_a200506_opens_whole() {
+    opens_whole("a200506-one-shard.tar.gz", [(1, 11, 6), (14, 15, 2)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn four_shards_of_a200506_open_whole() {
+    opens_whole("a200506-four-shards.tar.gz", [(2, 11, 6), (9, 10, 2)]).await;
+}
+
+/// One shard was resized to three, and its group is still there.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resized_node_of_a200506_opens_whole() {
+    opens_whole("a200506-resized.tar.gz", [(1, 11, 6), (14, 15, 2)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_of_a200506_are_restored_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("a200506-backups.tar.gz", dir.path());
+    let continuous = dir.path().join("continuous");
+    assert_eq!(inspect(&continuous).unwrap().problems, [""; 0]);
+    for is_continuous in [false, true] {
+        let builder = NodeBuilder::new(1, dir.path().join(is_continuous.to_string()));
+        let node = builder.cookie(COOKIE).bootstrap().start().await.unwrap();
+        node.wait_until_serving(Duration::from_secs(60)).await.unwrap();
+        let store = StoreShards::new(node.client().sharded().await.unwrap());
+        let (options, progress) = Default::default();
+        if is_continuous {
+            let state = PastState::find(&continuous, &PastMoment::Latest).unwrap();
+            restore_past(&store, &state, &options, &progress).await.unwrap();
+        } else {
+            let file = std::fs::File::open(dir.path().join("file")).unwrap();
+            restore(&store, BackupReader::open(file).unwrap(), &options, &progress).await.unwrap();
+        }
+        is_whole(&node, [(1, 11, 6), (14, 15, 2)], 3_000).await;
+        let later = node.store().get(Key::try_from("after-base").unwrap()).await.unwrap();
+        assert_eq!(later.is_some(), is_continuous);
+        node.shutdown().await;
+    }
+}
+
 /// The number of shards changes, and nothing else that anybody can see.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_shard_of_5435214_grows_to_four() {
@@ -52,7 +98,7 @@ async fn one_shard_of_5435214_grows_to_four() {
     node.shutdown().await;
 }
 
-async fn resize(node: &Node, shards: u16) {
+pub(crate) async fn resize(node: &Node, shards: u16) {
     let ask = async |request| match node.client().control(ControlRequest::Resize(request)).await {
         Ok(ControlResponse::Resize(Some(status))) => status,
         other => panic!("{other:?}"),

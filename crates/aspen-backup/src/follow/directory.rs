@@ -1,6 +1,8 @@
 //! The directory of a continuous backup.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -8,6 +10,7 @@ use aspen_core::InvalidRequest;
 use rustix::fs::{FlockOperation, flock};
 
 use super::segment::{SegmentHeader, SegmentReader};
+use crate::file::sync_parent;
 use crate::{BackupError, BackupHeader, BackupReader};
 
 /// A base with its place.
@@ -15,6 +18,71 @@ use crate::{BackupError, BackupHeader, BackupReader};
 pub(crate) struct BaseFile {
     pub(crate) path: PathBuf,
     pub(crate) header: BackupHeader,
+}
+
+impl BaseFile {
+    pub(crate) fn open(&self) -> Result<BackupReader<File>, BackupError> {
+        open_base(&self.path)
+    }
+
+    /// Reads the whole file.
+    pub(crate) fn verify(&self) -> Result<(), BackupError> {
+        self.open()?.verify().map(drop).map_err(|error| error.in_file(&self.path))
+    }
+}
+
+fn open_base(path: &Path) -> Result<BackupReader<File>, BackupError> {
+    let failed = BackupError::io(format!("cannot read {}", path.display()));
+    BackupReader::open(File::open(path).map_err(failed)?).map_err(|error| error.in_file(path))
+}
+
+/// A file whose header cannot be used.
+#[derive(Clone, Debug)]
+pub(crate) struct UnusableFile {
+    pub(crate) path: PathBuf,
+    /// The number in its name: that of a segment, or the time of a base.
+    pub(crate) number: u64,
+    /// What is wrong, with the file's name.
+    pub(crate) problem: String,
+    /// Whether it is cut off before the end of its header, and so holds no data.
+    pub(crate) is_stub: bool,
+}
+
+/// The bases or the segments of a directory, in the order of their names.
+pub(crate) struct Listing<F> {
+    pub(crate) usable: Vec<F>,
+    pub(crate) unusable: Vec<UnusableFile>,
+}
+
+impl<F> Listing<F> {
+    /// Sorts files by the result of `open`, which is `None` for a stub.
+    fn of(
+        files: Vec<(u64, PathBuf)>,
+        mut open: impl FnMut(u64, &Path) -> Result<Option<F>, BackupError>,
+    ) -> Self {
+        let mut listing = Self { usable: Vec::new(), unusable: Vec::new() };
+        for (number, path) in files {
+            let (problem, is_stub) = match open(number, &path) {
+                Ok(Some(file)) => {
+                    listing.usable.push(file);
+                    continue;
+                }
+                Ok(None) => (format!("{}: it ends before its header does", path.display()), true),
+                Err(error) => (error.detail(), false),
+            };
+            listing.unusable.push(UnusableFile { path, number, problem, is_stub });
+        }
+        listing
+    }
+}
+
+impl Listing<SegmentFile> {
+    /// Returns a number that no segment has had, whether it is usable or not.
+    pub(crate) fn next_number(&self) -> u64 {
+        let last = self.usable.last().map(|file| file.number);
+        last.max(self.unusable.last().map(|file| file.number))
+            .map_or(1, |last| last.saturating_add(1))
+    }
 }
 
 /// A segment with its place.
@@ -44,6 +112,15 @@ impl FollowDirectory {
     pub(crate) fn lock(&self) -> Result<File, BackupError> {
         let failed = || BackupError::io(format!("cannot write to {}", self.path.display()));
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path).map_err(failed())?;
+        // Any of its ancestors may be new. Those that cannot be opened were not created here.
+        let absolute = std::path::absolute(&self.path).map_err(failed())?;
+        for directory in absolute.ancestors().filter(|it| it.parent().is_some()) {
+            match sync_parent(directory) {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => break,
+                synced => synced.map_err(failed())?,
+            }
+        }
         let mut options = OpenOptions::new();
         options.create(true).truncate(false).write(true).mode(0o600);
         let lock = options.open(self.path.join("lock")).map_err(failed())?;
@@ -51,7 +128,16 @@ impl FollowDirectory {
             let detail = format!("another process writes the backup in {}", self.path.display());
             InvalidRequest::new(detail)
         })?;
+        self.remove_partial_files()?;
         Ok(lock)
+    }
+
+    /// Removes the files that killed runs have left unfinished.
+    fn remove_partial_files(&self) -> Result<(), BackupError> {
+        for beginning in ["base-", "changes-"] {
+            self.files(beginning, ".partial")?.iter().try_for_each(|(_, path)| remove(path))?;
+        }
+        Ok(())
     }
 
     /// Where a base goes.
@@ -65,48 +151,50 @@ impl FollowDirectory {
         self.path.join(format!("changes-{number:012}.aspen"))
     }
 
-    /// All bases, the oldest first.
-    pub(crate) fn bases(&self) -> Result<Vec<BaseFile>, BackupError> {
-        let mut bases = Vec::new();
-        for path in self.files("base-")? {
-            let failed = BackupError::io(format!("cannot read {}", path.display()));
-            match BackupReader::open(File::open(&path).map_err(failed)?) {
-                Ok(reader) => bases.push(BaseFile { header: reader.header().clone(), path }),
-                // An earlier base serves as well, with more changes.
-                Err(error) => tracing::warn!(path = %path.display(), %error, "a base is unusable"),
-            }
-        }
-        Ok(bases)
+    /// Lists the bases, the oldest first.
+    pub(crate) fn bases(&self) -> Result<Listing<BaseFile>, BackupError> {
+        Ok(Listing::of(self.files("base-", ".aspen")?, |_, path| {
+            Ok(Some(BaseFile { header: open_base(path)?.header().clone(), path: path.to_owned() }))
+        }))
     }
 
-    /// All segments in their order, without any that a crash has left before it had a header.
-    pub(crate) fn segments(&self) -> Result<Vec<SegmentFile>, BackupError> {
-        let mut segments = Vec::new();
-        for path in self.files("changes-")? {
-            let name = path.file_stem().unwrap_or_default().to_string_lossy();
-            let Some(number) = name.strip_prefix("changes-").and_then(|it| it.parse().ok()) else {
-                continue;
+    /// Lists the segments. A copy of an earlier one is unusable.
+    pub(crate) fn segments(&self) -> Result<Listing<SegmentFile>, BackupError> {
+        let mut files = self.files("changes-", ".aspen")?;
+        files.retain(|(number, path)| *path == self.segment_path(*number));
+        let mut seen = BTreeMap::new();
+        Ok(Listing::of(files, |number, path| {
+            let Some(header) = SegmentReader::open(path)?.map(|reader| reader.header) else {
+                return Ok(None);
             };
-            if let Some(reader) = SegmentReader::open(&path)? {
-                let header = reader.header;
-                segments.push(SegmentFile { path, number, header });
+            let identity = (header.chain, header.begun_ms, header.revisions.clone());
+            let first = *seen.entry(identity).or_insert(number);
+            if first != number {
+                let copy = format!("it is a copy of {}", self.segment_path(first).display());
+                return Err(BackupError::Damaged(copy).in_file(path));
             }
-        }
-        Ok(segments)
+            Ok(Some(SegmentFile { path: path.to_owned(), number, header }))
+        }))
     }
 
-    /// The files whose names begin so, in the order of their names.
-    fn files(&self, beginning: &str) -> Result<Vec<PathBuf>, BackupError> {
+    /// The files whose names are `beginning`, a number, anything and `end`, with that number.
+    fn files(&self, beginning: &str, end: &str) -> Result<Vec<(u64, PathBuf)>, BackupError> {
         let failed = || BackupError::io(format!("cannot read {}", self.path.display()));
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.path).map_err(failed())? {
             let path = entry.map_err(failed())?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if name.starts_with(beginning) && name.ends_with(".aspen") {
-                found.push(path);
+            let rest = name.strip_prefix(beginning).filter(|_| name.ends_with(end));
+            let digits = rest.and_then(|rest| rest.split(|c: char| !c.is_ascii_digit()).next());
+            if let Some(number) = digits.and_then(|digits| digits.parse().ok()) {
+                found.push((number, path));
             }
         }
         found.sort();
         Ok(found)
     }
+}
+
+pub(crate) fn remove(path: &Path) -> Result<(), BackupError> {
+    fs::remove_file(path).map_err(BackupError::io(format!("cannot remove {}", path.display())))
 }

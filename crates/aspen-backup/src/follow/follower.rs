@@ -8,16 +8,17 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    InvalidRequest, KeyRange, Revision, ShardId, Shards, WatchError, WatchRequest, WatchUpdate,
-    WriteError,
+    KeyRange, Revision, ShardId, Shards, WatchError, WatchRequest, WatchUpdate, WriteError,
 };
 use aspen_sharding::{ShardedUpdate, ShardedWatchError, ShardedWatchStream};
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 
+use super::catalog::first_segment;
 use super::directory::FollowDirectory;
 use super::recorder::Recorder;
+use super::retry::{Liveness, RETRY_AFTER, retryable};
 use super::segment::{Revisions, includes};
-use super::{metrics, prune};
+use super::{PastMoment, PastState, in_background, metrics, prune};
 use crate::{BackupError, Moment, NewFile, StoreShards, back_up};
 
 /// How often a moment is recorded that can be restored. More often locks the store more often for
@@ -77,9 +78,10 @@ pub struct FollowStatus {
 /// is, for as long as the store keeps history.
 ///
 /// # Errors
-/// When the directory cannot be written to, or belongs to another store. A store that cannot be
-/// reached is waited for. [`WatchError::Moved`] when the number of shards has changed: call it
-/// again with the new ones, of which it writes another base.
+/// When the directory cannot be written to or belongs to another store, or the ticket is denied. A
+/// store that cannot be reached, or is being restored, is waited for, with warnings in the log.
+/// [`WatchError::Moved`] when the number of shards has changed: call it again with the new ones, of
+/// which it writes another base.
 pub async fn follow(
     store: &StoreShards,
     directory: &Path,
@@ -88,7 +90,35 @@ pub async fn follow(
 ) -> Result<Infallible, BackupError> {
     let directory = FollowDirectory::new(directory);
     let _lock = directory.lock()?;
-    let mut follower = Follower::begin(store, &directory, options).await?;
+    let liveness = Liveness::new();
+    let mut status = FollowStatus::default();
+    let mut observe = |status: &FollowStatus| {
+        liveness.recorded();
+        observe(status);
+    };
+    let recording = async {
+        loop {
+            let Err(error) = record(store, &directory, options, &mut status, &mut observe).await;
+            liveness.failed(&retryable(error)?);
+            runtime::sleep(RETRY_AFTER).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        failed = recording => failed,
+        never = liveness.warn_while_stalled() => match never {},
+    }
+}
+
+/// Records until the first error. `status` carries the counters on to the next call.
+async fn record(
+    store: &StoreShards,
+    directory: &FollowDirectory,
+    options: &FollowOptions,
+    status: &mut FollowStatus,
+    observe: &mut (dyn FnMut(&FollowStatus) + Send),
+) -> Result<Infallible, BackupError> {
+    let mut follower = Follower::begin(store, directory, options, status).await?;
     loop {
         if let Some(status) = follower.step().await? {
             observe(status);
@@ -98,6 +128,14 @@ pub async fn follow(
 
 /// A base under way; its length in bytes when it is there.
 type NewBase = BoxFuture<'static, Result<u64, BackupError>>;
+
+/// What the files of a chain are good for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Chain {
+    Intact,
+    /// No base leads to its newest changes.
+    Broken,
+}
 
 struct Follower<'a> {
     store: &'a StoreShards,
@@ -112,13 +150,15 @@ struct Follower<'a> {
     /// How many bytes were recorded when the last base was begun.
     recorded_at_base: u64,
     base_not_before: Instant,
+    /// Files that are being verified or pruned, never both at once.
+    chore: Option<BoxFuture<'static, Result<Chain, BackupError>>>,
     /// A consistent state that is being asked for.
     asked: Option<BoxFuture<'a, Result<Revisions, WriteError>>>,
     /// A consistent state, with its time, of which changes are yet to come.
     expected: Option<(u64, Revisions)>,
     next_cut: Instant,
     next_prune: Instant,
-    status: FollowStatus,
+    status: &'a mut FollowStatus,
 }
 
 impl<'a> Follower<'a> {
@@ -126,41 +166,40 @@ impl<'a> Follower<'a> {
         store: &'a StoreShards,
         directory: &'a FollowDirectory,
         options: &'a FollowOptions,
+        status: &'a mut FollowStatus,
     ) -> Result<Self, BackupError> {
-        if let Some((recorder, position)) = Recorder::resume(directory, store)? {
-            if recorder.header().origin != options.origin {
-                let path = directory.path().display();
-                let detail = format!("{path} holds the backup of another store");
-                return Err(InvalidRequest::new(detail).into());
-            }
-            // Shards of another number have no changes of those that were recorded.
-            let has_same_shards = store.iter().map(|(shard, _)| shard).eq(position.keys().copied());
-            match watch(store, &position).await {
-                Ok(changes) if has_same_shards => {
-                    let mut follower = Self::new(store, directory, options, recorder, changes);
-                    follower.find_base()?;
+        let resumed = Recorder::resume(directory, store, options.origin).await?;
+        // Shards of another number have no changes of those that were recorded.
+        let has_same_shards = |recorder: &Recorder| {
+            store.iter().map(|(shard, _)| shard).eq(recorder.position.keys().copied())
+        };
+        if let Some(recorder) = resumed.filter(has_same_shards) {
+            match watch(store, &recorder.position).await {
+                Ok(changes) => {
+                    let mut follower =
+                        Self::new(store, directory, options, status, recorder, changes);
+                    follower.find_base().await?;
                     return Ok(follower);
                 }
-                Err(error) if has_same_shards && !is_compacted(&error) => {
-                    return Err(error.error.into());
-                }
-                _ => {}
+                Err(error) if is_compacted(&error) => count_gap(status),
+                Err(error) => return Err(error.error.into()),
             }
         }
         let (recorder, changes, base) = new_chain(store, directory, options).await?;
-        let mut follower = Self::new(store, directory, options, recorder, changes);
-        follower.base = Some(base);
-        Ok(follower)
+        let follower = Self::new(store, directory, options, status, recorder, changes);
+        Ok(Self { base: Some(base), ..follower })
     }
 
     fn new(
         store: &'a StoreShards,
         directory: &'a FollowDirectory,
         options: &'a FollowOptions,
-        recorder: Recorder,
+        status: &'a mut FollowStatus,
+        mut recorder: Recorder,
         changes: ShardedWatchStream,
     ) -> Self {
         let now = runtime::now();
+        recorder.recorded_bytes = status.recorded_bytes;
         Self {
             store,
             directory,
@@ -170,28 +209,47 @@ impl<'a> Follower<'a> {
             base: None,
             has_base: false,
             base_bytes: 0,
-            recorded_at_base: 0,
+            recorded_at_base: status.recorded_bytes,
             base_not_before: now,
+            chore: None,
             asked: None,
             expected: None,
             next_cut: now,
             next_prune: now,
-            status: FollowStatus::default(),
+            status,
         }
     }
 
-    /// Looks for the base of a chain that goes on.
-    fn find_base(&mut self) -> Result<(), BackupError> {
-        let chain = self.recorder.header().chain;
-        let segments = self.directory.segments()?;
-        let first = segments.iter().find(|segment| segment.header.chain == chain);
-        let Some(first) = first else { return Ok(()) };
-        for base in self.directory.bases()? {
-            if includes(&base.header.revisions, &first.header.revisions) {
-                self.has_base = true;
-                self.base_bytes = std::fs::metadata(&base.path).map_or(0, |found| found.len());
-            }
-        }
+    /// Looks for the base of a chain that goes on. Reading its files may take longer than the store
+    /// keeps history, so that happens while changes are recorded.
+    async fn find_base(&mut self) -> Result<(), BackupError> {
+        let directory = self.directory.clone();
+        let found = in_background(move || {
+            let segments = directory.segments()?.usable;
+            let chain = segments.last().map(|segment| segment.header.chain);
+            let bases = directory.bases()?.usable;
+            let base = bases.iter().rfind(|base| {
+                first_segment(&segments, base).map(|first| segments[first].header.chain) == chain
+            });
+            Ok(base.and_then(|base| std::fs::metadata(&base.path).ok()).map(|found| found.len()))
+        });
+        let Some(base_bytes) = found.await? else { return Ok(()) };
+        (self.has_base, self.base_bytes) = (true, base_bytes);
+        let path = self.directory.path().to_owned();
+        self.chore =
+            Some(in_background(move || match PastState::find(&path, &PastMoment::Latest) {
+                Ok(state) => {
+                    state
+                        .warnings()
+                        .iter()
+                        .for_each(|problem| tracing::warn!(problem, "a file is damaged"));
+                    Ok(Chain::Intact)
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "writing a new base");
+                    Ok(Chain::Broken)
+                }
+            }));
         Ok(())
     }
 
@@ -201,6 +259,10 @@ impl<'a> Follower<'a> {
         tokio::select! {
             biased;
             Some(written) = OptionFuture::from(self.base.as_mut()) => self.base_written(written)?,
+            Some(chain) = OptionFuture::from(self.chore.as_mut()) => {
+                self.chore = None;
+                self.has_base &= chain? == Chain::Intact;
+            }
             Some(found) = OptionFuture::from(self.asked.as_mut()) => self.found(found),
             () = runtime::sleep_until(self.next_cut), if is_idle => self.ask(),
             update = self.changes.next() => self.update(update).await?,
@@ -241,12 +303,13 @@ impl<'a> Follower<'a> {
 
     /// Begins a new chain, because changes were missed.
     async fn begin_again(&mut self) -> Result<(), BackupError> {
-        tracing::warn!("changes were compacted before they were recorded; a new base is written");
-        let (recorder, changes, base) = new_chain(self.store, self.directory, self.options).await?;
+        let (mut recorder, changes, base) =
+            new_chain(self.store, self.directory, self.options).await?;
+        recorder.recorded_bytes = self.recorder.recorded_bytes;
         (self.recorder, self.changes, self.base) = (recorder, changes, Some(base));
         (self.asked, self.expected, self.has_base) = (None, None, false);
-        self.recorded_at_base = 0;
-        self.status.gaps += 1;
+        self.recorded_at_base = self.recorder.recorded_bytes;
+        count_gap(self.status);
         Ok(())
     }
 
@@ -260,23 +323,27 @@ impl<'a> Follower<'a> {
         };
         self.recorder.cut(time_ms, revisions.clone()).await?;
         let segment_bytes = self.options.segment_bytes.unwrap_or(SEGMENT_BYTES);
-        self.recorder.next_segment_after(segment_bytes, position)?;
+        self.recorder.next_segment_after(segment_bytes)?;
         self.next_cut = runtime::now() + CUT_EVERY;
         let lag_ms = runtime::unix_time_ms().saturating_sub(time_ms);
         let (recorded_bytes, gaps) = (self.recorder.recorded_bytes, self.status.gaps);
-        self.status = FollowStatus { time_ms, lag_ms, revisions, recorded_bytes, gaps };
+        *self.status = FollowStatus { time_ms, lag_ms, revisions, recorded_bytes, gaps };
         self.upkeep()?;
         // Without a base there is nothing that the changes could be added to.
-        Ok(self.has_base.then_some(&self.status))
+        Ok(self.has_base.then_some(&*self.status))
     }
 
     fn upkeep(&mut self) -> Result<(), BackupError> {
         if self.has_base {
-            metrics::write(self.directory, &self.status)?;
+            metrics::write(self.directory, self.status)?;
         }
         let now = runtime::now();
-        if let Some(keep_ms) = self.options.keep_ms.filter(|_| now >= self.next_prune) {
-            prune::prune(self.directory, runtime::unix_time_ms().saturating_sub(keep_ms))?;
+        let may_prune = now >= self.next_prune && self.chore.is_none();
+        if let Some(keep_ms) = self.options.keep_ms.filter(|_| may_prune) {
+            let directory = self.directory.clone();
+            let oldest_ms = runtime::unix_time_ms().saturating_sub(keep_ms);
+            let prune = move || prune::prune(&directory, oldest_ms).map(|()| Chain::Intact);
+            self.chore = Some(in_background(prune));
             self.next_prune = now + PRUNE_EVERY;
         }
         let changed = self.recorder.recorded_bytes - self.recorded_at_base;
@@ -310,6 +377,11 @@ impl<'a> Follower<'a> {
         }
         Ok(())
     }
+}
+
+fn count_gap(status: &mut FollowStatus) {
+    tracing::warn!("changes were compacted before they were recorded; a new base is written");
+    status.gaps += 1;
 }
 
 /// Begins a chain: its base, and the changes since then.

@@ -18,6 +18,23 @@ pub(crate) fn write(directory: &FollowDirectory, status: &FollowStatus) -> Resul
     written.map_err(BackupError::io(format!("cannot write {}", path.display())))
 }
 
+/// Returns the latest moment that was reported as restorable, in Unix milliseconds. Only this shows
+/// that the newest segment is missing or was cut off between two frames.
+pub(crate) fn last_time_ms(directory: &FollowDirectory) -> Option<u64> {
+    let text = fs::read_to_string(directory.path().join(FILE)).ok()?;
+    let time =
+        text.lines().find_map(|line| line.strip_prefix("aspen_backup_last_time_seconds "))?;
+    let (seconds, milliseconds) = time.split_once('.').filter(|(_, rest)| rest.len() == 3)?;
+    format!("{seconds}{milliseconds}").parse().ok()
+}
+
+impl FollowStatus {
+    /// Returns the status as metrics in Prometheus' text format.
+    pub fn to_prometheus(&self) -> String {
+        text(self)
+    }
+}
+
 fn text(status: &FollowStatus) -> String {
     let mut text = String::new();
     let seconds = |milliseconds: u64| format!("{}.{:03}", milliseconds / 1000, milliseconds % 1000);

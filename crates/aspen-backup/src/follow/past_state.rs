@@ -1,16 +1,17 @@
 //! The restore of a continuous backup to a moment of the past.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::{InvalidRequest, LoadEntry, ShardId, runtime};
 
-use super::directory::{BaseFile, FollowDirectory, SegmentFile};
+use super::catalog::Catalog;
+use super::directory::BaseFile;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
+use super::utc;
 use crate::loader::Loader;
 use crate::restore::load_blocks;
-use crate::{BackupError, BackupReader, Progress, RestoreOptions, RestoreSummary, StoreShards};
+use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
 
 /// A moment to go back to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,11 +26,20 @@ pub enum PastMoment {
 }
 
 impl PastMoment {
-    fn admits(&self, time_ms: u64, revisions: &Revisions) -> bool {
+    pub(super) fn admits(&self, time_ms: u64, revisions: &Revisions) -> bool {
         match self {
             Self::Latest => true,
             Self::Time(latest_ms) => time_ms <= *latest_ms,
             Self::Position(position) => includes(position, revisions),
+        }
+    }
+
+    /// Returns whether no later state could be a better match.
+    pub(super) fn is_exactly(&self, state: &PastState) -> bool {
+        match self {
+            Self::Latest => false,
+            Self::Time(time_ms) => state.time_ms == *time_ms,
+            Self::Position(position) => state.revisions == *position,
         }
     }
 }
@@ -42,83 +52,82 @@ pub struct PastState {
     /// The revision of each shard.
     pub revisions: Revisions,
     base: BaseFile,
-    segments: Vec<PathBuf>,
+    /// The segments to read, each up to a length in bytes.
+    pub(super) segments: Vec<(PathBuf, u64)>,
+    warnings: Vec<String>,
 }
 
 impl PastState {
-    /// Finds a state in the directory of a continuous backup.
+    /// Finds the latest state that `moment` admits in the directory of a continuous backup, and
+    /// verifies the files that lead to it. If a base is damaged, it uses an earlier one.
     ///
     /// # Errors
-    /// `Invalid` when there is none; [`BackupError::Damaged`] when a file is.
+    /// `Invalid` if no state is old enough. [`BackupError::Damaged`] if a damaged or missing file
+    /// hides that state; it names the file and the last restorable time.
     pub fn find(directory: &Path, moment: &PastMoment) -> Result<Self, BackupError> {
-        let directory = FollowDirectory::new(directory);
-        let (bases, segments) = (directory.bases()?, directory.segments()?);
-        let mut found = None;
-        for last in (0..segments.len()).rev() {
-            // No cut of a segment is before its beginning.
-            if !moment.admits(segments[last].header.begun_ms, &segments[last].header.revisions) {
-                continue;
-            }
-            let cut = last_cut(&segments[last], last + 1 < segments.len(), moment)?;
-            found = cut.and_then(|cut| Self::assemble(cut, &bases, &segments[..=last]));
-            if found.is_some() {
-                break;
+        let mut catalog = Catalog::open(directory, moment)?;
+        let mut short = Vec::new();
+        for base in catalog.admitted_bases() {
+            let reach = catalog.reach(&base);
+            match catalog.hidden_after(&reach) {
+                Some(problem) => short.push((reach.state, problem)),
+                None if catalog.base_problem(&base).is_some() => {}
+                None => return Ok(Self { warnings: catalog.known_problems(), ..reach.state }),
             }
         }
-        let admits = |it: &&BaseFile| moment.admits(it.header.taken_ms, &it.header.revisions);
-        let base = bases.iter().rfind(admits).map(|base| Self {
+        short.sort_by_key(|(state, _)| std::cmp::Reverse(state.time_ms));
+        let last = short.iter().find(|(state, _)| catalog.base_problem(&state.base).is_none());
+        let mut problems = catalog.known_problems();
+        let Some((last, problem)) = last else {
+            problems.extend(catalog.first_segment_without_base());
+            if problems.is_empty() {
+                let detail = format!("{} holds no state that is old enough", directory.display());
+                return Err(InvalidRequest::new(detail).into());
+            }
+            let problems = problems.join("; ");
+            return Err(BackupError::Damaged(format!(
+                "{problems}; nothing up to the requested time can be restored"
+            )));
+        };
+        problems.retain(|other| other != problem);
+        problems.insert(0, problem.clone());
+        let (problems, last) = (problems.join("; "), utc(last.time_ms));
+        Err(BackupError::Damaged(format!(
+            "{problems}; the last restorable time before that is {last}"
+        )))
+    }
+
+    pub(super) fn of_base(base: &BaseFile) -> Self {
+        Self {
             time_ms: base.header.taken_ms,
             revisions: base.header.revisions.clone(),
             base: base.clone(),
             segments: Vec::new(),
-        });
-        let later = [found, base].into_iter().flatten().max_by_key(|state| state.time_ms);
-        later.ok_or_else(|| {
-            let path = directory.path().display();
-            InvalidRequest::new(format!("{path} holds no state that is old enough")).into()
-        })
+            warnings: Vec::new(),
+        }
     }
 
-    /// The newest base from which the segments lead to a cut.
-    fn assemble(
-        (time_ms, revisions): (u64, Revisions),
-        bases: &[BaseFile],
-        segments: &[SegmentFile],
-    ) -> Option<Self> {
-        let chain = segments.last()?.header.chain;
-        let segments: Vec<_> = segments.iter().filter(|it| it.header.chain == chain).collect();
-        let begins = |base: &Revisions| {
-            segments.iter().rposition(|segment| includes(base, &segment.header.revisions))
-        };
-        let (base, first) = bases
-            .iter()
-            .filter(|base| includes(&revisions, &base.header.revisions))
-            .filter_map(|base| Some((base, begins(&base.header.revisions)?)))
-            .next_back()?;
-        let segments = segments[first..].iter().map(|segment| segment.path.clone()).collect();
-        Some(Self { time_ms, revisions, base: base.clone(), segments })
+    /// Returns the damaged or missing files that were noticed, and that this state does not need.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
-    /// Reads everything that a restore reads, which finds damage before anything is written.
+    /// Returns the path of the base that a restore of this state begins with.
+    pub fn base_path(&self) -> &Path {
+        &self.base.path
+    }
+
+    /// Reads everything that a restore reads, as [`PastState::find`] has done before.
     ///
     /// # Errors
     /// [`BackupError::Damaged`] names the file.
     pub fn verify(&self) -> Result<(), BackupError> {
-        self.open_base()?.verify()?;
-        for (place, path) in self.segments.iter().enumerate() {
-            let Some(mut reader) = SegmentReader::open(path)? else { continue };
-            while reader.next_records()?.is_some() {}
-            if place + 1 < self.segments.len() {
-                reader.check_whole()?;
-            }
+        self.base.verify()?;
+        for (path, len_bytes) in &self.segments {
+            let mut reader = SegmentReader::reopen(path)?;
+            while reader.next_records_within(*len_bytes)?.is_some() {}
         }
         Ok(())
-    }
-
-    fn open_base(&self) -> Result<BackupReader<File>, BackupError> {
-        let path = &self.base.path;
-        let failed = BackupError::io(format!("cannot read {}", path.display()));
-        BackupReader::open(File::open(path).map_err(failed)?)
     }
 
     /// Whether a change of a shard belongs to the state and not to its base.
@@ -127,30 +136,6 @@ impl PastState {
         entry.revision() > of(&self.base.header.revisions)
             && entry.revision() <= of(&self.revisions)
     }
-}
-
-/// The last cut of a segment that a moment admits. Only the newest segment may end in the midst of
-/// a frame.
-fn last_cut(
-    segment: &SegmentFile,
-    is_ended: bool,
-    moment: &PastMoment,
-) -> Result<Option<(u64, Revisions)>, BackupError> {
-    let Some(mut reader) = SegmentReader::open(&segment.path)? else { return Ok(None) };
-    let mut last = None;
-    while let Some(records) = reader.next_records()? {
-        for record in records {
-            if let ChangeRecord::Cut { time_ms, revisions } = record
-                && moment.admits(time_ms, &revisions)
-            {
-                last = Some((time_ms, revisions));
-            }
-        }
-    }
-    if is_ended {
-        reader.check_whole()?;
-    }
-    Ok(last)
 }
 
 /// Puts a state of the past into a store that is empty, as [`crate::restore`] does.
@@ -163,15 +148,15 @@ pub async fn restore_past(
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
-    let reader = state.open_base()?;
+    let reader = state.base.open()?;
     let revision = options.revision(&state.revisions)?;
     let load = options.load_id(&state.base.header, &state.revisions);
     let before = progress.keys();
     let mut loader = Loader::begin(store, load, &options.range, revision, progress).await?;
     load_blocks(&mut loader, reader, &options.range, progress).await?;
     loader.settle().await?;
-    for path in &state.segments {
-        load_changes(&mut loader, path, state, options).await?;
+    for (path, len_bytes) in &state.segments {
+        load_changes(&mut loader, path, *len_bytes, state, options).await?;
     }
     let is_continued = loader.end().await?;
     Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
@@ -180,13 +165,14 @@ pub async fn restore_past(
 async fn load_changes(
     loader: &mut Loader,
     path: &Path,
+    len_bytes: u64,
     state: &PastState,
     options: &RestoreOptions,
 ) -> Result<(), BackupError> {
-    let Some(mut reader) = SegmentReader::open(path)? else { return Ok(()) };
+    let mut reader = SegmentReader::reopen(path)?;
     loop {
         let read = runtime::spawn_blocking(move || {
-            let records = reader.next_records();
+            let records = reader.next_records_within(len_bytes);
             (reader, records)
         });
         let (next, records) = read.await.map_err(BackupError::io("cannot read the changes"))?;

@@ -3,28 +3,23 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
 
 use aspen_core::{
-    KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange, WatchEvents, runtime,
+    InvalidRequest, KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange,
+    WatchEvents, runtime,
 };
 
-use super::directory::{FollowDirectory, SegmentFile};
+use super::directory::{FollowDirectory, SegmentFile, remove};
+use super::in_background;
 use super::segment::{
-    ChangeRecord, Revisions, SegmentHeader, SegmentReader, StoreIdentity, beginning,
+    ChangeRecord, Revisions, SegmentHeader, SegmentReader, StoreIdentity, Tail, UNSYNCED_BYTES_MAX,
+    beginning,
 };
-use crate::file::sync_parent;
 use crate::lease_ttls::LeaseTtls;
-use crate::{BackupError, StoreShards, frame};
+use crate::{BackupError, NewFile, StoreShards, frame};
 
 /// How many bytes of keys and values a frame gathers.
 const FRAME_BYTES: usize = 1024 * 1024;
-
-/// How many bytes are written before they are synced, at the latest.
-const UNSYNCED_BYTES_MAX: u64 = 8 * 1024 * 1024;
-
-/// What a crash may leave unfinished, at most: more than that is damage of another kind.
-const TORN_BYTES_MAX: u64 = 4 * UNSYNCED_BYTES_MAX;
 
 /// Records changes in the order in which they come.
 pub(crate) struct Recorder {
@@ -40,6 +35,8 @@ pub(crate) struct Recorder {
     /// What each shard has changed since the last frame, and up to which revision that is complete.
     waiting: BTreeMap<ShardId, (Revision, Vec<WatchChange>)>,
     waiting_bytes: usize,
+    /// All changes up to these revisions are in the files.
+    pub(crate) position: Revisions,
     /// How many bytes were recorded in all.
     pub(crate) recorded_bytes: u64,
 }
@@ -52,7 +49,7 @@ impl Recorder {
         origin: StoreIdentity,
         revisions: Revisions,
     ) -> Result<Self, BackupError> {
-        let number = directory.segments()?.last().map_or(1, |last| last.number + 1);
+        let number = directory.segments()?.next_number();
         let begun_ms = runtime::unix_time_ms();
         let chain = runtime::random_bytes();
         let header = SegmentHeader { origin, chain, begun_ms, revisions };
@@ -60,33 +57,49 @@ impl Recorder {
         Ok(Self::new(directory, store, file, segment, len_bytes))
     }
 
-    /// Goes on after the last whole frame of the newest segment; answers up to where the changes
-    /// are recorded. `None` when there is no segment.
-    pub(crate) fn resume(
+    /// Continues after the last whole frame of the newest segment. Returns `None` if there is no
+    /// segment, or the newest is damaged: that one stays as it is, for a new chain to follow it.
+    pub(crate) async fn resume(
         directory: &FollowDirectory,
         store: &StoreShards,
-    ) -> Result<Option<(Self, Revisions)>, BackupError> {
-        let Some(segment) = directory.segments()?.pop() else { return Ok(None) };
-        let Some(mut reader) = SegmentReader::open(&segment.path)? else { return Ok(None) };
-        let mut revisions = segment.header.revisions.clone();
-        while let Some(records) = reader.next_records()? {
-            for record in records {
-                if let ChangeRecord::Changes { shard, through, .. } = record {
-                    let known = revisions.entry(shard).or_default();
-                    *known = through.max(*known);
-                }
+        origin: StoreIdentity,
+    ) -> Result<Option<Self>, BackupError> {
+        let listed = directory.clone();
+        let mut segments = in_background(move || listed.segments()).await?;
+        let Some(segment) = segments.usable.pop() else { return Ok(None) };
+        if segment.header.origin != origin {
+            let path = directory.path().display();
+            return Err(
+                InvalidRequest::new(format!("{path} holds the backup of another store")).into()
+            );
+        }
+        let mut reader = SegmentReader::reopen(&segment.path)?;
+        let reader = in_background(move || {
+            while reader.next_records()?.is_some() {}
+            Ok(reader)
+        });
+        let reader = reader.await?;
+        let later: Vec<_> =
+            segments.unusable.iter().filter(|it| it.number > segment.number).collect();
+        let problem = match &reader.tail {
+            Tail::Damaged(what) => Some(format!("{}: {what}", segment.path.display())),
+            Tail::Clean | Tail::Torn => {
+                later.iter().find(|it| !it.is_stub).map(|it| it.problem.clone())
             }
+        };
+        if let Some(problem) = problem {
+            tracing::warn!(problem, "the newest changes are damaged; writing a new base");
+            return Ok(None);
         }
-        if reader.rest_bytes()? > TORN_BYTES_MAX {
-            reader.check_whole()?;
-        }
+        later.iter().try_for_each(|stub| remove(&stub.path))?;
         let len_bytes = reader.whole_bytes;
         let failed = || BackupError::io(format!("cannot write {}", segment.path.display()));
         let mut file = OpenOptions::new().write(true).open(&segment.path).map_err(failed())?;
         file.set_len(len_bytes).map_err(failed())?;
         file.seek(SeekFrom::End(0)).map_err(failed())?;
         file.sync_all().map_err(failed())?;
-        Ok(Some((Self::new(directory, store, file, segment, len_bytes), revisions)))
+        let recorder = Self::new(directory, store, file, segment, len_bytes);
+        Ok(Some(Self { position: reader.position, ..recorder }))
     }
 
     fn new(
@@ -101,6 +114,7 @@ impl Recorder {
             store: store.clone(),
             ttls: LeaseTtls::new(false),
             file: Some(file),
+            position: segment.header.revisions.clone(),
             segment,
             len_bytes,
             unsynced_bytes: 0,
@@ -108,11 +122,6 @@ impl Recorder {
             waiting_bytes: 0,
             recorded_bytes: 0,
         }
-    }
-
-    /// What is being recorded.
-    pub(crate) fn header(&self) -> &SegmentHeader {
-        &self.segment.header
     }
 
     /// Adds everything that a revision of a shard changed.
@@ -143,17 +152,12 @@ impl Recorder {
         self.write(vec![ChangeRecord::Cut { time_ms, revisions }], true).await
     }
 
-    /// Begins another segment if this one has so many bytes. All changes up to `revisions` must be
-    /// recorded, and no others.
-    pub(crate) fn next_segment_after(
-        &mut self,
-        len_bytes: u64,
-        revisions: Revisions,
-    ) -> Result<(), BackupError> {
+    /// Begins another segment if this one has so many bytes. Call it right after a cut.
+    pub(crate) fn next_segment_after(&mut self, len_bytes: u64) -> Result<(), BackupError> {
         if self.len_bytes < len_bytes {
             return Ok(());
         }
-        let begun_ms = runtime::unix_time_ms();
+        let (begun_ms, revisions) = (runtime::unix_time_ms(), self.position.clone());
         let header = SegmentHeader { begun_ms, revisions, ..self.segment.header.clone() };
         let (file, segment, len_bytes) = create(&self.directory, self.segment.number + 1, header)?;
         (self.file, self.segment, self.len_bytes) = (Some(file), segment, len_bytes);
@@ -222,6 +226,7 @@ impl Recorder {
         let written = written.await.and_then(|written| written);
         self.file = Some(written.map_err(failed())?);
         self.unsynced_bytes = if syncs { 0 } else { self.unsynced_bytes + bytes };
+        records.iter().for_each(|record| record.advance(&mut self.position));
         self.len_bytes += bytes;
         self.recorded_bytes += bytes;
         Ok(())
@@ -236,12 +241,10 @@ fn create(
 ) -> Result<(File, SegmentFile, u64), BackupError> {
     let (path, bytes) = (directory.segment_path(number), beginning(&header)?);
     let created = || {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&path)?;
+        let new = NewFile::create(&path)?;
+        let mut file = new.file().try_clone()?;
         file.write_all(&bytes)?;
-        file.sync_all()?;
-        sync_parent(&path)?;
+        new.publish()?;
         Ok(file)
     };
     let file = created().map_err(BackupError::io(format!("cannot write {}", path.display())))?;

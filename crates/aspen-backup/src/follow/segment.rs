@@ -8,11 +8,12 @@
 //! | 4 | format version, 1 |
 //! | frames | a [`SegmentHeader`], then sequences of [`ChangeRecord`]s (see `frame.rs`) |
 //!
-//! A crash may leave a part of the last frames. What follows the last whole one does not count.
+//! A crash may cut the last frame off, which is harmless. Anything else that does not parse is
+//! damage.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufReader, Seek};
+use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use aspen_core::{LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, codec};
@@ -26,6 +27,12 @@ const MAGIC: &[u8; 8] = b"ASPENCHG";
 
 /// The format of segments that this program writes and reads.
 const SEGMENT_FORMAT: u32 = 1;
+
+/// How many bytes the recorder writes before it syncs, at the latest.
+pub(crate) const UNSYNCED_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// What a crash may leave unfinished, at most: more than that is damage of another kind.
+const TORN_BYTES_MAX: u64 = 4 * UNSYNCED_BYTES_MAX;
 
 aspen_core::codec::bounded::bounded_by!(entries_bound, LOAD_ENTRIES_MAX);
 
@@ -76,6 +83,17 @@ pub(crate) fn beginning(header: &SegmentHeader) -> Result<Vec<u8>, BackupError> 
     Ok([&MAGIC[..], &SEGMENT_FORMAT.to_le_bytes(), &header].concat())
 }
 
+/// How a segment ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Tail {
+    /// With an intact frame.
+    Clean,
+    /// With a frame that is cut off, as a crash leaves it.
+    Torn,
+    /// With damage, which hides what was recorded after it.
+    Damaged(String),
+}
+
 /// Reads a segment.
 pub(crate) struct SegmentReader {
     source: BufReader<File>,
@@ -83,13 +101,16 @@ pub(crate) struct SegmentReader {
     pub(crate) header: SegmentHeader,
     /// How long the part is that was read and found whole, in bytes.
     pub(crate) whole_bytes: u64,
+    /// All changes up to these revisions were read, or are in earlier files.
+    pub(crate) position: Revisions,
+    /// Known once [`SegmentReader::next_records`] has returned `None`.
+    pub(crate) tail: Tail,
 }
 
 impl SegmentReader {
     /// Opens a segment; `None` when a crash has left less than its header.
     pub(crate) fn open(path: &Path) -> Result<Option<Self>, BackupError> {
-        let failed = || BackupError::io(format!("cannot read {}", path.display()));
-        let mut source = BufReader::new(File::open(path).map_err(failed())?);
+        let mut source = BufReader::new(File::open(path).map_err(unreadable(path))?);
         let mut fixed = [0; 12];
         if frame::fill(&mut source, &mut fixed)? < fixed.len() {
             return Ok(None);
@@ -98,44 +119,99 @@ impl SegmentReader {
         if fixed[..8] != MAGIC[..] || u32::from_le_bytes([a, b, c, d]) != SEGMENT_FORMAT {
             return Err(damaged(path, "it is no segment of a format that this program reads"));
         }
-        let Some(header) = decoded(frame::read(&mut source)?, path)? else { return Ok(None) };
-        let whole_bytes = source.stream_position().map_err(failed())?;
-        Ok(Some(Self { source, path: path.to_owned(), header, whole_bytes }))
+        let header: SegmentHeader = match next_frame(&mut source, fixed.len() as u64, path)? {
+            Ok(header) => header,
+            Err(Tail::Clean | Tail::Torn) => return Ok(None),
+            Err(Tail::Damaged(what)) => return Err(damaged(path, &what)),
+        };
+        let whole_bytes = source.stream_position().map_err(unreadable(path))?;
+        let (path, position) = (path.to_owned(), header.revisions.clone());
+        Ok(Some(Self { source, path, header, whole_bytes, position, tail: Tail::Clean }))
+    }
+
+    /// Opens a segment that is known to have a header.
+    pub(crate) fn reopen(path: &Path) -> Result<Self, BackupError> {
+        Self::open(path)?.ok_or_else(|| damaged(path, frame::ENDS_EARLY))
     }
 
     /// The next records; `None` after the last whole frame.
     pub(crate) fn next_records(&mut self) -> Result<Option<Vec<ChangeRecord>>, BackupError> {
-        let records = decoded(frame::read(&mut self.source)?, &self.path)?;
-        if records.is_some() {
-            let failed = BackupError::io(format!("cannot read {}", self.path.display()));
-            self.whole_bytes = self.source.stream_position().map_err(failed)?;
-        }
-        Ok(records)
+        let records: Vec<ChangeRecord> =
+            match next_frame(&mut self.source, self.whole_bytes, &self.path)? {
+                Ok(records) => records,
+                Err(tail) => {
+                    self.tail = tail;
+                    return Ok(None);
+                }
+            };
+        self.whole_bytes = self.source.stream_position().map_err(unreadable(&self.path))?;
+        records.iter().for_each(|record| record.advance(&mut self.position));
+        Ok(Some(records))
     }
 
-    /// Fails unless the file ends where its last whole frame does.
-    pub(crate) fn check_whole(&self) -> Result<(), BackupError> {
-        match self.rest_bytes()? {
-            0 => Ok(()),
-            _ => Err(damaged(&self.path, "a part of it is damaged, and what follows is lost")),
+    /// The next records of the first `len_bytes` bytes, which were intact when they were last read.
+    pub(crate) fn next_records_within(
+        &mut self,
+        len_bytes: u64,
+    ) -> Result<Option<Vec<ChangeRecord>>, BackupError> {
+        if self.whole_bytes >= len_bytes {
+            return Ok(None);
         }
-    }
-
-    /// How many bytes follow the last whole frame.
-    pub(crate) fn rest_bytes(&self) -> Result<u64, BackupError> {
-        let failed = BackupError::io(format!("cannot read {}", self.path.display()));
-        let len = self.source.get_ref().metadata().map_err(failed)?.len();
-        Ok(len.saturating_sub(self.whole_bytes))
+        let records = self.next_records()?;
+        records.ok_or_else(|| damaged(&self.path, "it has changed since it was verified")).map(Some)
     }
 }
 
-fn decoded<T: DeserializeOwned>(read: FrameRead, path: &Path) -> Result<Option<T>, BackupError> {
-    match read {
-        FrameRead::Content(content) => {
-            codec::decode(&content).map(Some).map_err(|error| damaged(path, &error.to_string()))
+impl ChangeRecord {
+    /// Moves `position` past this record.
+    pub(crate) fn advance(&self, position: &mut Revisions) {
+        let mut reach = |shard: &ShardId, revision: &Revision| {
+            let known = position.entry(*shard).or_default();
+            *known = (*known).max(*revision);
+        };
+        match self {
+            Self::Changes { shard, through, .. } => reach(shard, through),
+            Self::Cut { revisions, .. } => revisions.iter().for_each(|(it, at)| reach(it, at)),
         }
-        FrameRead::End | FrameRead::Nothing | FrameRead::Damaged(_) => Ok(None),
     }
+}
+
+/// Reads the frame at `offset`, where `source` is; or finds out how the segment ends there.
+fn next_frame<T: DeserializeOwned>(
+    source: &mut BufReader<File>,
+    offset: u64,
+    path: &Path,
+) -> Result<Result<T, Tail>, BackupError> {
+    // Taken first: whatever a running backup appends from now on says nothing about this frame.
+    let len_bytes = source.get_ref().metadata().map_err(unreadable(path))?.len();
+    let damage = |what: &str| Ok(Err(Tail::Damaged(format!("{what} at byte {offset}"))));
+    let reason = match frame::read(source)? {
+        FrameRead::Content(content) => {
+            return codec::decode(&content)
+                .map_or_else(|it| damage(&it.to_string()), |it| Ok(Ok(it)));
+        }
+        FrameRead::Nothing => return Ok(Err(Tail::Clean)),
+        FrameRead::End => "a frame is blank",
+        FrameRead::Damaged(reason) => reason,
+    };
+    let rest_bytes = len_bytes.saturating_sub(offset);
+    if rest_bytes > TORN_BYTES_MAX {
+        return damage(reason);
+    }
+    let mut rest = Vec::new();
+    source.seek(SeekFrom::Start(offset)).map_err(unreadable(path))?;
+    source.take(rest_bytes).read_to_end(&mut rest).map_err(unreadable(path))?;
+    // After a power failure, a file may have its new length but zeros instead of its new bytes.
+    let is_cut_off = reason == frame::ENDS_EARLY || rest.iter().all(|byte| *byte == 0);
+    if is_cut_off && !frame::may_contain_frame(&rest) {
+        Ok(Err(Tail::Torn))
+    } else {
+        damage(reason)
+    }
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(std::io::Error) -> BackupError {
+    move |source| BackupError::Io { what: format!("cannot read {}", path.display()), source }
 }
 
 fn damaged(path: &Path, what: &str) -> BackupError {

@@ -19,7 +19,7 @@ use crate::support::Shards;
 type Revisions = BTreeMap<ShardId, Revision>;
 
 /// The keys of a store, with shared leases alone: that of a key's own depends on the shard.
-async fn keys_at(store: &Shards, revisions: Option<&Revisions>) -> Vec<KeyValue> {
+pub(crate) async fn keys_at(store: &Shards, revisions: Option<&Revisions>) -> Vec<KeyValue> {
     let mut found = Vec::new();
     for (place, shard) in store.stores.iter().enumerate() {
         let id = ShardId::new(place as u16);
@@ -34,7 +34,7 @@ async fn keys_at(store: &Shards, revisions: Option<&Revisions>) -> Vec<KeyValue>
 }
 
 /// Writes while a backup follows, until it has recorded so many moments.
-async fn followed(
+pub(crate) async fn followed(
     store: &Shards,
     directory: &Path,
     options: &FollowOptions,
@@ -67,10 +67,12 @@ async fn followed(
         }
         () = write => {}
     }
+    // Paused time advances only once the last write to a file has ended.
+    runtime::sleep(Duration::from_millis(1)).await;
     Ok(statuses)
 }
 
-async fn check(store: &Shards, directory: &Path, statuses: &[FollowStatus]) {
+pub(crate) async fn check(store: &Shards, directory: &Path, statuses: &[FollowStatus]) {
     for (number, status) in statuses.iter().enumerate() {
         let moment = PastMoment::Position(status.revisions.clone());
         let state = PastState::find(directory, &moment).unwrap();

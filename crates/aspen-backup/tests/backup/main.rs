@@ -1,6 +1,7 @@
 //! Tests of backups of stores in memory.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test stops where it fails")]
 
+mod damage;
 mod follow;
 mod refusals;
 mod round_trip;

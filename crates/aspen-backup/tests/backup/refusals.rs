@@ -1,8 +1,12 @@
 //! Restores that are refused, interrupted or partial.
 
-use aspen_backup::{BackupError, BackupReader, RestoreOptions, give_up_restore, restore};
+use aspen_backup::{
+    BackupError, BackupReader, FollowOptions, FollowStatus, RestoreOptions, follow,
+    give_up_restore, restore,
+};
 use aspen_core::{ErrorKind, KeyRange, KeyValueStore, Revision};
 
+use crate::round_trip::{Step, run};
 use crate::support::{Shards, key, value};
 
 async fn filled(shards: usize) -> Shards {
@@ -37,6 +41,43 @@ async fn a_part_is_restored_beside_other_keys() {
     let restored = to.restore(&from.backup().await, &options).await.unwrap();
     assert_eq!(restored.keys, 40);
     assert_eq!(to.keys().await.len(), 41);
+}
+
+#[tokio::test]
+async fn a_part_brings_only_the_leases_of_its_keys() {
+    let (from, to) = (Shards::new(3), Shards::new(2));
+    run(&from, Step::SetLeased(1, 1)).await;
+    let range =
+        KeyRange::prefix(crate::follow::keys_at(&from, None).await[0].key.as_bytes().to_vec());
+    run(&from, Step::SetLeased(2, 2)).await;
+    run(&from, Step::Grant(3)).await;
+    let options = RestoreOptions { range, ..RestoreOptions::default() };
+    assert_eq!(to.restore(&from.backup().await, &options).await.unwrap().keys, 1);
+    assert_eq!(Vec::from_iter(to.leases()), [(aspen_core::LeaseId::new(1), 200_001)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_continuous_backup_waits_for_a_restore() {
+    let (from, to, directory) = (filled(3).await, Shards::new(2), tempfile::tempdir().unwrap());
+    let backup = from.backup().await;
+    let cut = Interrupted(std::io::Cursor::new(backup[..backup.len() - 40].to_vec()));
+    let (reader, options) = (BackupReader::open(cut).unwrap(), RestoreOptions::default());
+    restore(&to.shards, reader, &options, &Default::default()).await.unwrap_err();
+
+    let (seen, mut statuses) = tokio::sync::mpsc::unbounded_channel();
+    let mut observe = move |status: &FollowStatus| drop(seen.send(status.clone()));
+    let restored = async {
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        assert!(statuses.is_empty(), "a part of the keys was recorded as a state");
+        to.restore(&backup, &options).await.unwrap();
+        statuses.recv().await.unwrap()
+    };
+    let defaults = FollowOptions::default();
+    let status = tokio::select! {
+        failed = follow(&to.shards, directory.path(), &defaults, &mut observe) => panic!("{failed:?}"),
+        status = restored => status,
+    };
+    crate::follow::check(&to, directory.path(), &[status]).await;
 }
 
 #[tokio::test]

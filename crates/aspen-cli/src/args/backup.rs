@@ -42,6 +42,9 @@ pub(crate) struct BackupArgs {
     /// has, and at least 64.
     #[arg(long, value_name = "MIB", requires = "follow")]
     pub(crate) base_after: Option<u64>,
+    /// Also write the metrics to this file, for a collector that cannot read the directory.
+    #[arg(long, value_name = "FILE", requires = "follow")]
+    pub(crate) metrics_file: Option<PathBuf>,
 }
 
 /// What else can be done with backups.
@@ -49,7 +52,7 @@ pub(crate) struct BackupArgs {
 pub(crate) enum BackupCommand {
     /// List what a backup holds and verify it, without a cluster.
     Inspect {
-        /// The file; `-` for standard input.
+        /// The file; `-` for standard input; or the directory of `aspen backup --follow`.
         file: PathBuf,
     },
 }

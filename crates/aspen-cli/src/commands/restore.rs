@@ -40,8 +40,8 @@ pub(super) async fn run(
         options.range = KeyRange::prefix(args.key.bytes(prefix)?);
     }
     if from.is_dir() {
-        let restored = past::restore_at(&store, from, &args, &options).await?;
-        return summary(&restored, output);
+        let (restored, moment) = past::restore_at(&store, from, &args, &options).await?;
+        return summary(&restored, Some(moment), output);
     }
     if args.at.is_some() {
         let detail = "--at needs the directory of `aspen backup --follow`";
@@ -54,7 +54,7 @@ pub(super) async fn run(
         options.range = KeyRange::prefix(directory.subspace().prefix().clone());
     }
     let restored = from_path(&store, from, &options).await?;
-    summary(&restored, output)
+    summary(&restored, None, output)
 }
 
 /// Reads a file before anything is written, to the end. Standard input can be read only once: what
@@ -67,7 +67,8 @@ async fn verify(from: &Path, needs_directories: bool) -> Result<Directories, Cli
                 directories.add(entries);
             }
         })
-        .await?;
+        .await
+        .map_err(|error| error.at(from.display().to_string()))?;
     } else if needs_directories {
         let detail = "--collection reads the backup twice: give a file";
         return Err(CliError::Invalid(detail.to_owned()));
@@ -81,6 +82,12 @@ async fn from_path(
     options: &RestoreOptions,
 ) -> Result<RestoreSummary, CliError> {
     let (backup, progress) = (open(from)?, Arc::<Progress>::default());
+    if backup.reader.header().is_stale {
+        eprintln!(
+            "aspen: warning: this backup was taken with --stale: the last writes may be missing, \
+             and cross-shard transactions may be incomplete"
+        );
+    }
     let work = restore(store, backup.reader, options, &progress);
     let restored = watched(&bar(backup.total_bytes), &progress, work).await;
     restored.map_err(failed)
@@ -116,12 +123,22 @@ async fn adopt(database: &Database, directory: &Directory) -> Result<(), CliErro
     Ok(database.run(adopt).await.map_err(DocumentError::from)?)
 }
 
-fn summary(restored: &RestoreSummary, output: &mut Output) -> Result<(), CliError> {
+fn summary(
+    restored: &RestoreSummary,
+    moment: Option<past::RestoredMoment>,
+    output: &mut Output,
+) -> Result<(), CliError> {
     let RestoreSummary { keys, revision, is_continued } = restored;
     if output.is_json() {
-        return output.json(&json!({
+        let mut shown = json!({
             "keys": keys, "revision": revision.get(), "continued": is_continued,
-        }));
+        });
+        if let Some(past::RestoredMoment { time_ms, position, requested_ms }) = moment {
+            shown["time_ms"] = json!(time_ms);
+            shown["position"] = json!(position);
+            shown["requested_ms"] = json!(requested_ms);
+        }
+        return output.json(&shown);
     }
     let continued = match is_continued {
         true => " (finished a restore that had been interrupted)",

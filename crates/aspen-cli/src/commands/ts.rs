@@ -6,8 +6,7 @@ mod plot;
 mod point_columns;
 mod points;
 mod query;
-mod rfc3339;
-mod time;
+pub(super) mod time;
 
 use std::sync::Arc;
 

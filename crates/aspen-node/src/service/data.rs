@@ -251,8 +251,10 @@ async fn lease(
     let is_copier = core.directory.is_node(caller.endpoint)
         && !matches!(request, LeaseRequest::KeepAlive { .. })
         && !closed_shard::is_past(core, &group);
+    // A backup of a past state needs the TTLs that its keys had.
+    let is_about_the_past = matches!(request, LeaseRequest::Ttls { .. });
     let answer = group.lease(request).await;
-    match is_copier {
+    match is_copier || is_about_the_past {
         true => answer,
         false => closed_shard::check_read(core, &group, Consistency::Linearizable, answer),
     }

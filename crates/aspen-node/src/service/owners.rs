@@ -4,8 +4,8 @@
 //! node's copy of the registry, not on the replicated state.
 
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, Key, LoadStep,
-    Moved, Transaction, runtime,
+    ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, Key,
+    LeaseRequest, LoadStep, Moved, Transaction, runtime,
 };
 use aspen_sharding::Topology;
 
@@ -85,6 +85,7 @@ fn is_of_the_past(request: &ClientRequest) -> bool {
         ClientRequest::Sql { request, .. } => is_past_state(request.consistency),
         ClientRequest::Propose { .. }
         | ClientRequest::Watch { .. }
+        | ClientRequest::Lease { request: LeaseRequest::Ttls { .. }, .. }
         | ClientRequest::Parts { .. } => true,
         _ => false,
     }

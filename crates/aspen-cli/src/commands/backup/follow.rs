@@ -40,7 +40,7 @@ pub(super) async fn run(
     let mut observe = move |status: &FollowStatus| drop(recorded.send_replace(status.clone()));
     let mut following = Box::pin(follow_shards(&client, directory, &options, &mut observe));
     let mut interrupts = interrupt::signals()?;
-    let mut is_first = true;
+    let (mut is_first, mut has_metrics) = (true, true);
     loop {
         tokio::select! {
             biased;
@@ -48,6 +48,17 @@ pub(super) async fn run(
             Err(error) = &mut following => return Err(error),
             Ok(()) = statuses.changed() => {
                 let status = statuses.borrow_and_update().clone();
+                if let Some(path) = &args.metrics_file {
+                    match write_metrics(path, &status).await {
+                        // A backup does not stop for its metrics, but a wrong path shows at once.
+                        Err(error) if is_first => return Err(error),
+                        Err(error) if has_metrics => {
+                            eprintln!("aspen: warning: {error}");
+                            has_metrics = false;
+                        }
+                        written => has_metrics = written.is_ok(),
+                    }
+                }
                 if output.is_json() || is_first {
                     show(&status, output)?;
                 }
@@ -73,6 +84,17 @@ async fn follow_shards(
             Err(error) => return Err(failed(error)),
         }
     }
+}
+
+/// Replaces the file, so that a collector never reads half of it.
+async fn write_metrics(path: &Path, status: &FollowStatus) -> Result<(), CliError> {
+    let (target, text) = (path.to_owned(), status.to_prometheus());
+    let written = runtime::spawn_blocking(move || {
+        let partial = target.with_added_extension("partial");
+        std::fs::write(&partial, text).and_then(|()| std::fs::rename(&partial, &target))
+    });
+    let written = written.await.and_then(|written| written);
+    written.map_err(CliError::io(format!("cannot write {}", path.display())))
 }
 
 fn show(status: &FollowStatus, output: &mut Output) -> Result<(), CliError> {

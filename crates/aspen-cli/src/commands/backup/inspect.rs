@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use aspen_backup::FileBlock;
 use aspen_client::txn::Database;
-use aspen_core::ShardId;
+use aspen_core::{ShardId, runtime};
 use aspen_layers::document::{Collections, DocumentError};
 use serde_json::json;
 
-use super::shown::utc;
+use super::failed;
+use super::shown::{utc, utc_ms};
 use crate::commands::restore::source::{Directories, open, read_all};
 use crate::exit::CliError;
 use crate::output::Output;
@@ -23,6 +24,9 @@ struct ShardContents {
 }
 
 pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError> {
+    if file.is_dir() {
+        return directory(file, output).await;
+    }
     let source = open(file)?;
     let header = source.reader.header().clone();
     let mut shards: BTreeMap<ShardId, ShardContents> =
@@ -37,7 +41,8 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
             directories.add(entries);
         }
     })
-    .await?;
+    .await
+    .map_err(|error| error.at(file.display().to_string()))?;
     let collections = collections(directories).await?;
     let revision = |shard: &ShardId| header.revisions.get(shard).map_or(0, |it| it.get());
     let total: u64 = shards.values().map(|it| it.keys).sum();
@@ -63,6 +68,31 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
     match collections.is_empty() {
         true => Ok(()),
         false => output.line(format!("collections: {}", collections.join(", "))),
+    }
+}
+
+/// Verifies a continuous backup and lists the times that it can restore. Fails if it is damaged.
+async fn directory(path: &Path, output: &mut Output) -> Result<(), CliError> {
+    let owned = path.to_owned();
+    let inspected = runtime::spawn_blocking(move || aspen_backup::inspect(&owned)).await;
+    let found = inspected.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
+    let spans = found.spans_ms.iter();
+    if output.is_json() {
+        let spans: Vec<_> =
+            spans.map(|it| json!({"from_ms": it.start(), "to_ms": it.end()})).collect();
+        output.json(&json!({"spans": spans, "problems": found.problems}))?;
+    } else {
+        let rows = spans.map(|span| vec![utc_ms(*span.start()), utc_ms(*span.end())]);
+        output.table(&["restorable from", "to"], rows)?;
+        found.problems.iter().try_for_each(|problem| output.line(problem))?;
+    }
+    match (found.problems.is_empty(), output.is_json()) {
+        (true, true) => Ok(()),
+        (true, false) => output.line("all files are intact"),
+        (false, _) => {
+            output.finish()?;
+            Err(CliError::Invalid(format!("the backup in {} is damaged", path.display())))
+        }
     }
 }
 

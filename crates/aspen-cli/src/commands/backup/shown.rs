@@ -55,3 +55,9 @@ pub(in crate::commands) fn utc(unix_ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(unix_ms);
     humantime::format_rfc3339_seconds(time).to_string()
 }
+
+/// The same with milliseconds, so that `restore --at` finds exactly that moment.
+pub(in crate::commands) fn utc_ms(unix_ms: u64) -> String {
+    let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(unix_ms);
+    humantime::format_rfc3339_millis(time).to_string()
+}

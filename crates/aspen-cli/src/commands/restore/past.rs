@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::Duration;
 
 use aspen_backup::{
     PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards, restore_past,
@@ -12,29 +12,62 @@ use aspen_core::{Revision, ShardId, runtime};
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::failed;
 use crate::commands::backup::follow::position;
-use crate::commands::backup::shown::{counter, utc, watched};
+use crate::commands::backup::shown::{counter, utc_ms, watched};
+use crate::commands::rfc3339::Time;
 use crate::exit::CliError;
+
+/// The recorded state that stands in for a requested moment.
+pub(super) struct RestoredMoment {
+    pub(super) time_ms: u64,
+    pub(super) position: String,
+    pub(super) requested_ms: Option<u64>,
+}
 
 pub(super) async fn restore_at(
     store: &StoreShards,
     directory: &Path,
     args: &RestoreArgs,
     options: &RestoreOptions,
-) -> Result<RestoreSummary, CliError> {
+) -> Result<(RestoreSummary, RestoredMoment), CliError> {
     if args.collection.is_some() {
         let detail = "--collection takes a single backup: name one of the bases in the directory";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
-    let state = PastState::find(directory, &moment).map_err(failed)?;
-    let checked = state.clone();
-    let verified = runtime::spawn_blocking(move || checked.verify()).await;
-    verified.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
-    let (time, at) = (utc(state.time_ms), position(&state.revisions));
+    let (directory, wanted) = (directory.to_owned(), moment.clone());
+    let found = runtime::spawn_blocking(move || PastState::find(&directory, &wanted)).await;
+    let state = found.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
+    for problem in state.warnings() {
+        eprintln!("aspen: warning: {problem}; this restore does not need that file");
+    }
+    let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
     eprintln!("aspen: restoring the state of {time}; after an interruption, give --at {at}");
+    if let Some(difference) = difference(&moment, &state) {
+        eprintln!("aspen: {difference}");
+    }
     let progress = Arc::<Progress>::default();
     let work = restore_past(store, &state, options, &progress);
-    watched(&counter(), &progress, work).await.map_err(failed)
+    let summary = watched(&counter(), &progress, work).await.map_err(failed)?;
+    let requested_ms = match moment {
+        PastMoment::Time(time_ms) => Some(time_ms),
+        PastMoment::Latest | PastMoment::Position(_) => None,
+    };
+    Ok((summary, RestoredMoment { time_ms: state.time_ms, position: at, requested_ms }))
+}
+
+/// Describes how the state differs from the requested moment.
+fn difference(moment: &PastMoment, state: &PastState) -> Option<String> {
+    match moment {
+        PastMoment::Time(time_ms) if *time_ms > state.time_ms => {
+            let earlier =
+                humantime::format_duration(Duration::from_millis(time_ms - state.time_ms));
+            Some(format!("that is {earlier} before the requested time, {}", utc_ms(*time_ms)))
+        }
+        PastMoment::Position(revisions) if *revisions != state.revisions => {
+            Some(format!("that is before the requested position, {}", position(revisions)))
+        }
+        _ => None,
+    }
 }
 
 /// A time or a position.
@@ -42,10 +75,11 @@ fn parse(text: &str) -> Result<PastMoment, CliError> {
     if let Some(revisions) = text.split(',').map(shard_revision).collect::<Option<_>>() {
         return Ok(PastMoment::Position(revisions));
     }
-    let time = humantime::parse_rfc3339_weak(text).ok();
-    let since = time.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let milliseconds = since.and_then(|since| u64::try_from(since.as_millis()).ok());
-    milliseconds.map(PastMoment::Time).ok_or_else(|| {
+    let time = Time::parse(text);
+    if time.is_some_and(Time::may_be_local) {
+        eprintln!("aspen: warning: --at {text} is read as UTC; for local time, add the offset");
+    }
+    time.and_then(Time::unix_ms).map(PastMoment::Time).ok_or_else(|| {
         CliError::Invalid(format!(
             "--at: {text:?} is neither a time (2026-12-22T03:50:00Z) nor a position (0:120,1:7)"
         ))
@@ -72,6 +106,9 @@ mod tests {
         assert_eq!(parse("0:120,1:7").unwrap(), PastMoment::Position(revisions));
         assert_eq!(parse("2023-11-14T22:13:20Z").unwrap(), PastMoment::Time(1_700_000_000_000));
         assert_eq!(parse("2023-11-14 22:13:20").unwrap(), PastMoment::Time(1_700_000_000_000));
+        for text in ["2023-11-15T00:13:20+02:00", "2023-11-14T17:13:20.000-05:00"] {
+            assert_eq!(parse(text).unwrap(), PastMoment::Time(1_700_000_000_000), "{text}");
+        }
         assert!(parse("yesterday").unwrap_err().to_string().contains("neither a time"));
     }
 }

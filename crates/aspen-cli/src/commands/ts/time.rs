@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use aspen_core::runtime;
 
-use super::rfc3339;
 use crate::args::ts::{TimeUnit, parse_width};
+use crate::commands::rfc3339::Time;
 
 /// The years in which most measurements are made, in nanoseconds since 1970: 2000 up to 2100.
 const USUAL_NS: std::ops::Range<i128> = 946_684_800_000_000_000..4_102_444_800_000_000_000;
@@ -48,7 +48,7 @@ pub(super) fn parse(text: &str, now_ns: i64) -> Result<i64, String> {
     }
     match text.strip_prefix('-') {
         Some(ago) => Ok(now_ns.saturating_sub(parse_width(ago)?)),
-        None => rfc3339::parse(text).ok_or_else(|| unknown(text)),
+        None => Time::parse(text).and_then(Time::unix_ns).ok_or_else(|| unknown(text)),
     }
 }
 
@@ -60,7 +60,7 @@ fn unknown(text: &str) -> String {
 pub(super) fn of_point(text: &str, unit: TimeUnit) -> Result<i64, String> {
     let text = text.trim();
     let Some(number) = Decimal::parse(text) else {
-        return rfc3339::parse(text).ok_or_else(|| unknown(text));
+        return Time::parse(text).and_then(Time::unix_ns).ok_or_else(|| unknown(text));
     };
     if number.is_rounded(text) {
         let hint = "show the column as whole numbers before you save it";
@@ -148,7 +148,7 @@ impl Decimal {
 }
 
 /// A time as RFC 3339, or as nanoseconds where RFC 3339 has none.
-pub(super) fn text(at_ns: i64) -> String {
+pub(in crate::commands) fn text(at_ns: i64) -> String {
     let since = u64::try_from(at_ns).ok().map(Duration::from_nanos);
     match since.and_then(|since| SystemTime::UNIX_EPOCH.checked_add(since)) {
         Some(time) if at_ns % 1_000_000_000 == 0 => {

@@ -1,0 +1,307 @@
+//! The catalog of a continuous backup: which states its files lead to, and what is in the way.
+//!
+//! A state is restorable if an intact base leads to its cut through segments that are intact and
+//! contiguous: each must begin at or before the revisions at which the one before it ends. Files
+//! are read when they are needed, and at most once.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::directory::{BaseFile, FollowDirectory, Listing, SegmentFile};
+use super::segment::{ChangeRecord, Revisions, SegmentReader, Tail, includes};
+use super::{PastMoment, PastState, metrics};
+use crate::BackupError;
+
+/// The files of a directory, as far as they matter for one moment.
+pub(super) struct Catalog<'a> {
+    directory: FollowDirectory,
+    moment: &'a PastMoment,
+    pub(super) bases: Listing<BaseFile>,
+    pub(super) segments: Listing<SegmentFile>,
+    /// The time of the last cut that the backup has reported as restorable.
+    recorded_ms: Option<u64>,
+    scans: BTreeMap<u64, Scan>,
+    /// What is wrong with each base that was read.
+    base_problems: BTreeMap<PathBuf, Option<String>>,
+}
+
+/// What a segment holds before its first bad frame.
+#[derive(Clone)]
+struct Scan {
+    /// The last cut that the moment admits.
+    cut: Option<Cut>,
+    /// Whether a cut follows that is too late for the moment.
+    is_passed: bool,
+    /// Whether its last record is a cut, as in every segment that another continues.
+    ends_with_cut: bool,
+    position: Revisions,
+    whole_bytes: u64,
+    tail: Tail,
+}
+
+#[derive(Clone)]
+struct Cut {
+    time_ms: u64,
+    revisions: Revisions,
+    /// The offset at which its frame ends.
+    end: u64,
+}
+
+/// How far the segments lead from a base.
+pub(super) struct Reach {
+    /// The latest state on the way that the moment admits.
+    pub(super) state: PastState,
+    /// The places in the listing of the segments on the way.
+    pub(super) segments: std::ops::Range<usize>,
+    pub(super) end: End,
+}
+
+/// Why the way from a base ends.
+pub(super) enum End {
+    /// What follows is too late for the moment.
+    Passed,
+    /// The chain ends without a sign of damage.
+    OfChain,
+    /// A file is damaged or missing.
+    Broken(String),
+}
+
+impl<'a> Catalog<'a> {
+    pub(super) fn open(path: &Path, moment: &'a PastMoment) -> Result<Self, BackupError> {
+        let directory = FollowDirectory::new(path);
+        // First, so that a running backup cannot be ahead of the files that are read.
+        let recorded_ms = metrics::last_time_ms(&directory);
+        let (bases, segments) = (directory.bases()?, directory.segments()?);
+        let (scans, base_problems) = Default::default();
+        Ok(Self { directory, moment, bases, segments, recorded_ms, scans, base_problems })
+    }
+
+    /// Reads a base to its end; returns what is wrong with it.
+    pub(super) fn base_problem(&mut self, base: &BaseFile) -> Option<String> {
+        let verify = || base.verify().err().map(|error| error.detail());
+        self.base_problems.entry(base.path.clone()).or_insert_with(verify).clone()
+    }
+
+    /// Follows the segments from a base, which it does not read.
+    pub(super) fn reach(&mut self, base: &BaseFile) -> Reach {
+        let (mut state, revisions) = (PastState::of_base(base), &base.header.revisions);
+        let usable = &self.segments.usable;
+        let Some(first) = first_segment(usable, base) else {
+            let later = usable.partition_point(|it| it.header.begun_ms < base.header.taken_ms);
+            let gap = self.gap_before(later).or_else(|| {
+                let path = base.path.display();
+                Some(format!("the changes after {path} are missing"))
+                    .filter(|_| later < usable.len())
+            });
+            return Reach {
+                state,
+                segments: later..later,
+                end: gap.map_or(End::OfChain, End::Broken),
+            };
+        };
+        let (mut place, mut read, mut last_needed) = (first, Vec::new(), None);
+        loop {
+            let (scan, path) = (self.scan(place), self.segments.usable[place].path.clone());
+            if let Some(cut) = scan.cut.clone().filter(|cut| includes(&cut.revisions, revisions)) {
+                (state.time_ms, state.revisions) = (cut.time_ms.max(state.time_ms), cut.revisions);
+                last_needed = Some((read.len(), cut.end));
+            }
+            read.push((path, scan.whole_bytes));
+            if let Some(end) = self.end_after(place, &scan) {
+                if let Some((last, len_bytes)) = last_needed {
+                    read.truncate(last + 1);
+                    read[last].1 = len_bytes;
+                    state.segments = read;
+                }
+                return Reach { state, segments: first..place + 1, end };
+            }
+            place += 1;
+        }
+    }
+
+    /// Returns why the way ends with a segment; `None` if the next one continues it.
+    fn end_after(&self, place: usize, scan: &Scan) -> Option<End> {
+        let SegmentFile { path, header, .. } = &self.segments.usable[place];
+        if scan.is_passed {
+            return Some(End::Passed);
+        }
+        if let Tail::Damaged(what) = &scan.tail {
+            return Some(End::Broken(format!("{}: {what}", path.display())));
+        }
+        let next = self.segments.usable.get(place + 1);
+        let Some(next) = next.filter(|next| next.header.chain == header.chain) else {
+            // A restarted backup removes a torn frame, so only the newest segment has one.
+            let is_cut_off = scan.tail == Tail::Torn && next.is_some();
+            let cut_off = is_cut_off.then(|| format!("{}: it ends early", path.display()));
+            return Some(self.gap_before(place + 1).or(cut_off).map_or(End::OfChain, End::Broken));
+        };
+        let begins = &next.header.revisions;
+        if !scan.ends_with_cut
+            || !includes(&scan.position, begins)
+            || !includes(begins, &header.revisions)
+        {
+            let (path, next) = (path.display(), next.path.display());
+            let apart = || format!("{path}: it ends early, or {next} does not continue it");
+            return Some(End::Broken(self.gap_before(place + 1).unwrap_or_else(apart)));
+        }
+        (!self.admits(next)).then_some(End::Passed)
+    }
+
+    /// Returns the problem of the first missing or unusable segment between the usable ones at
+    /// `place - 1` and `place`.
+    pub(super) fn gap_before(&self, place: usize) -> Option<String> {
+        let Listing { usable, unusable } = &self.segments;
+        let after = place.checked_sub(1).map(|before| usable[before].number);
+        let before = usable.get(place).map(|file| file.number);
+        let is_between = |number| Some(number) > after && before.is_none_or(|it| number < it);
+        // Version 0.1.1 may crash before the header of the newest segment is written.
+        let mut found = unusable.iter().filter(|it| before.is_some() || !it.is_stub);
+        if let Some(file) = found.find(|file| is_between(file.number)) {
+            return Some(file.problem.clone());
+        }
+        let missing = after.map_or(before?.checked_sub(1)?, |after| after.saturating_add(1));
+        (missing > 0 && is_between(missing))
+            .then(|| format!("{} is missing", self.directory.segment_path(missing).display()))
+    }
+
+    /// Returns the problem that hides a later state which the moment would admit.
+    pub(super) fn hidden_after(&mut self, reach: &Reach) -> Option<String> {
+        if self.moment.is_exactly(&reach.state) {
+            return None;
+        }
+        match &reach.end {
+            End::Passed => None,
+            End::Broken(problem) => Some(problem.clone()),
+            End::OfChain => self.hidden_in_later_chains(reach),
+        }
+    }
+
+    fn hidden_in_later_chains(&mut self, reach: &Reach) -> Option<String> {
+        if let Some(problem) = self.later_base_problem(reach.state.time_ms) {
+            return Some(problem);
+        }
+        for place in reach.segments.end..self.segments.usable.len() {
+            if !self.admits(&self.segments.usable[place]) {
+                return None;
+            }
+            if let Some(problem) = self.orphaned(place).or_else(|| self.gap_before(place + 1)) {
+                return Some(problem);
+            }
+        }
+        self.lost_end(reach.state.time_ms)
+    }
+
+    /// Returns the problem of a base after `time_ms` that the moment would admit.
+    fn later_base_problem(&mut self, time_ms: u64) -> Option<String> {
+        let is_wanted = |taken_ms: u64| match self.moment {
+            PastMoment::Time(latest_ms) => time_ms < taken_ms && taken_ms <= *latest_ms,
+            PastMoment::Latest | PastMoment::Position(_) => time_ms < taken_ms,
+        };
+        if let Some(base) = self.bases.unusable.iter().find(|base| is_wanted(base.number)) {
+            return Some(base.problem.clone());
+        }
+        let mut later = self.admitted_bases();
+        later.retain(|base| base.header.taken_ms > time_ms);
+        later.iter().find_map(|base| self.base_problem(base))
+    }
+
+    /// Returns the problem of a segment that no intact base leads to, if it holds a cut or damage.
+    pub(super) fn orphaned(&mut self, place: usize) -> Option<String> {
+        let (scan, path) = (self.scan(place), self.segments.usable[place].path.display());
+        match scan.tail {
+            Tail::Damaged(what) => Some(format!("{path}: {what}")),
+            Tail::Clean | Tail::Torn => scan.cut.map(|_| {
+                format!("{path}: no intact base leads to it; its base is missing or unfinished")
+            }),
+        }
+    }
+
+    /// Returns the problem of a directory that has changes but no usable base at all.
+    pub(super) fn first_segment_without_base(&mut self) -> Option<String> {
+        let has_only_changes = self.bases.usable.is_empty() && !self.segments.usable.is_empty();
+        has_only_changes.then(|| self.orphaned(0)).flatten()
+    }
+
+    /// Returns the problem if cuts after `time_ms` were reported as restorable.
+    pub(super) fn lost_end(&self, time_ms: u64) -> Option<String> {
+        let recorded = super::utc(self.recorded_ms.filter(|recorded_ms| *recorded_ms > time_ms)?);
+        let last = self.segments.usable.last();
+        let next = self.directory.segment_path(last.map_or(1, |it| it.number.saturating_add(1)));
+        let cut_off = last.map(|last| format!("{} ends early, or ", last.path.display()));
+        let (cut_off, next) = (cut_off.unwrap_or_default(), next.display());
+        Some(format!(
+            "changes up to {recorded} were recorded, but {cut_off}{next} is missing or empty"
+        ))
+    }
+
+    /// Returns the bases that are not too late for the moment, the newest first.
+    pub(super) fn admitted_bases(&self) -> Vec<BaseFile> {
+        let admits = |it: &&BaseFile| self.moment.admits(it.header.taken_ms, &it.header.revisions);
+        self.bases.usable.iter().rev().filter(admits).cloned().collect()
+    }
+
+    /// Returns the problems of all files that were looked at, and the gaps between segments.
+    pub(super) fn known_problems(&self) -> Vec<String> {
+        let is_crashed = |number| self.segments.usable.last().is_none_or(|it| it.number < number);
+        let segments =
+            self.segments.unusable.iter().filter(|it| !it.is_stub || !is_crashed(it.number));
+        let unusable = self.bases.unusable.iter().chain(segments).map(|it| it.problem.clone());
+        let gaps = (1..self.segments.usable.len()).filter_map(|place| self.gap_before(place));
+        let bases = self.base_problems.values().flatten().cloned();
+        let problems: std::collections::BTreeSet<String> =
+            unusable.chain(gaps).chain(bases).collect();
+        problems.into_iter().collect()
+    }
+
+    /// No cut of a segment is before its beginning.
+    fn admits(&self, segment: &SegmentFile) -> bool {
+        self.moment.admits(segment.header.begun_ms, &segment.header.revisions)
+    }
+
+    fn scan(&mut self, place: usize) -> Scan {
+        let segment = &self.segments.usable[place];
+        let scan = || Scan::of(segment, self.moment);
+        self.scans.entry(segment.number).or_insert_with(scan).clone()
+    }
+}
+
+/// Returns the place of the segment in which the changes after a base begin.
+pub(super) fn first_segment(segments: &[SegmentFile], base: &BaseFile) -> Option<usize> {
+    let revisions = &base.header.revisions;
+    segments.iter().rposition(|segment| includes(revisions, &segment.header.revisions))
+}
+
+impl Scan {
+    fn of(segment: &SegmentFile, moment: &PastMoment) -> Self {
+        let position = segment.header.revisions.clone();
+        let mut scan = Self {
+            cut: None,
+            is_passed: false,
+            ends_with_cut: false,
+            position,
+            whole_bytes: 0,
+            tail: Tail::Clean,
+        };
+        if let Err(error) = scan.read(&segment.path, moment) {
+            scan.tail = Tail::Damaged(error.detail());
+        }
+        scan
+    }
+
+    fn read(&mut self, path: &Path, moment: &PastMoment) -> Result<(), BackupError> {
+        let mut reader = SegmentReader::reopen(path)?;
+        while let Some(records) = reader.next_records()? {
+            for record in records {
+                self.ends_with_cut = matches!(record, ChangeRecord::Cut { .. });
+                let ChangeRecord::Cut { time_ms, revisions } = record else { continue };
+                self.is_passed = !moment.admits(time_ms, &revisions);
+                if !self.is_passed {
+                    self.cut = Some(Cut { time_ms, revisions, end: reader.whole_bytes });
+                }
+            }
+        }
+        (self.position, self.whole_bytes, self.tail) =
+            (reader.position, reader.whole_bytes, reader.tail);
+        Ok(())
+    }
+}

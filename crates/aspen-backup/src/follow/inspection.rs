@@ -1,0 +1,65 @@
+//! Verification of a whole continuous backup.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use aspen_core::InvalidRequest;
+
+use super::PastMoment;
+use super::catalog::{Catalog, End};
+use crate::BackupError;
+
+/// The result of [`inspect`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Inspection {
+    /// The spans of time that can be restored, in Unix milliseconds, the earliest first.
+    pub spans_ms: Vec<RangeInclusive<u64>>,
+    /// The damaged and missing files, one sentence each.
+    pub problems: Vec<String>,
+}
+
+/// Reads every file in the directory of a continuous backup. It blocks while it does.
+///
+/// # Errors
+/// If the directory cannot be read, or holds no continuous backup.
+pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
+    let mut catalog = Catalog::open(directory, &PastMoment::Latest)?;
+    let (mut spans, mut problems, mut reached) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for base in catalog.admitted_bases() {
+        if catalog.base_problem(&base).is_none() {
+            let reach = catalog.reach(&base);
+            spans.push(base.header.taken_ms..=reach.state.time_ms);
+            reached.extend(reach.segments);
+            if let End::Broken(problem) = reach.end {
+                problems.insert(problem);
+            }
+        }
+    }
+    // The changes before the oldest base are leftovers that retention no longer covers.
+    let first = reached.first().copied().unwrap_or(0);
+    let others = (first..catalog.segments.usable.len()).filter(|place| !reached.contains(place));
+    problems.extend(others.filter_map(|place| catalog.orphaned(place)));
+    problems.extend(catalog.lost_end(spans.iter().map(|span| *span.end()).max().unwrap_or(0)));
+    problems.extend(catalog.known_problems());
+    if spans.is_empty() && problems.is_empty() {
+        let detail = format!("{} holds no continuous backup", directory.display());
+        return Err(InvalidRequest::new(detail).into());
+    }
+    Ok(Inspection { spans_ms: merged(spans), problems: problems.into_iter().collect() })
+}
+
+fn merged(mut spans: Vec<RangeInclusive<u64>>) -> Vec<RangeInclusive<u64>> {
+    spans.sort_by_key(|span| *span.start());
+    let mut merged: Vec<RangeInclusive<u64>> = Vec::new();
+    for span in spans {
+        match merged.last_mut() {
+            Some(last) if span.start() <= last.end() => {
+                *last = *last.start()..=*last.end().max(span.end());
+            }
+            _ => merged.push(span),
+        }
+    }
+    merged
+}
