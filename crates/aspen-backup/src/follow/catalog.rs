@@ -210,9 +210,19 @@ impl<'a> Catalog<'a> {
         let (scan, path) = (self.scan(place), self.segments.usable[place].path.display());
         match scan.tail {
             Tail::Damaged(what) => Some(format!("{path}: {what}")),
+            Tail::Clean | Tail::Torn if self.is_unreported(place) => None,
             Tail::Clean | Tail::Torn => scan.cut.map(|_| {
                 format!("{path}: no intact base leads to it; its base is missing or unfinished")
             }),
+        }
+    }
+
+    /// Returns whether no cut of a segment was ever reported as restorable, as happens while the
+    /// base of its chain is unfinished.
+    pub(super) fn is_unreported(&self, place: usize) -> bool {
+        match self.recorded_ms {
+            Some(recorded_ms) => self.segments.usable[place].header.begun_ms > recorded_ms,
+            None => self.bases.usable.is_empty() && self.bases.unusable.is_empty(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Removal of bases and segments that are older than anybody wants to go back.
 
-use super::catalog::first_segment;
+use super::PastMoment;
+use super::catalog::{Catalog, first_segment};
 use super::directory::{FollowDirectory, remove};
 use crate::BackupError;
 
@@ -28,4 +29,20 @@ pub(crate) fn prune(directory: &FollowDirectory, oldest_ms: u64) -> Result<(), B
         }
     }
     Ok(())
+}
+
+/// Removes the newest chain if its base was never finished. Nothing can be restored from it, and
+/// it would later look like a chain whose base was lost.
+pub(crate) fn discard_unfinished(directory: &FollowDirectory) -> Result<(), BackupError> {
+    let catalog = Catalog::open(directory.path(), &PastMoment::Latest)?;
+    let (bases, segments) = (&catalog.bases, &catalog.segments.usable);
+    let Some(newest) = segments.last() else { return Ok(()) };
+    let first = segments.iter().rposition(|it| it.header.chain != newest.header.chain);
+    let first = first.map_or(0, |before| before + 1);
+    let has_base = bases.usable.iter().any(|base| first_segment(segments, base) >= Some(first));
+    let is_damaged = !bases.unusable.is_empty() || !catalog.segments.unusable.is_empty();
+    if has_base || is_damaged || !catalog.is_unreported(first) {
+        return Ok(());
+    }
+    segments[first..].iter().rev().try_for_each(|segment| remove(&segment.path))
 }

@@ -10,11 +10,11 @@ use aspen_core::{
 };
 
 use super::directory::{FollowDirectory, SegmentFile, remove};
-use super::in_background;
 use super::segment::{
     ChangeRecord, Revisions, SegmentHeader, SegmentReader, StoreIdentity, Tail, UNSYNCED_BYTES_MAX,
     beginning,
 };
+use super::{in_background, metrics};
 use crate::lease_ttls::LeaseTtls;
 use crate::{BackupError, NewFile, StoreShards, frame};
 
@@ -75,14 +75,20 @@ impl Recorder {
         }
         let mut reader = SegmentReader::reopen(&segment.path)?;
         let reader = in_background(move || {
-            while reader.next_records()?.is_some() {}
-            Ok(reader)
+            let mut last_ms = reader.header.begun_ms;
+            while let Some(records) = reader.next_records()? {
+                last_ms = records.iter().filter_map(ChangeRecord::cut_ms).fold(last_ms, u64::max);
+            }
+            Ok((reader, last_ms))
         });
-        let reader = reader.await?;
+        let (reader, last_ms) = reader.await?;
         let later: Vec<_> =
             segments.unusable.iter().filter(|it| it.number > segment.number).collect();
         let problem = match &reader.tail {
             Tail::Damaged(what) => Some(format!("{}: {what}", segment.path.display())),
+            _ if metrics::last_time_ms(directory) > Some(last_ms) => {
+                Some(format!("the changes at the end of {} are missing", segment.path.display()))
+            }
             Tail::Clean | Tail::Torn => {
                 later.iter().find(|it| !it.is_stub).map(|it| it.problem.clone())
             }

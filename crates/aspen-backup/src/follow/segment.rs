@@ -163,6 +163,14 @@ impl SegmentReader {
 }
 
 impl ChangeRecord {
+    /// Returns the time of a cut.
+    pub(crate) fn cut_ms(&self) -> Option<u64> {
+        match self {
+            Self::Cut { time_ms, .. } => Some(*time_ms),
+            Self::Changes { .. } => None,
+        }
+    }
+
     /// Moves `position` past this record.
     pub(crate) fn advance(&self, position: &mut Revisions) {
         let mut reach = |shard: &ShardId, revision: &Revision| {

@@ -18,6 +18,7 @@ enum Damage {
     Missing,
     Empty,
     Halved,
+    MostlyCut,
     LastByteCut,
     /// Its neighbour was copied over it.
     Duplicated,
@@ -26,10 +27,11 @@ enum Damage {
     FlippedEnd,
 }
 
-const DAMAGES: [Damage; 8] = [
+const DAMAGES: [Damage; 9] = [
     Damage::Missing,
     Damage::Empty,
     Damage::Halved,
+    Damage::MostlyCut,
     Damage::LastByteCut,
     Damage::Duplicated,
     Damage::FlippedHeader,
@@ -43,6 +45,7 @@ impl Damage {
         match self {
             Self::Missing | Self::Empty => bytes.clear(),
             Self::Halved => bytes.truncate(len / 2),
+            Self::MostlyCut => bytes.truncate(101.min(len - 2)),
             Self::LastByteCut => bytes.truncate(len - 1),
             Self::Duplicated => bytes.extend_from_within(..),
             Self::FlippedHeader => bytes[30] ^= 4,
@@ -160,12 +163,15 @@ async fn a_damaged_file_is_never_restored() {
 
 #[tokio::test(start_paused = true)]
 async fn a_restarted_backup_keeps_a_damaged_segment_and_writes_a_new_base() {
-    for damaged in ["changes-", "base-"] {
+    let flipped = Damage::FlippedMiddle;
+    for (damaged, damage) in
+        [("changes-", flipped), ("changes-", Damage::MostlyCut), ("base-", flipped)]
+    {
         let (store, directory) = (Shards::new(2), tempfile::tempdir().unwrap());
         let options = FollowOptions::default();
         followed(&store, directory.path(), &options, 4).await.unwrap();
         let path = files(directory.path(), damaged).remove(0);
-        Damage::FlippedMiddle.to_file(&path, &path);
+        damage.to_file(&path, &path);
         let before = fs::read(&path).unwrap();
         let partial = directory.path().join("base-00000000000001-00000000.aspen.1.partial");
         fs::write(&partial, "left by a killed run").unwrap();
@@ -188,4 +194,30 @@ async fn the_files_of_earlier_shards_are_pruned() {
     let statuses = followed(&store, directory.path(), &options, 70).await.unwrap();
     assert!(old.iter().all(|path| !path.exists()), "{old:?}");
     check(&store, directory.path(), &statuses[69..]).await;
+}
+
+/// Changes are recorded while their base is written, but count only once it is there.
+#[tokio::test(start_paused = true)]
+async fn an_unfinished_base_is_no_damage() {
+    let (old, directory) = (Shards::new(2), tempfile::tempdir().unwrap());
+    let (path, options) = (directory.path(), FollowOptions::default());
+    let before = followed(&old, path, &options, 2).await.unwrap();
+    let metrics = fs::read(path.join("aspen_backup.prom")).unwrap();
+    let latest = PastState::find(path, &PastMoment::Latest).unwrap();
+    while aspen_core::runtime::unix_time_ms() <= latest.time_ms {
+        tokio::task::yield_now().await;
+    }
+    followed(&Shards::new(3), path, &options, 2).await.unwrap();
+    fs::remove_file(files(path, "base-").pop().unwrap()).unwrap();
+    assert!(PastState::find(path, &PastMoment::Latest).is_err());
+
+    fs::write(path.join("aspen_backup.prom"), metrics).unwrap();
+    assert_eq!(inspect(path).unwrap().problems, [""; 0]);
+    assert_eq!(PastState::find(path, &PastMoment::Latest).unwrap().revisions, latest.revisions);
+
+    let new = Shards::new(4);
+    let after = followed(&new, path, &options, 2).await.unwrap();
+    assert_eq!(inspect(path).unwrap().problems, [""; 0]);
+    check(&old, path, &before).await;
+    check(&new, path, &after).await;
 }

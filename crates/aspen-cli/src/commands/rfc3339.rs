@@ -1,64 +1,75 @@
 //! Times as RFC 3339 writes them: the one parser of all commands.
 
-use std::borrow::Cow;
-
-use jiff::Timestamp;
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, date};
 use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
 
 /// A point in time as a user wrote it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Time {
-    at: Timestamp,
-    has_offset: bool,
+    civil: DateTime,
+    offset: Option<Offset>,
+    /// Whether its fraction is a whole number of nanoseconds.
+    is_exact: bool,
 }
 
 impl Time {
-    /// Parses `2024-05-01T12:00:00.25+02:00`, exactly. Without an offset the time is UTC. Also
-    /// accepts a space for the `T`, an offset like `+0200` or `+02`, and a time without seconds, as
-    /// databases and spreadsheets write them.
+    /// Parses `2024-05-01T12:00:00.25+02:00`. Without an offset the time is UTC. Also accepts a
+    /// space for the `T`, an offset like `+0200` or `+02`, and a time without seconds, as databases
+    /// and spreadsheets write them.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        Self::parse_strictly(text).or_else(|| Self::parse_strictly(&normalized(text)))
+        Self::parse_strictly(text).or_else(|| {
+            let (text, is_exact) = normalized(text)?;
+            Some(Self { is_exact, ..Self::parse_strictly(&text)? })
+        })
     }
 
     fn parse_strictly(text: &str) -> Option<Self> {
         let pieces = Pieces::parse(text).ok()?;
         let offset = pieces.to_numeric_offset();
-        // Zone names are not looked up, so one must not pass for UTC.
-        if offset.is_none() && pieces.time_zone_annotation().is_some() {
-            return None;
-        }
+        let is_valid = match offset {
+            Some(offset) => offset.seconds().abs() < 24 * 60 * 60,
+            // Zone names are not looked up, so one must not pass for UTC.
+            None => pieces.time_zone_annotation().is_none(),
+        };
         let civil = pieces.date().to_datetime(pieces.time()?);
-        let at = offset.unwrap_or(Offset::UTC).to_timestamp(civil).ok()?;
-        Some(Self { at, has_offset: offset.is_some() })
+        is_valid.then_some(Self { civil, offset, is_exact: true })
     }
 
-    /// Returns the nanoseconds since 1970, if they fit.
+    /// Not by way of a `Timestamp`, which ends before the last day of the year 9999.
+    fn since_1970(self) -> SignedDuration {
+        let offset = SignedDuration::from_secs(self.offset.map_or(0, Offset::seconds).into());
+        self.civil.duration_since(date(1970, 1, 1).into()) - offset
+    }
+
+    /// Returns the nanoseconds since 1970, if they fit and are exact.
     pub(super) fn unix_ns(self) -> Option<i64> {
-        self.at.as_nanosecond().try_into().ok()
+        self.since_1970().as_nanos().try_into().ok().filter(|_| self.is_exact)
     }
 
-    /// Returns the milliseconds since 1970, unless it is earlier.
+    /// Returns the whole milliseconds since 1970, unless it is earlier.
     pub(super) fn unix_ms(self) -> Option<u64> {
-        self.at.as_millisecond().try_into().ok()
+        self.since_1970().as_millis().try_into().ok()
     }
 
     /// Returns whether it has no offset, although local time is not UTC.
     pub(super) fn may_be_local(self) -> bool {
-        !self.has_offset && TimeZone::system().to_offset(self.at) != Offset::UTC
+        let is_shifted = |at| TimeZone::system().to_offset(at) != Offset::UTC;
+        self.offset.is_none() && Offset::UTC.to_timestamp(self.civil).is_ok_and(is_shifted)
     }
 }
 
-/// Removes spaces before the offset and zeros beyond nanoseconds, and writes `UTC` as `Z`.
-fn normalized(text: &str) -> Cow<'_, str> {
+/// Removes spaces before the offset and digits beyond nanoseconds, and writes `UTC` as `Z`. Also
+/// returns whether the time is still exactly what was written.
+fn normalized(text: &str) -> Option<(String, bool)> {
     let is_of_time = |c: char| c.is_ascii_digit() || matches!(c, ':' | '.' | ',');
-    let Some((date, rest)) = text.split_at_checked("2024-05-01T".len()) else { return text.into() };
-    let (mut time, zone) = rest.split_at(rest.find(|c| !is_of_time(c)).unwrap_or(rest.len()));
-    while time.len() > "12:00:00.123456789".len() && time.ends_with('0') {
-        time = &time[..time.len() - 1];
-    }
-    let zone = zone.trim_start();
-    format!("{date}{time}{}", if zone == "UTC" { "Z" } else { zone }).into()
+    let (date, rest) = text.split_at_checked("2024-05-01T".len())?;
+    let (time, zone) = rest.split_at(rest.find(|c| !is_of_time(c)).unwrap_or(rest.len()));
+    let (time, beyond) = time.split_at(time.len().min("12:00:00.123456789".len()));
+    let is_exact = beyond.bytes().all(|digit| digit == b'0') && !time.ends_with('.');
+    let (time, zone) = (time.strip_suffix('.').unwrap_or(time), zone.trim_start());
+    Some((format!("{date}{time}{}", if zone == "UTC" { "Z" } else { zone }), is_exact))
 }
 
 #[cfg(test)]
@@ -103,6 +114,7 @@ mod tests {
             "2026-03-02T07:15:00.Z",
             "2026-03-02T07:15:00.0000000001Z",
             "2026-03-02T07:15:00+1",
+            "2026-03-02T07:15:00+25:00",
             "2026-03-02T07:15:00 CET",
             "2026-03-02T07:15:00Z ",
             "2026-03-02T07:15:00[Europe/Berlin]",

@@ -106,9 +106,15 @@ mod tests {
         assert_eq!(parse("0:120,1:7").unwrap(), PastMoment::Position(revisions));
         assert_eq!(parse("2023-11-14T22:13:20Z").unwrap(), PastMoment::Time(1_700_000_000_000));
         assert_eq!(parse("2023-11-14 22:13:20").unwrap(), PastMoment::Time(1_700_000_000_000));
-        for text in ["2023-11-15T00:13:20+02:00", "2023-11-14T17:13:20.000-05:00"] {
+        for text in [
+            "2023-11-15T00:13:20+02:00",
+            "2023-11-14T17:13:20.000-05:00",
+            "2023-11-14T22:13:20.000456789012Z",
+            "2023-11-14T22:13:20.Z",
+        ] {
             assert_eq!(parse(text).unwrap(), PastMoment::Time(1_700_000_000_000), "{text}");
         }
+        assert_eq!(parse("9999-12-31T23:59:59Z").unwrap(), PastMoment::Time(253_402_300_799_000));
         assert!(parse("yesterday").unwrap_err().to_string().contains("neither a time"));
     }
 }
