@@ -14,7 +14,7 @@ use aspen_raft::Group;
 
 use super::cluster::{Crash, SimCluster};
 use super::machine::Running;
-use super::nemesis::{is_last_voter, is_unknown_node};
+use super::nemesis::{is_last_voter, is_only_replica, is_unknown_node};
 use super::trace;
 use super::world::World;
 use crate::check::Violation;
@@ -159,6 +159,17 @@ fn living(world: &World) -> BTreeSet<NodeId> {
     world.cluster.living().iter().map(|machine| machine.node).collect()
 }
 
+/// Moves the replicas off a node. What fails is asked for again after the next refusal.
+async fn drain(world: &World, node: NodeId) {
+    let departing = world.departing();
+    let others = world.drained().into_iter().filter(|other| !departing.contains(other));
+    let undrain = others.map(|node| ControlRequest::DrainNode { node, drain: false });
+    let resume = ControlRequest::Resize(ResizeRequest::Resume);
+    for request in undrain.chain([resume, ControlRequest::DrainNode { node, drain: true }]) {
+        let _ = world.operator().control(request).await;
+    }
+}
+
 /// Asks until it is done.
 async fn insist(
     world: &World,
@@ -177,11 +188,16 @@ async fn insist(
         if is_unknown_node(&error) && !matches!(request, ControlRequest::ChangeMembership { .. }) {
             return Ok(());
         }
-        if is_last_voter(&error) {
+        if is_last_voter(&error) || is_only_replica(&error) {
             // An operator makes those that stay voters first; asked again when that fails.
             let (mut voters, departing) = (living(world), world.departing());
             voters.retain(|node| !departing.contains(node));
             let _ = world.operator().control(ControlRequest::ChangeMembership { voters }).await;
+        }
+        if let ControlRequest::RemoveNode { node } = request
+            && is_only_replica(&error)
+        {
+            drain(world, node).await;
         }
         if runtime::now() >= deadline {
             let detail = format!("{request:?}: {error}\n{}", world.cluster.describe());

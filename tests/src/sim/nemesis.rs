@@ -28,7 +28,7 @@ pub(crate) use crash::{CrashAll, CrashOne, Pause, PowerCut, Rolling, SyncFailure
 pub(crate) use disk::{BitRot, DiskFull, DiskSlow, LoseDisk};
 pub(crate) use links::{Direction, Isolate, KindTrouble, Split, Swizzle, Weather};
 pub(crate) use members::{AddNode, RemoveNode, SetVoters};
-pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_unknown_node};
+pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_only_replica, is_unknown_node};
 pub(crate) use placing::{Balance, ChangeReplication, DrainNode, MoveReplica};
 pub(crate) use resize::{ChangeOfMind, LateCoordinator, Resize};
 pub(crate) use target::{Target, Which};

@@ -34,6 +34,13 @@ async fn process_the_replication_factor_goes_from_three_to_five_to_one() {
         let shards = status.groups.iter().filter(|group| group.metrics.group.shard_id().is_some());
         let voters: Vec<usize> = shards.map(|group| group.metrics.voters.len()).collect();
         assert_eq!(voters, [factor; 3], "{status:?}");
+        if factor == 1 {
+            let holder = status.shards.as_ref().unwrap().shards[0].replicas[0];
+            let remove = format!("cluster remove-node {holder}");
+            with("holds the only replica of shard 0", run(&remove).unwrap_err()).unwrap();
+            run(&format!("cluster drain-node {holder}")).unwrap();
+            run(&remove).unwrap();
+        }
     }
     writers.more_writes(&cluster).await;
     writers.check(&client).await;

@@ -6,7 +6,7 @@
 
 mod placement_requests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aspen_core::{
@@ -15,11 +15,13 @@ use aspen_core::{
     WriteFailure, runtime,
 };
 
-use aspen_sharding::placement::{DesiredMembers, MoveRequest};
+use aspen_sharding::ShardPlacement;
+use aspen_sharding::placement::{DesiredMembers, MoveRequest, ReplicationFactor};
 
 use super::wait_for_members::{wait_for_members, wait_for_shard_members};
 use super::{connect_peer, node_reports, status};
 use crate::core::Core;
+use crate::placement::leaders;
 use crate::registry::{self, ChangeError, Registry};
 use crate::resize;
 
@@ -133,7 +135,17 @@ async fn remove_node(core: &Core, node: NodeId) -> Outcome {
     if core.leads_meta() && node == core.node {
         return hand_over(core).await;
     }
-    request(core, |registry| decide_removal(registry, node)).await?;
+    core.require_meta_leader()?;
+    let leaders = leaders(core).await;
+    request(core, |registry| {
+        let removal = decide_removal(registry, node)?;
+        // A repeated request changes nothing.
+        if !removal.is_empty() {
+            require_other_replicas(registry, &leaders, node)?;
+        }
+        Ok(removal)
+    })
+    .await?;
     wait_for_all_groups(core, |desired, metrics| {
         let is_member = metrics.voters.contains(&node) || metrics.learners.contains(&node);
         !is_member && !desired.members.contains(&node)
@@ -258,6 +270,29 @@ fn decide_removal(registry: &Registry, node: NodeId) -> Result<Vec<Operation>, C
     }
     let record = &registry.nodes[&node];
     Ok(registry::removal(record, registry.chosen_voters.as_ref()))
+}
+
+/// Refuses to remove a shard's only voter: nothing can be copied from a removed node.
+fn require_other_replicas(
+    registry: &Registry,
+    leaders: &BTreeMap<GroupId, GroupMetrics>,
+    node: NodeId,
+) -> Result<(), ControlError> {
+    let topologies = registry.topology.iter().chain(&registry.next_topology);
+    let needs_node = |shard: &&ShardPlacement| {
+        // With a factor of 1, a second replica is only joining or leaving.
+        let is_single =
+            registry.replication == Some(ReplicationFactor::ONE) || shard.replicas.len() == 1;
+        (is_single && shard.replicas.contains(&node))
+            || leaders.get(&shard.group).is_some_and(|metrics| metrics.voters == [node])
+    };
+    match topologies.flat_map(|topology| topology.shards()).find(needs_node) {
+        None => Ok(()),
+        Some(ShardPlacement { shard, .. }) => Err(ControlError::Invalid(format!(
+            "node {node} holds the only replica of shard {shard}; run `aspen cluster drain-node \
+             {node}` first, or `aspen-node recover` on another node if it is lost for good"
+        ))),
+    }
 }
 
 #[cfg(test)]

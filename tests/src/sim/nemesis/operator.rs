@@ -48,6 +48,11 @@ pub(crate) fn is_unknown_node(error: &ControlError) -> bool {
     matches!(error, ControlError::Invalid(detail) if detail.contains("is not registered"))
 }
 
+/// Whether a removal was refused because the node must be drained first.
+pub(crate) fn is_only_replica(error: &ControlError) -> bool {
+    matches!(error, ControlError::Invalid(detail) if detail.contains("holds the only replica"))
+}
+
 /// Whether a removal was refused because nobody else votes.
 pub(crate) fn is_last_voter(error: &ControlError) -> bool {
     matches!(error, ControlError::Invalid(detail) if detail.contains("no other voter is online"))
