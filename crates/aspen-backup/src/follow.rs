@@ -13,6 +13,7 @@ mod directory;
 mod follower;
 mod inspection;
 mod metrics;
+mod options;
 mod past_state;
 mod prune;
 mod recorder;
@@ -24,8 +25,9 @@ use futures_util::future::BoxFuture;
 
 use crate::BackupError;
 
-pub use follower::{FollowOptions, FollowStatus, follow};
+pub use follower::follow;
 pub use inspection::{Inspection, inspect};
+pub use options::{FollowOptions, FollowStatus};
 pub use past_state::{PastMoment, PastState, restore_past};
 
 /// Formats a time to the millisecond, so that `restore --at` finds exactly that cut.

@@ -97,7 +97,8 @@ fn is_plausible(len: usize, compressed: usize) -> bool {
     len <= FRAME_BYTES_MAX && compressed <= lz4_flex::block::get_maximum_output_size(len)
 }
 
-/// Returns whether an intact frame begins anywhere in `bytes`, or the search takes too long to tell.
+/// Returns whether an intact frame begins anywhere in `bytes`, or the search takes too long to
+/// tell.
 pub(crate) fn may_contain_frame(bytes: &[u8]) -> bool {
     let mut checked = 0;
     bytes.array_windows::<HEADER_BYTES>().enumerate().any(|(at, header)| {

@@ -74,7 +74,7 @@ impl UpgradeState {
         true
     }
 
-    /// Returns when an older version last ran here at the latest; `None` until the node has started.
+    /// Returns the time since which no older version ran here; `None` until the node has started.
     pub(crate) fn upgraded_ms(&self) -> Option<u64> {
         Some(self.sink.get()?.as_ref().and_then(|sink| sink.upgraded_ms()).unwrap_or(0))
     }

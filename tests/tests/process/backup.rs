@@ -145,7 +145,7 @@ async fn process_a_destroyed_cluster_is_restored_with_other_shards() {
 async fn a_backup_that_spans_a_resize_keeps_ttls() {
     let dir = tempfile::tempdir().unwrap();
     let node =
-        NodeBuilder::new(1, dir.path()).cookie(&"c".repeat(32)).bootstrap().start().await.unwrap();
+        NodeBuilder::new(1, dir.path()).cookie("c".repeat(32)).bootstrap().start().await.unwrap();
     node.wait_until_serving(std::time::Duration::from_secs(60)).await.unwrap();
     let put = Operation::PutTtl { key: account(1), value: money(1), ttl_ms: 3_600_000 };
     node.store().write(WriteCommand::Batch { operations: vec![put] }).await.unwrap();

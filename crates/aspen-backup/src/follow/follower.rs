@@ -1,15 +1,12 @@
 //! The task that keeps a continuous backup up to date.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{
-    KeyRange, Revision, ShardId, Shards, WatchError, WatchRequest, WatchUpdate, WriteError,
-};
+use aspen_core::{KeyRange, Shards, WatchError, WatchRequest, WatchUpdate, WriteError};
 use aspen_sharding::{ShardedUpdate, ShardedWatchError, ShardedWatchStream};
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 
@@ -18,7 +15,7 @@ use super::directory::FollowDirectory;
 use super::recorder::Recorder;
 use super::retry::{Liveness, RETRY_AFTER, retryable};
 use super::segment::{Revisions, includes};
-use super::{PastMoment, PastState, in_background, metrics, prune};
+use super::{FollowOptions, FollowStatus, PastMoment, PastState, in_background, metrics, prune};
 use crate::{BackupError, Moment, NewFile, StoreShards, back_up};
 
 /// How often a moment is recorded that can be restored. More often locks the store more often for
@@ -36,40 +33,6 @@ const BASE_AFTER_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
 /// The length at which a segment is followed by the next, in bytes.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-
-/// How a continuous backup is kept.
-#[derive(Clone, Debug, Default)]
-pub struct FollowOptions {
-    /// The identity of the store, for instance that of its cluster. A directory holds the backup of
-    /// one store.
-    pub origin: [u8; 16],
-    /// A new base is written after so many bytes of changes. More takes longer to restore; fewer
-    /// reads the whole store more often. By default as many as the last base has, and at least 64
-    /// MiB.
-    pub base_after_bytes: Option<u64>,
-    /// The length at which a file of changes is followed by the next. More makes fewer files; fewer
-    /// lets old changes be removed sooner. 64 MiB by default.
-    pub segment_bytes: Option<u64>,
-    /// How far back every moment can be restored, in milliseconds; older files are removed. By
-    /// default all are kept.
-    pub keep_ms: Option<u64>,
-}
-
-/// How far a continuous backup has come.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FollowStatus {
-    /// The latest moment that can be restored, in Unix milliseconds.
-    pub time_ms: u64,
-    /// How long after it that was certain, in milliseconds.
-    pub lag_ms: u64,
-    /// The revision of each shard at that moment.
-    pub revisions: BTreeMap<ShardId, Revision>,
-    /// How many bytes of changes were recorded since the start.
-    pub recorded_bytes: u64,
-    /// How often changes were missed since the start, because they were compacted. The moments
-    /// before the next base cannot be restored.
-    pub gaps: u64,
-}
 
 /// Writes a backup into a directory, and then every change as it happens, until it is dropped.
 /// `observe` is called for every moment that can be restored.

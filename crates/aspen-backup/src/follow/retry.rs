@@ -1,4 +1,4 @@
-//! Which errors a continuous backup outlasts, and the warnings while it records nothing.
+//! Retries of a continuous backup, and its warnings while it records nothing.
 
 use std::convert::Infallible;
 use std::time::Duration;

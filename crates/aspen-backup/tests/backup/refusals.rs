@@ -67,14 +67,16 @@ async fn a_continuous_backup_waits_for_a_restore() {
     let (seen, mut statuses) = tokio::sync::mpsc::unbounded_channel();
     let mut observe = move |status: &FollowStatus| drop(seen.send(status.clone()));
     let restored = async {
-        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        aspen_core::runtime::sleep(std::time::Duration::from_secs(5)).await;
         assert!(statuses.is_empty(), "a part of the keys was recorded as a state");
         to.restore(&backup, &options).await.unwrap();
         statuses.recv().await.unwrap()
     };
     let defaults = FollowOptions::default();
     let status = tokio::select! {
-        failed = follow(&to.shards, directory.path(), &defaults, &mut observe) => panic!("{failed:?}"),
+        ended = follow(&to.shards, directory.path(), &defaults, &mut observe) => {
+            panic!("{ended:?}")
+        }
         status = restored => status,
     };
     crate::follow::check(&to, directory.path(), &[status]).await;

@@ -128,7 +128,8 @@ mod tests {
     proptest! {
         #[test]
         fn times_are_those_that_are_printed(ms in 0_i64..9_000_000_000_000) {
-            prop_assert_eq!(parse(&crate::commands::ts::time::text(ms * 1_000_000)), Some(ms * 1_000_000));
+            let printed = crate::commands::ts::time::text(ms * 1_000_000);
+            prop_assert_eq!(parse(&printed), Some(ms * 1_000_000));
         }
     }
 }
