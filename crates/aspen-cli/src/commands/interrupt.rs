@@ -61,6 +61,11 @@ pub(super) fn is_in_foreground() -> bool {
     terminal.and_then(|terminal| tcgetpgrp(terminal).ok()) == Some(getpgrp())
 }
 
+/// Returns the exit that shells report for a signal: 128 plus its number.
+pub(super) fn ended_by(signal: Signal) -> CliError {
+    CliError::Command(128 + u8::try_from(signal.as_raw()).unwrap_or(0))
+}
+
 impl Interrupts {
     /// Signals from a test.
     #[cfg(test)]

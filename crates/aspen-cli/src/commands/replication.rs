@@ -38,7 +38,7 @@ pub(super) async fn run(
                 biased;
                 signal = interrupts.next() => {
                     output.remark(CONTINUES);
-                    return Err(CliError::Command(128 + u8::try_from(signal.as_raw()).unwrap_or(0)));
+                    return Err(interrupt::ended_by(signal));
                 }
                 done = wait(factor, poll, output) => done?,
             }

@@ -115,7 +115,7 @@ async fn wait(
                     "the change goes on: `aspen shard list` shows how far it is, `aspen shard \
                      cancel` gives it up",
                 );
-                return Err(CliError::Command(128 + u8::try_from(signal.as_raw()).unwrap_or(0)));
+                return Err(super::interrupt::ended_by(signal));
             }
             answer = asking => answer,
         };

@@ -8,6 +8,7 @@ use aspen_core::{NodeId, runtime};
 use futures_util::future::join_all;
 
 use crate::core::Core;
+use crate::join::millis;
 use crate::registry::{self, Registry};
 use crate::remote::write_registry;
 use crate::upgrade::{self, SupportRecord};
@@ -49,10 +50,6 @@ async fn record_support(core: &Core, registry: &Registry) {
     if known != Some(&record) {
         write(core, core.node, Some(&record)).await;
     }
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Removes the records of nodes that run a version before 0.1.2 again, so that the delay restarts
