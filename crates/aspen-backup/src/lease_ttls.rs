@@ -80,12 +80,30 @@ impl LeaseTtls {
             false => match each_ttl_of(shard, leases.clone()).await {
                 // After a resize, the old shard answers only this request.
                 Err(BackupError::Read(ReadError::Moved(_))) => ttls_of(shard, leases).await?,
-                found => found?,
+                found => self.with_ended(shard, leases, found?).await,
             },
         };
         self.remember(&found);
         ttls.extend(found);
         Ok(ttls)
+    }
+
+    /// Adds the TTLs of keys that were rewritten or deleted since the moment of the backup.
+    async fn with_ended(
+        &self,
+        shard: &dyn StoreShard,
+        mut leases: BTreeSet<LeaseId>,
+        mut found: Vec<(LeaseId, u64)>,
+    ) -> Vec<(LeaseId, u64)> {
+        for (lease, _) in &found {
+            leases.remove(lease);
+        }
+        // Nodes of 0.1.0 do not know this request, which must not fail the backup.
+        match ttls_of(shard, leases.into_iter().filter(|lease| lease.is_private())).await {
+            Ok(ended) => found.extend(ended),
+            Err(error) => tracing::warn!(%error, "rewritten keys get a TTL of one minute"),
+        }
+        found
     }
 
     /// Only shared leases are met again.

@@ -180,6 +180,11 @@ impl Group {
         self.leases.with_deadlines(|deadlines| deadlines.count())
     }
 
+    /// Returns whether this replica leads a shard that a restore has closed.
+    pub fn is_being_restored(&self) -> bool {
+        self.leases.with_deadlines(|deadlines| deadlines.is_being_restored()) == Some(true)
+    }
+
     /// Registers watch interest in this replica's changes. Until the [`Listener`] is dropped, and a
     /// few seconds longer, this replica hears of commits at once and not with the next entry or
     /// heartbeat.

@@ -1,6 +1,8 @@
 //! Leases as the leader keeps them: deadlines, keep-alives and expiry.
 
 pub(crate) mod clock;
+mod copies;
 pub(crate) mod deadlines;
+mod ended_ttls;
 pub(crate) mod expiry;
 pub(crate) mod homes;

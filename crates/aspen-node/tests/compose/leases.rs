@@ -141,3 +141,27 @@ async fn lock_and_pin(shards: u16) {
     snapshot.release().await.unwrap();
     stop(running).await;
 }
+
+/// A copy is granted with the whole TTL, when its home has almost none left.
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_copy_of_a_lease_is_due_when_its_home_is() {
+    const HOUR_MS: u64 = 3_600_000;
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<1>(&dir), 2).await;
+    let client = running[0].node.client();
+    let router = client.sharded().await.unwrap().router();
+    let (home, other) = (client.shard_for_key(&key(0)).await.unwrap(), |number: &u32| {
+        router.shard_for_key(key(*number).as_bytes()) != router.shard_for_key(key(0).as_bytes())
+    });
+    let lease = client.grant_for(&key(0), 3 * TTL_MS).await.unwrap().lease;
+    let number = (1..).find(other).unwrap();
+    // An hour stands for a copy that is granted late.
+    let copy = client.shard_for_key(&key(number)).await.unwrap();
+    copy.grant(Some(lease), HOUR_MS).await.unwrap();
+    copy.write(WriteCommand::Batch { operations: vec![put(number, lease)] }).await.unwrap();
+    until_gone(&client).await;
+    assert_eq!(home.time_to_live(lease, false).await.unwrap(), None);
+    client.write(WriteCommand::Batch { operations: vec![put(number, lease)] }).await.unwrap_err();
+    stop(running).await;
+}

@@ -21,6 +21,7 @@ use aspen_core::{
 };
 use aspen_storage::{LeaseNews, LeaseTerms, StateError};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::adapter::types::LeaderId;
 use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines};
@@ -36,6 +37,10 @@ pub(crate) struct LeaseKeeper {
     updating: tokio::sync::Mutex<()>,
     /// Wakes requests that wait for a term to begin, or for the end of a lease to be certain.
     pub(crate) moved: watch::Sender<()>,
+    /// Signals that leases are to be compared with their homes.
+    pub(crate) unchecked: Notify,
+    /// Signals that a deadline has moved forward.
+    pub(crate) shortened: Notify,
 }
 
 /// The leases of one term as leader, once everything before the term is applied.
@@ -50,7 +55,8 @@ impl LeaseKeeper {
     /// A keeper of a replica that does not lead yet.
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let moved = watch::Sender::new(());
-        Self { replica, term: Mutex::default(), updating: tokio::sync::Mutex::default(), moved }
+        let (term, updating) = Default::default();
+        Self { replica, term, updating, moved, unchecked: Notify::new(), shortened: Notify::new() }
     }
 
     /// Begins a term as leader, with the leases that were loaded for it.
@@ -100,6 +106,9 @@ impl LeaseKeeper {
                 term.deadlines.load(leases, runtime::now());
                 term.stale = false;
             }
+        }
+        if self.with_deadlines(|deadlines| deadlines.has_unchecked()) == Some(true) {
+            self.unchecked.notify_one();
         }
         Ok(())
     }

@@ -7,6 +7,8 @@ use aspen_core::runtime::Instant;
 use aspen_core::{ExpiringLease, LeaseId, LoadId};
 use aspen_storage::{LeaseChange, LeaseTerms};
 
+use super::ended_ttls::EndedTtls;
+
 /// Every lease with its deadline. The mark of a load is none: it ends with the load.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseDeadlines {
@@ -16,17 +18,34 @@ pub(crate) struct LeaseDeadlines {
     /// Leases whose end was, or is about to be, proposed. They cannot be kept alive any more: the
     /// proposal may take effect.
     ending: BTreeSet<LeaseId>,
+    /// Shared leases whose deadline has not been compared with their home's since the grant.
+    unchecked: BTreeSet<LeaseId>,
+    /// The mark of the load that has closed the shard.
+    mark: Option<(LeaseId, LeaseTerms)>,
+    cutover: Option<Cutover>,
+    ended_ttls: EndedTtls,
+}
+
+/// A resize has closed a shard that was serving. If it reopens, the state machine grants every
+/// lease anew, which must not renew them.
+#[derive(Clone, Copy, Debug)]
+struct Cutover {
+    since: Instant,
+    /// The reopening makes the grants up to this number. Later ones come from clients.
+    last_grant: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct HeldLease {
     terms: LeaseTerms,
     deadline: Instant,
+    /// The deadline that the last keep-alive at this leader has promised.
+    promised: Option<Instant>,
 }
 
 impl HeldLease {
     fn new(terms: LeaseTerms, from: Instant) -> Self {
-        Self { terms, deadline: from + Duration::from_millis(terms.ttl_ms) }
+        Self { terms, deadline: from + Duration::from_millis(terms.ttl_ms), promised: None }
     }
 }
 
@@ -44,11 +63,23 @@ pub(crate) enum KeepAliveOutcome {
 impl LeaseDeadlines {
     /// Records leases that were granted or have ended.
     pub(crate) fn apply(&mut self, changes: Vec<LeaseChange>, now: Instant) {
+        let was_serving = self.mark.is_none() && !self.leases.is_empty();
+        let mark_before = self.mark;
         for (lease, terms) in changes {
             match terms {
+                Some(terms) if LoadId::is_mark(lease) => self.mark = Some((lease, terms)),
                 Some(terms) => self.granted(lease, terms, now),
+                None if LoadId::is_mark(lease) => drop(self.mark.take_if(|it| it.0 == lease)),
                 None => self.ended(lease),
             }
+        }
+        if self.mark != mark_before {
+            // A new shard has no lease before its mark, and must renew all when it opens.
+            let is_cutover = was_serving || self.cutover.is_some();
+            let mark = self.mark.filter(|it| is_cutover && LoadId::resize_number(it.0).is_some());
+            let regrants = self.leases.len() as u64;
+            self.cutover =
+                mark.map(|(_, it)| Cutover { since: now, last_grant: it.grant + regrants });
         }
     }
 
@@ -56,25 +87,75 @@ impl LeaseDeadlines {
     /// from `now` on.
     pub(crate) fn load(&mut self, leases: Vec<(LeaseId, LeaseTerms)>, now: Instant) {
         let present: BTreeSet<LeaseId> = leases.iter().map(|(lease, _)| *lease).collect();
-        let known: Vec<LeaseId> = self.leases.keys().copied().collect();
-        known.into_iter().filter(|it| !present.contains(it)).for_each(|it| self.ended(it));
-        leases.into_iter().for_each(|(lease, terms)| self.granted(lease, terms, now));
+        let known = self.leases.keys().copied().chain(self.mark.map(|(mark, _)| mark));
+        let ended = known.filter(|it| !present.contains(it)).map(|lease| (lease, None));
+        let changes = ended.chain(leases.into_iter().map(|(lease, terms)| (lease, Some(terms))));
+        self.apply(changes.collect(), now);
     }
 
     fn granted(&mut self, lease: LeaseId, terms: LeaseTerms, now: Instant) {
-        if LoadId::is_mark(lease) || self.leases.get(&lease).is_some_and(|it| it.terms == terms) {
+        if self.leases.get(&lease).is_some_and(|it| it.terms == terms) {
             return;
         }
-        self.ended(lease);
-        let held = HeldLease::new(terms, now);
+        let mut held = HeldLease::new(terms, now);
+        let reopening = self.cutover.filter(|cutover| terms.grant <= cutover.last_grant);
+        if let Some((before, cutover)) = self.remove(lease).zip(reopening) {
+            // Holders could not send keep-alives while the shard was closed.
+            let closed = now.saturating_duration_since(cutover.since);
+            let extension = if lease.is_private() { Duration::ZERO } else { closed };
+            held = HeldLease { terms, deadline: before.deadline + extension, ..before };
+        }
         self.leases.insert(lease, held);
         self.by_deadline.insert((held.deadline, lease));
+        if !lease.is_private() {
+            self.unchecked.insert(lease);
+        }
     }
 
     fn ended(&mut self, lease: LeaseId) {
-        if let Some(held) = self.leases.remove(&lease) {
-            self.by_deadline.remove(&(held.deadline, lease));
-            self.ending.remove(&lease);
+        if let Some(held) = self.remove(lease).filter(|_| lease.is_private()) {
+            self.ended_ttls.add(lease, held.terms.ttl_ms);
+        }
+    }
+
+    fn remove(&mut self, lease: LeaseId) -> Option<HeldLease> {
+        let held = self.leases.remove(&lease)?;
+        self.by_deadline.remove(&(held.deadline, lease));
+        self.ending.remove(&lease);
+        self.unchecked.remove(&lease);
+        Some(held)
+    }
+
+    /// Returns whether a restore has closed the shard.
+    pub(crate) fn is_being_restored(&self) -> bool {
+        self.mark.is_some_and(|(mark, _)| LoadId::resize_number(mark).is_none())
+    }
+
+    /// Returns whether leases wait to be compared with their homes.
+    pub(crate) fn has_unchecked(&self) -> bool {
+        self.mark.is_none() && !self.unchecked.is_empty()
+    }
+
+    /// Takes up to `count_max` leases to compare with their homes.
+    pub(crate) fn take_unchecked(&mut self, count_max: usize) -> Vec<LeaseId> {
+        let count = if self.has_unchecked() { count_max } else { 0 };
+        std::iter::from_fn(|| self.unchecked.pop_first()).take(count).collect()
+    }
+
+    /// Puts a lease back whose home did not answer.
+    pub(crate) fn check_again(&mut self, lease: LeaseId) {
+        if self.leases.contains_key(&lease) {
+            self.unchecked.insert(lease);
+        }
+    }
+
+    /// Makes the copy of a lease due when it is due at its home, unless more was promised here.
+    pub(crate) fn follow_home(&mut self, lease: LeaseId, at_home: Instant) {
+        let Some(held) = self.leases.get_mut(&lease) else { return };
+        let deadline = held.promised.map_or(at_home, |promised| promised.max(at_home));
+        if deadline < held.deadline && self.by_deadline.remove(&(held.deadline, lease)) {
+            held.deadline = deadline;
+            self.by_deadline.insert((deadline, lease));
         }
     }
 
@@ -88,8 +169,9 @@ impl LeaseDeadlines {
         if kept.deadline > held.deadline {
             self.by_deadline.remove(&(held.deadline, lease));
             self.by_deadline.insert((kept.deadline, lease));
-            *held = kept;
+            held.deadline = kept.deadline;
         }
+        held.promised = held.promised.max(Some(kept.deadline));
         KeepAliveOutcome::Alive(kept.terms.ttl_ms)
     }
 
@@ -140,9 +222,9 @@ impl LeaseDeadlines {
         Some((held.terms.ttl_ms, left))
     }
 
-    /// A lease's TTL, in milliseconds.
+    /// A lease's TTL, in milliseconds; also of a private lease that has ended in this term.
     pub(crate) fn ttl_ms(&self, lease: LeaseId) -> Option<u64> {
-        self.leases.get(&lease).map(|held| held.terms.ttl_ms)
+        self.leases.get(&lease).map(|held| held.terms.ttl_ms).or(self.ended_ttls.get(lease))
     }
 
     /// How many leases there are, those that are ending included.

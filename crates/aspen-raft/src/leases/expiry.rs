@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{Command, EXPIRE_LEASES_MAX, ExpiringLease, Proposal, ReadError, Reply, runtime};
+use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -12,6 +13,7 @@ use tokio::sync::mpsc;
 
 use crate::adapter::types::LeaderId;
 use crate::leases::clock::LeaseKeeper;
+use crate::leases::copies::follow_homes;
 use crate::reads::read_rounds::local_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
@@ -21,13 +23,13 @@ use crate::writes::proposer::encode_batch;
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 
 /// How long a lease lives on while its home cannot be asked.
-const HOME_ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
+pub(super) const HOME_ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How often to look whether a shard that is closed has been opened.
 const LOOK_FOR_OPENING: Duration = Duration::from_secs(1);
 
 /// How many leases are asked about at a time.
-const HOMES_ASKED_MAX: usize = 64;
+pub(super) const HOMES_ASKED_MAX: usize = 64;
 
 /// Expires leases whenever this replica leads; ends when `alive`'s sender is dropped or the group
 /// has stopped.
@@ -83,9 +85,12 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
         tracing::debug!(group = %keeper.replica.group, %error, "leases are not loaded yet");
         runtime::sleep(TRY_AGAIN).await;
     }
-    loop {
-        step(keeper, leader).await;
-    }
+    let expiring = async {
+        loop {
+            step(keeper, leader).await;
+        }
+    };
+    join(expiring, follow_homes(keeper)).await;
 }
 
 /// Loads all leases once everything before this term is applied, and gives each its TTL again.
@@ -110,7 +115,7 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
         return runtime::sleep(TRY_AGAIN).await;
     }
     if keeper.replica.state.resize_number().is_some() {
-        // No lease ends in a closed shard, and all have their whole TTL again when it is opened.
+        // No lease ends in a closed shard.
         keeper.moved.send_replace(());
         return runtime::sleep(LOOK_FOR_OPENING).await;
     }
@@ -182,6 +187,7 @@ async fn wait(keeper: &LeaseKeeper) {
         Some(next) => tokio::select! {
             biased;
             () = fed => {}
+            () = keeper.shortened.notified() => {}
             () = runtime::sleep_until(next) => {}
         },
         None => fed.await,

@@ -96,3 +96,64 @@ fn the_mark_of_a_load_is_no_lease_that_could_end() {
     assert_eq!(due(&mut deadlines, start + ms(1_000)), [0; 0]);
     assert_eq!(deadlines.list(LeaseId::UNCHOSEN, 10), (vec![], false));
 }
+
+fn mark(load: LoadId, grant: u64) -> LeaseChange {
+    (load.mark(), Some(LeaseTerms { grant, ttl_ms: 1 }))
+}
+
+fn granted(id: u64, grant: u64) -> LeaseChange {
+    (LeaseId::new(id), Some(LeaseTerms { grant, ttl_ms: 10_000 }))
+}
+
+fn left_ms(deadlines: &LeaseDeadlines, id: u64, now: Instant) -> u128 {
+    deadlines.remaining(LeaseId::new(id), now).unwrap().1.as_millis()
+}
+
+#[test]
+fn a_failed_cutover_does_not_renew_leases_but_a_restore_does() {
+    let own = LeaseId::PRIVATE_FIRST.get();
+    for (load, shared_ms, own_ms) in
+        [(LoadId::of_resize(1), 4_000, 3_000), (LoadId::new(1), 10_000, 10_000)]
+    {
+        let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
+        deadlines.apply(vec![granted(1, 0), granted(2, 1), granted(own, 2)], start);
+        deadlines.apply(vec![mark(load, 3)], start + ms(6_000));
+        // A client has revoked lease 2 and granted it again right after the reopening.
+        let reopened = vec![granted(1, 4), granted(2, 7), granted(own, 6), (load.mark(), None)];
+        let now = start + ms(7_000);
+        deadlines.apply(reopened, now);
+        assert_eq!([1, 2, own].map(|id| left_ms(&deadlines, id, now)), [shared_ms, 10_000, own_ms]);
+    }
+}
+
+#[test]
+fn a_new_shard_opens_with_whole_ttls() {
+    let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
+    let [first, second] = [1, 2].map(LoadId::of_resize);
+    deadlines.apply(vec![granted(1, 1), mark(first, 0)], start);
+    deadlines.apply(vec![(first.mark(), None), mark(second, 2)], start + ms(9_000));
+    let now = start + ms(9_500);
+    deadlines.apply(vec![granted(1, 3), (second.mark(), None)], now);
+    assert_eq!(left_ms(&deadlines, 1, now), 10_000);
+}
+
+#[test]
+fn a_copy_follows_its_home_but_keeps_its_own_promises() {
+    let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
+    deadlines.apply(vec![granted(1, 0), granted(2, 1)], start);
+    deadlines.keep_alive(LeaseId::new(2), start);
+    for lease in deadlines.take_unchecked(10) {
+        deadlines.follow_home(lease, start + ms(500));
+    }
+    assert_eq!([1, 2].map(|id| left_ms(&deadlines, id, start)), [500, 10_000]);
+    assert_eq!(due(&mut deadlines, start + ms(500)), [1]);
+}
+
+#[test]
+fn only_the_ttl_of_a_private_lease_outlives_it() {
+    let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
+    let leases = [LeaseId::new(1), LeaseId::PRIVATE_FIRST];
+    deadlines.apply(leases.map(|lease| granted(lease.get(), 0)).to_vec(), start);
+    deadlines.apply(leases.map(|lease| (lease, None)).to_vec(), start);
+    assert_eq!(leases.map(|lease| deadlines.ttl_ms(lease)), [None, Some(10_000)]);
+}
