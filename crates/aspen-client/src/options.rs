@@ -41,9 +41,9 @@ pub struct ClientOptions {
     /// How many reads and scans may be in flight to one shard at once; more wait. The same
     /// trade-off.
     pub reads_in_flight_max: usize,
-    /// The maximum age of the client's list of nodes and leaders while it is in use, in
-    /// milliseconds; any failure refreshes it at once. Shorter finds new nodes sooner and costs one
-    /// small request each time.
+    /// The maximum age of the client's list of nodes and leaders, in milliseconds. Any failure
+    /// refreshes it at once, and a list of one or two nodes is refreshed every 2 seconds. Shorter
+    /// finds new nodes sooner and costs one small request each time.
     pub refresh_ms: u64,
     /// Which nodes the client's endpoint can reach. `None` derives it from the ticket: the relay
     /// that it names, else loopback when it names only addresses of this machine, else the local

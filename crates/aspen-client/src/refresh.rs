@@ -1,7 +1,8 @@
 //! Background refresh of the routing table.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
@@ -17,16 +18,34 @@ const REFRESH_PEERS_MAX: usize = 5;
 /// The shortest time between two refreshes: many requests that fail together cause one.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
+/// How often a client that knows fewer than [`PEERS_ENOUGH`] nodes looks for more. If those that it
+/// knows fail before it has heard of others, it cannot find the cluster again.
+const REFRESH_WITH_FEW_PEERS: Duration = Duration::from_secs(2);
+const PEERS_ENOUGH: usize = 3;
+
 /// Limits refreshes to one at a time, with a minimum interval.
 #[derive(Debug, Default)]
 pub(crate) struct RefreshGate {
     state: Mutex<GateState>,
+    is_periodic: AtomicBool,
 }
 
 #[derive(Debug, Default)]
 struct GateState {
     running: bool,
     last_start: Option<Instant>,
+}
+
+/// Refreshes the table of a client that only waits, on a watch for instance, until it is dropped.
+async fn refresh_periodically(shared: Weak<Shared>) {
+    loop {
+        runtime::sleep(REFRESH_WITH_FEW_PEERS).await;
+        let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
+        match shared.routes.peer_count() < PEERS_ENOUGH {
+            true => shared.refresh_when(REFRESH_WITH_FEW_PEERS / 2),
+            false => shared.refresh_if_old(),
+        }
+    }
 }
 
 impl RefreshGate {
@@ -62,6 +81,9 @@ impl Shared {
     fn refresh_when(self: &Arc<Self>, age: Duration) {
         if self.is_closed() || !self.refresh.try_start(age) {
             return;
+        }
+        if !self.refresh.is_periodic.swap(true, Ordering::Relaxed) {
+            runtime::spawn(refresh_periodically(Arc::downgrade(self)));
         }
         let shared = self.clone();
         runtime::spawn(async move {

@@ -192,6 +192,10 @@ impl Routes {
         self.table.lock().learn_shards(map);
     }
 
+    pub(crate) fn peer_count(&self) -> usize {
+        self.table.lock().peers.len()
+    }
+
     /// Whether the peer is the presumed leader of the group.
     pub(crate) fn is_leader(&self, group: GroupId, peer: EndpointKey) -> bool {
         self.table.lock().leaders.get(&group) == Some(&peer)

@@ -136,3 +136,20 @@ async fn denial_is_final() {
     assert_eq!(error.kind(), aspen_core::ErrorKind::Denied);
     assert_eq!(error.applied, aspen_core::Applied::No);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_client_of_one_node_learns_of_the_nodes_that_join() {
+    let cluster = FakeCluster::three();
+    cluster.script.lock().nodes = vec![1];
+    let client = cluster.client(&[1]);
+    client.set(key("a"), value("1")).await.unwrap();
+    runtime::sleep(std::time::Duration::from_secs(1)).await;
+    cluster.script.lock().nodes = vec![1, 2, 3];
+    runtime::sleep(std::time::Duration::from_secs(3)).await;
+    {
+        let mut script = cluster.script.lock();
+        script.down = [1].into();
+        script.leader = Some(2);
+    }
+    client.set(key("b"), value("2")).await.unwrap();
+}
