@@ -55,6 +55,7 @@ mod write_during_read;
 mod write_outcome;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{KeyValueStore, Pins, Watch};
 use async_trait::async_trait;
@@ -104,6 +105,8 @@ pub struct Context {
     /// The client underneath, which reaches the shards one by one.
     #[cfg(madsim)]
     pub connection: aspen_client::Client,
+    /// How long the store keeps its history.
+    pub history: Duration,
     /// Records operations on single keys; all clients share one history.
     pub recorder: Recorder,
     /// The source of this client's random choices.
@@ -141,10 +144,32 @@ pub trait Workload: Send + Sync {
 /// A new instance of every workload.
 pub fn all() -> Vec<Arc<dyn Workload>> {
     let mut workloads = parts("");
-    workloads.push(Arc::new(Mixed::new(parts("mixed-"))));
+    workloads.push(mixed("mixed-"));
     #[cfg(madsim)]
     workloads.push(Arc::new(continuous_backup::BackupWorkload::new("")));
+    #[cfg(madsim)]
+    workloads.push(lifecycle("lifecycle-"));
     workloads
+}
+
+/// Backups, leases, locks, indexed records and transfers, for a schedule in which operators keep
+/// changing the shards, the nodes and the replication factor.
+#[cfg(madsim)]
+fn lifecycle(before: &str) -> Arc<dyn Workload> {
+    let parts: Vec<Arc<dyn Workload>> = vec![
+        Arc::new(continuous_backup::BackupWorkload::new(before)),
+        Arc::new(LeaseWorkload::new(before)),
+        Arc::new(Locks::new(before)),
+        Arc::new(Indexes::new(before)),
+        Arc::new(AppendOnce::new(before)),
+        Arc::new(ShardedBank::new(before)),
+    ];
+    Arc::new(Mixed::new("lifecycle", parts))
+}
+
+/// A new instance of the workload `mixed`, with `before` in front of its keys.
+pub fn mixed(before: &str) -> Arc<dyn Workload> {
+    Arc::new(Mixed::new("mixed", parts(before)))
 }
 
 /// A new instance of the workload of this name; `None` when there is none.

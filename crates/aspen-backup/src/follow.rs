@@ -26,7 +26,7 @@ use futures_util::future::BoxFuture;
 use crate::BackupError;
 
 pub use follower::follow;
-pub use inspection::{Inspection, inspect};
+pub use inspection::{Inspection, inspect, last_recorded_ms};
 pub use options::{FollowOptions, FollowStatus};
 pub use past_state::{PastMoment, PastState, restore_past};
 

@@ -40,7 +40,8 @@ pub use backup::{BackupSummary, back_up};
 pub use error::BackupError;
 pub use file::{BackupHeader, BackupReader, FileBlock, NewFile};
 pub use follow::{
-    FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect, restore_past,
+    FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect,
+    last_recorded_ms, restore_past,
 };
 pub use lease_ttls::LEASE_TTL_MS_UNKNOWN;
 pub use moment::Moment;

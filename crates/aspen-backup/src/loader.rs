@@ -217,16 +217,21 @@ impl Loader {
         Ok(())
     }
 
-    /// Waits for everything, and opens the shards; answers whether this has continued an earlier
-    /// attempt.
-    pub(crate) async fn end(mut self) -> Result<bool, BackupError> {
+    /// Sends the changes and leases that wait for a full step, and waits for everything.
+    pub(crate) async fn flush(&mut self) -> Result<(), BackupError> {
         let changed: Vec<(ShardId, usize)> = self.changed.keys().copied().collect();
         for (shard, lane) in changed {
             self.send_changed(shard, lane).await?;
         }
         let homeless = std::mem::take(&mut self.homeless);
         self.send_leases(homeless).await?;
-        self.settle().await?;
+        self.settle().await
+    }
+
+    /// Waits for everything, and opens the shards; answers whether this has continued an earlier
+    /// attempt.
+    pub(crate) async fn end(mut self) -> Result<bool, BackupError> {
+        self.flush().await?;
         let end = || LoadStep::End { load: Some(self.load) };
         try_join_all(self.store.iter().map(|(_, shard)| shard.load(end()))).await?;
         Ok(self.is_continued)

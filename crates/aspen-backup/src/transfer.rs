@@ -159,6 +159,11 @@ impl Transfer {
         self.note(finished)
     }
 
+    /// Returns up to which revision of each old shard the changes are copied.
+    pub fn copied(&self) -> &BTreeMap<ShardId, Revision> {
+        self.changes.copied()
+    }
+
     /// How much of each old shard is copied, and how many revisions are missing. While a method
     /// runs, [`Progress::sources`] tells the same.
     pub fn sources(&self) -> Vec<ResizeSource> {

@@ -7,11 +7,15 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_client::sharding::placement::GrowthAdvice;
+use aspen_core::request::backup::GetRestoringGroups;
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
-    ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, NodeId, NodeReport, runtime,
+    ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, GroupRole, NodeId, NodeReport,
+    ResizeStatus, runtime,
 };
-use futures_util::future::join;
+use futures_util::future::{OptionFuture, join4};
+
+use crate::commands::resize::last as last_resize;
 
 /// How long to wait for the reports. Nodes of version 0.1.0 never give any.
 const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -24,6 +28,10 @@ pub(crate) struct ClusterSample {
     pub(crate) reports: Vec<NodeReport>,
     /// `None` if no node runs version 0.1.2 or later.
     pub(crate) upgrade: Option<UpgradeStatus>,
+    /// The resize that is under way, or the last one.
+    pub(crate) resize: Option<ResizeStatus>,
+    /// The groups that a restore keeps closed.
+    pub(crate) restoring: Vec<GroupId>,
 }
 
 impl ClusterSample {
@@ -31,9 +39,25 @@ impl ClusterSample {
         let status = client.status().await?;
         let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
-        let (reports, upgrade) = join(reports, upgrade).await;
+        let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
+        // Only the meta group's leader knows, and a cluster without one must not delay the sample.
+        let meta = status.groups.iter().find(|it| it.metrics.group == GroupId::META);
+        let is_led = meta.is_some_and(|meta| meta.metrics.role == GroupRole::Leader);
+        let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
+        let (reports, upgrade, restoring, resize) =
+            join4(reports, upgrade, restoring, resize).await;
+        let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
-        Ok(Self { status, reports, upgrade: upgrade.ok().and_then(Result::ok) })
+        let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
+        Ok(Self { status, reports, upgrade, resize, restoring })
+    }
+
+    /// Describes an unfinished restore.
+    pub(crate) fn restore(&self) -> Option<String> {
+        let closed = self.restoring.len();
+        (closed > 0).then(|| {
+            format!("a restore is running or was interrupted; shards that refuse writes: {closed}")
+        })
     }
 
     /// Returns the commit that a node was built from, if it is online and that is known.

@@ -1,8 +1,12 @@
 //! A shard as a participant in transactions over several shards.
 
+use std::collections::BTreeMap;
+
+use aspen_core::request::backup::GetConsistentRevisions;
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, LoadStep, Participant,
-    PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Reply, Validation, WriteError,
+    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, KeyRange,
+    KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict, ReadError,
+    ReadRequest, Reply, Revision, ShardId, Validation, WriteError,
 };
 use async_trait::async_trait;
 
@@ -40,6 +44,22 @@ impl Participant for ShardClient {
             ClientResponse::Parts(result) => result,
             _ => Err(wrong_answer()),
         }
+    }
+
+    async fn snapshot_of_store(
+        &self,
+        range: &KeyRange,
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
+        let request = GetConsistentRevisions { group: self.group.id, range: range.clone() };
+        let failure = match self.shared.request(&request).await {
+            Ok(Some(revisions)) => return Ok(Some(revisions.into_iter().collect())),
+            Err(error) if error.is_unsupported() => return Ok(None),
+            Ok(None) => "the number of shards is changing".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        // If the keys have moved, this tells the caller so.
+        self.read(ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable }).await?;
+        Err(ReadError::Unavailable(failure))
     }
 
     fn pins(&self) -> Option<&dyn Pins> {

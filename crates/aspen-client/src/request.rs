@@ -1,5 +1,7 @@
 //! Requests of the open set: routing and retries.
 
+use std::sync::Arc;
+
 use aspen_core::request::{
     BatchClass, EncodedRequest, EncodedResponse, Request, RequestError, decode_response,
 };
@@ -10,6 +12,7 @@ use crate::Client;
 use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
 use crate::deadline::Deadline;
 use crate::routes::Affinity;
+use crate::shared::Shared;
 
 /// How many attempt timeouts a request gets that waits for other nodes.
 const ALONE_TIMEOUTS: u32 = 3;
@@ -32,13 +35,22 @@ impl Client {
     /// # Errors
     /// See [`RequestError`]. Every request is safe to repeat.
     pub async fn request<R: Request>(&self, request: &R) -> Result<R::Response, RequestError> {
+        self.shared.request(request).await
+    }
+}
+
+impl Shared {
+    pub(crate) async fn request<R: Request>(
+        self: &Arc<Self>,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
         let (group, affinity) = match request.leader_of() {
             Some(group) => (group, Affinity::Leader),
             None => (GroupId::META, Affinity::Any),
         };
         let encoded = EncodedRequest::new(request)?;
-        let deadline = Deadline::after(self.shared.options.request_timeout());
-        let attempts = Attempts::new(&self.shared, group, affinity, deadline);
+        let deadline = Deadline::after(self.options.request_timeout());
+        let attempts = Attempts::new(self, group, affinity, deadline);
         let mut retries = Retries { attempts, unsupported: None, may_have_happened: false };
         let response = self.send_encoded(&mut retries, encoded).await;
         let is_uncertain = retries.may_have_happened && R::SPEC.rights > Rights::Read;
@@ -55,7 +67,7 @@ impl Client {
         while let Some(peer) = retries.attempts.next().await {
             let timeout = retries.attempts.timeout(request.len_bytes()) * timeouts;
             let timeout = timeout.min(retries.attempts.remaining());
-            match self.shared.channel.request(&peer, request.clone(), timeout).await {
+            match self.channel.request(&peer, request.clone(), timeout).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => retries.refused(&peer, error)?,
                 Err(error) => retries.call_failed(&peer, &error)?,

@@ -53,6 +53,18 @@ pub trait Participant: KeyValueStore {
         let _ = step;
         Err(InvalidRequest::new("this store cannot be loaded: write its keys").into())
     }
+
+    /// Has the store behind this shard take [`Shards::snapshot`] for a caller that may not lock.
+    /// Returns `None` if it cannot, as by default.
+    ///
+    /// # Errors
+    /// As every read.
+    async fn snapshot_of_store(
+        &self,
+        _range: &KeyRange,
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
+        Ok(None)
+    }
 }
 
 /// The result of a check of reads.

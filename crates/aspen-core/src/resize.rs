@@ -77,7 +77,7 @@ pub struct ResizeStatus {
     /// Each of the old shards; empty when the answering node does not copy.
     #[serde(with = "shards_bound")]
     pub sources: Vec<ResizeSource>,
-    /// What is in the way, in a sentence.
+    /// What is in the way, or why the resize cancelled itself, in a sentence.
     pub problem: Option<String>,
 }
 

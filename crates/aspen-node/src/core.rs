@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use aspen_client::Client;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
@@ -41,6 +42,8 @@ pub(crate) struct Core {
     pub(crate) source: Arc<dyn GroupSource>,
     /// For its metrics. Whoever has composed the node owns it.
     pub(crate) log: Weak<RedbLogStore>,
+    /// The node's own client, which holds this state in turn.
+    pub(crate) client: OnceLock<Weak<Client>>,
     pub(crate) started: Instant,
     pub(crate) directory: Directory,
     /// The registry as this node's replica of the meta group had it a moment ago.

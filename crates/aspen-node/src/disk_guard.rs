@@ -170,7 +170,12 @@ impl DiskGuard {
     /// Refuses a command that could store more while the disk is nearly full. Deletes, compaction
     /// and sessions go on: they are what frees space, and cost little.
     pub(crate) fn admit(&self, command: &Command) -> Result<(), WriteError> {
-        if self.level() < DiskLevel::Full || !stores(command) {
+        if stores(command) { self.require_room() } else { Ok(()) }
+    }
+
+    /// Fails while the disk is nearly full.
+    pub(crate) fn require_room(&self) -> Result<(), WriteError> {
+        if self.level() < DiskLevel::Full {
             return Ok(());
         }
         let percent = self.used_percent();

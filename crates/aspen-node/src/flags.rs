@@ -38,6 +38,8 @@ pub(crate) enum Command {
     Recover {
         /// Its data directory.
         dir: PathBuf,
+        /// The revision above which the shards continue.
+        above: Option<u64>,
         /// Whether to do it without a question.
         yes: bool,
     },
@@ -55,6 +57,7 @@ impl Flags {
             }
             Some(("recover", recover)) => Command::Recover {
                 dir: path(recover, "dir").unwrap_or_default(),
+                above: recover.get_one("above").copied(),
                 yes: recover.get_flag("yes"),
             },
             Some(("completions", given)) => {
@@ -94,6 +97,7 @@ pub(crate) fn program() -> Program {
         )
         .after_help("Exit codes: 0 recovered, 1 refused or failed, 3 not confirmed.")
         .arg(dir)
+        .arg(above_flag())
         .arg(
             Arg::new("yes")
                 .long("yes")
@@ -151,6 +155,14 @@ fn argument(setting: &Setting) -> Arg {
     }
 }
 
+fn above_flag() -> Arg {
+    Arg::new("above")
+        .long("above")
+        .value_name("REVISION")
+        .value_parser(clap::value_parser!(u64))
+        .help("Continue above this revision [default: 1,000,000,000 above the node's highest]")
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
@@ -191,7 +203,7 @@ mod tests {
             [(&["recover", "--dir", "/x"][..], false), (&["recover", "--yes", "--dir", "/x"], true)]
         {
             match parse(arguments).command {
-                Command::Recover { dir, yes } => {
+                Command::Recover { dir, yes, .. } => {
                     assert_eq!((dir, yes), (PathBuf::from("/x"), is_confirmed));
                 }
                 _ => panic!("another command"),

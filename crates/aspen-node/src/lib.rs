@@ -110,7 +110,7 @@ pub use error::StartError;
 #[cfg(not(madsim))]
 pub use node::Node;
 #[cfg(not(madsim))]
-pub use recovery::{GroupReport, Recovery, RecoveryError, RecoveryReport};
+pub use recovery::{FillReport, GroupReport, Recovery, RecoveryError, RecoveryReport};
 #[cfg(all(feature = "program", not(madsim)))]
 pub use telemetry::{flush_traces, start_logging};
 

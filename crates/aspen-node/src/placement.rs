@@ -16,8 +16,8 @@ use std::time::Duration;
 use aspen_core::runtime::Instant;
 use aspen_core::{GroupId, GroupMetrics, NodeId, Revision, ShardId};
 use aspen_sharding::placement::{
-    Liveness, NodeView, PlacementPolicy, PlacementView, Plan, ReplicationFactor, is_exempt,
-    placed_members,
+    Liveness, MoveRequest, NodeView, PlacementPolicy, PlacementView, Plan, ReplicationFactor,
+    is_exempt, placed_members,
 };
 use aspen_sharding::{SHARD_REPLICAS_MAX, ShardCount, ShardPlacement, Topology};
 
@@ -120,6 +120,24 @@ impl<'a> PlacementInput<'a> {
         topology: &Topology,
         leaders: &BTreeMap<GroupId, GroupMetrics>,
     ) -> Plan {
+        self.plan_with(topology, leaders, &self.registry.moves)
+    }
+
+    /// The same for the shards that a resize is filling, to which no move request refers.
+    pub(crate) fn plan_next(
+        &self,
+        next: &Topology,
+        leaders: &BTreeMap<GroupId, GroupMetrics>,
+    ) -> Plan {
+        self.plan_with(next, leaders, &BTreeMap::new())
+    }
+
+    fn plan_with(
+        &self,
+        topology: &Topology,
+        leaders: &BTreeMap<GroupId, GroupMetrics>,
+        requests: &BTreeMap<ShardId, MoveRequest>,
+    ) -> Plan {
         let should_vote = self.registry.voters();
         let known = topology.shards().iter().filter_map(|placement| {
             let metrics = leaders.get(&placement.group)?;
@@ -131,7 +149,7 @@ impl<'a> PlacementInput<'a> {
         };
         let empty = topology.shards().iter().filter(is_empty).map(|placement| placement.shard);
         let (voters, empty) = (&voters, &empty.collect());
-        let (nodes, policy, requests) = (&self.nodes, &self.policy, &self.registry.moves);
+        let (nodes, policy) = (&self.nodes, &self.policy);
         PlacementView { topology, nodes, voters, empty, requests, policy }.plan()
     }
 }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use aspen_core::runtime::worker_threads;
 use aspen_node::{Layers, NodeOptions, check_dir, flush_traces};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::flags::{Command, Flags, program};
 use crate::recover_command::recover;
@@ -26,12 +27,13 @@ pub(crate) fn run_program() -> ExitCode {
 }
 
 fn run(flags: Flags) -> Result<ExitCode, Failure> {
+    raise_open_files_limit();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(worker_threads()).enable_all().build()?;
     let code = runtime.block_on(async {
         match &flags.command {
             Command::Check { dir } => check(dir).await,
-            Command::Recover { dir, yes } => recover(dir, *yes).await,
+            Command::Recover { dir, above, yes } => recover(dir, *above, *yes).await,
             Command::PrintConfig => {
                 print!("{}", options(&flags)?.to_toml()?);
                 Ok(ExitCode::SUCCESS)
@@ -54,6 +56,13 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
     runtime.shutdown_background();
     flush_traces();
     code
+}
+
+/// Each shard keeps several files open, so the usual soft limit of 1,024 is soon reached.
+fn raise_open_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    // If this fails, the node works within the old limit and reports the files it cannot open.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
 fn options(flags: &Flags) -> Result<NodeOptions, Failure> {

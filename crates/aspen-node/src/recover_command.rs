@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use aspen_core::{NodeId, runtime};
-use aspen_node::{GroupReport, Recovery, RecoveryReport};
+use aspen_core::{GroupId, NodeId, Revision, runtime};
+use aspen_node::{FillReport, GroupReport, Recovery, RecoveryReport};
 
 use crate::program::Failure;
 
@@ -18,10 +18,18 @@ const NOT_CONFIRMED: u8 = 3;
 const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 /// Says what the node in a directory holds, asks unless that is confirmed, and recovers it.
-pub(crate) async fn recover(dir: &Path, is_confirmed: bool) -> Result<ExitCode, Failure> {
-    let recovery = Recovery::prepare(dir).await?;
+pub(crate) async fn recover(
+    dir: &Path,
+    above: Option<u64>,
+    is_confirmed: bool,
+) -> Result<ExitCode, Failure> {
+    let mut recovery = Recovery::prepare(dir).await?;
+    if let Some(Err(error)) = above.map(|above| recovery.set_above(Revision::new(above))) {
+        recovery.close().await;
+        return Err(format!("--above: {error}").into());
+    }
     let report = recovery.report();
-    say(&describe(report));
+    say(&describe(report, recovery.fill_report()));
     if !report.is_begun && !is_confirmed && !runtime::spawn_blocking(ask).await?? {
         recovery.close().await;
         say("Nothing was changed.");
@@ -54,7 +62,7 @@ fn ask() -> io::Result<bool> {
     Ok(answer.trim().eq_ignore_ascii_case("yes"))
 }
 
-fn describe(report: &RecoveryReport) -> String {
+fn describe(report: &RecoveryReport, fill: Option<FillReport>) -> String {
     let RecoveryReport { node, cluster, .. } = report;
     let mut text = format!("Node {node} of cluster {cluster} has of each group:\n\n");
     let row = |group: &str, cells: [&str; 4]| {
@@ -62,17 +70,35 @@ fn describe(report: &RecoveryReport) -> String {
         format!("{group:<10} {term:>6} {entry:>12}  {time:<20}  {leader}\n")
     };
     text += &row("group", ["term", "last entry", "last write", "last leader"]);
+    let outcome = match fill.as_ref().is_some_and(|fill| !fill.sources.is_empty()) {
+        true => "it is filled from older shards",
+        false => "its keys are lost, and it begins empty",
+    };
     for group in &report.groups {
         let name = group.group.to_string();
         let Some((term, index)) = group.last_log else {
-            let _ = writeln!(text, "{name:<10} nothing: its keys are lost, and it begins empty");
+            let _ = writeln!(text, "{name:<10} nothing: {outcome}");
             continue;
         };
         let (term, index) = (term.to_string(), index.to_string());
         let time = time_of(group.last_write_ms);
         text += &row(&name, [&term, &index, &time, &leader_of(group, report.node)]);
     }
-    text + "\n" + &consequences(report)
+    text + "\n" + &fill.as_ref().map_or_else(String::new, describe_fill) + &consequences(report)
+}
+
+fn describe_fill(fill: &FillReport) -> String {
+    let names = |groups: &[GroupId]| groups.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let mut text = format!("Missing or incomplete here: {}.\n", names(&fill.shards).join(", "));
+    if !fill.sources.is_empty() {
+        let sources = names(&fill.sources).join(", ");
+        let _ = writeln!(text, "Their keys are taken from before a resize, out of {sources}.");
+        text += "Writes and deletes of those keys since that resize are lost.\n";
+    }
+    if !fill.has_all_keys {
+        text += "Keys of which this node has no copy are lost.\n";
+    }
+    text + "\n"
 }
 
 fn consequences(report: &RecoveryReport) -> String {
@@ -90,6 +116,7 @@ fn consequences(report: &RecoveryReport) -> String {
          started, do that instead.\n\
          - If several nodes are left, look at each first: another may have shards that this one\n  \
          lacks, or more of a group: that with the later term has more, then the later entry.\n\
+         - Revisions jump forward, and the history is compacted.\n\
          - Old tickets stop working.\n",
         others.join(", ")
     )

@@ -4,12 +4,14 @@
 //! durable before the next:
 //!
 //! 1. `identity.json` names the new cluster and the stage `recovering`, in which no node starts.
-//! 2. In the log of each group follows a membership with this node as the only voter. In that of
-//!    the meta group, a transaction removes the other nodes and places every shard here; a shard of
+//! 2. In the log of each shard follows a membership with this node as the only voter. A shard of
 //!    which this node has no replica gets an empty one.
-//! 3. The log file is bound to the new cluster.
-//! 4. The files that name the old cluster's nodes go.
-//! 5. `identity.json` says that the node is a member of the new cluster.
+//! 3. Incomplete shards are filled from older generations, and the revisions of all shards jump.
+//! 4. The meta group gets the same membership, and a transaction that removes the other nodes,
+//!    places every shard here and forgets the older generations.
+//! 5. The log file is bound to the new cluster.
+//! 6. The files that name the old cluster's nodes go.
+//! 7. `identity.json` says that the node is a member of the new cluster.
 //!
 //! Every step may be repeated, so a recovery that was interrupted begins again at the second one.
 //! The next start finds ordinary logs: each group elects this node and applies its log to the end.
@@ -18,9 +20,12 @@
 //! name their cluster when they connect, and the secret of a ticket depends on it.
 
 mod error;
+mod fill;
+mod generations;
 mod new_registry;
-mod registry_copy;
+mod offline_shard;
 mod report;
+mod state_copy;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -29,16 +34,23 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::{ClusterId, Command, GroupId, NodeRecord, Transaction, runtime};
+use aspen_backup::REVISION_MARGIN;
+use aspen_core::{
+    ClusterId, Command, GroupId, InvalidRequest, LOAD_REVISION_MAX, NodeRecord, Revision,
+    Transaction, runtime,
+};
 use aspen_raft::ClosedReplica;
 use aspen_storage::{LogError, LogOptions, RedbLogStore};
 
 pub use error::RecoveryError;
-pub use report::{GroupReport, RecoveryReport};
+pub use report::{FillReport, GroupReport, RecoveryReport};
 
 use crate::StartError;
 use crate::check::check_owner;
 use crate::data_dir::{DataDir, Stage};
+use crate::registry;
+use generations::{Generations, groups};
+use offline_shard::OfflineShard;
 use survey::Survey;
 
 /// A stopped node that can be recovered. Its directory is locked as long as this exists.
@@ -53,6 +65,10 @@ pub struct Recovery {
     replicas: BTreeMap<GroupId, ClosedReplica>,
     /// The change of the registry.
     change: Transaction,
+    generations: Generations,
+    above: Option<Revision>,
+    /// The last revision of each present shard and source, once they are separated.
+    revisions: BTreeMap<GroupId, Revision>,
     report: RecoveryReport,
 }
 
@@ -61,6 +77,9 @@ pub struct Recovery {
 enum Step {
     Begin,
     Separate(GroupId),
+    ReadRevisions,
+    Fill,
+    Jump(GroupId),
     RebindLog,
     ForgetPeers,
     Finish,
@@ -83,8 +102,20 @@ impl Recovery {
         };
         let log = open_log(&dir).await?;
         match survey::survey(&dir, &log, left).await {
-            Ok(Survey { own, replicas, change, report }) => {
-                Ok(Self { dir, log, next, own, replicas, change, report })
+            Ok(Survey { own, replicas, change, generations, report }) => {
+                let (above, revisions) = (None, BTreeMap::new());
+                Ok(Self {
+                    dir,
+                    log,
+                    next,
+                    own,
+                    replicas,
+                    change,
+                    generations,
+                    above,
+                    revisions,
+                    report,
+                })
             }
             Err(error) => {
                 close(&log).await;
@@ -96,6 +127,26 @@ impl Recovery {
     /// What the node holds, and what is lost.
     pub fn report(&self) -> &RecoveryReport {
         &self.report
+    }
+
+    /// Returns the shards that the node does not hold completely; `None` if there are none.
+    pub fn fill_report(&self) -> Option<FillReport> {
+        let shards: Vec<GroupId> = self.generations.incomplete().collect();
+        let (sources, has_all_keys) =
+            (self.generations.sources(), self.generations.has_whole_source());
+        (!shards.is_empty()).then_some(FillReport { shards, sources, has_all_keys })
+    }
+
+    /// Continues the revisions above `revision`, or above the node's highest if that is higher. By
+    /// default they continue [`REVISION_MARGIN`] above the node's highest, as after a restore.
+    ///
+    /// # Errors
+    /// When `revision` is not below [`LOAD_REVISION_MAX`].
+    pub fn set_above(&mut self, revision: Revision) -> Result<(), InvalidRequest> {
+        let first = revision.get().saturating_add(1);
+        InvalidRequest::check_limit("LOAD_REVISION_MAX", LOAD_REVISION_MAX.get(), first)?;
+        self.above = Some(revision);
+        Ok(())
     }
 
     /// Makes the node the first one of a new cluster, and returns that cluster's id. This cannot be
@@ -116,9 +167,18 @@ impl Recovery {
     }
 
     fn steps(&self) -> Vec<Step> {
-        let groups = self.replicas.keys().copied().map(Step::Separate);
-        let end = [Step::RebindLog, Step::ForgetPeers, Step::Finish];
-        [Step::Begin].into_iter().chain(groups).chain(end).collect()
+        let shards = self.replicas.keys().copied().filter(|group| *group != GroupId::META);
+        let mut steps: Vec<Step> =
+            [Step::Begin].into_iter().chain(shards.map(Step::Separate)).collect();
+        steps.extend([Step::ReadRevisions, Step::Fill]);
+        steps.extend(groups(&self.generations.present).map(Step::Jump));
+        steps.extend([
+            Step::Separate(GroupId::META),
+            Step::RebindLog,
+            Step::ForgetPeers,
+            Step::Finish,
+        ]);
+        steps
     }
 
     async fn take(&mut self, step: Step) -> Result<(), StartError> {
@@ -127,6 +187,13 @@ impl Recovery {
             Step::Begin if self.report.is_begun => {}
             Step::Begin => self.dir.begin_recovery(self.next)?,
             Step::Separate(group) => self.separate(group).await?,
+            Step::ReadRevisions => self.read_revisions().await?,
+            Step::Fill => fill::fill(self.files(), &self.generations, &self.revisions).await?,
+            Step::Jump(group) => {
+                let shard = OfflineShard::open(self.files(), group, 1).await?;
+                shard.jump_to(self.first_revision()).await?;
+                shard.close().await?;
+            }
             Step::RebindLog => self.log.rebind(self.next, self.own.id).await?,
             Step::ForgetPeers => self.dir.forget_peers()?,
             Step::Finish => {
@@ -137,9 +204,36 @@ impl Recovery {
         Ok(())
     }
 
+    fn files(&self) -> (&DataDir, &RedbLogStore) {
+        (&self.dir, &self.log)
+    }
+
+    async fn read_revisions(&mut self) -> Result<(), StartError> {
+        let all: Vec<_> =
+            groups(&self.generations.present).chain(self.generations.sources()).collect();
+        for group in all {
+            let shard = OfflineShard::open(self.files(), group, 1).await?;
+            self.revisions.insert(group, shard.state.revision());
+            shard.close().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the revision at which every shard continues.
+    fn first_revision(&self) -> Revision {
+        let highest = self.revisions.values().copied().max().unwrap_or_default();
+        let default =
+            highest.get().saturating_add(REVISION_MARGIN).min(LOAD_REVISION_MAX.get() - 1);
+        self.above.unwrap_or(Revision::new(default)).max(highest).next()
+    }
+
     async fn separate(&self, group: GroupId) -> Result<(), StartError> {
         let commands = match group {
-            GroupId::META => vec![Command::Transaction(self.change.clone())],
+            GroupId::META => {
+                let mut change = self.change.clone();
+                change.success.push(registry::set_since(self.first_revision()));
+                vec![Command::Transaction(change)]
+            }
             _ => Vec::new(),
         };
         match self.replicas.get(&group) {

@@ -4,9 +4,12 @@
 //! keys into them and makes them the topology. The leader of each group opens it again when the
 //! resize that has closed it is over ([`open_shards`]).
 
+mod catch_up;
 mod coordinator;
 mod founding;
+mod next_groups;
 mod open_shards;
+mod past;
 mod record;
 mod requests;
 mod status;

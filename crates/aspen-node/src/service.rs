@@ -2,6 +2,7 @@
 
 mod admission;
 pub(crate) mod all_shards_sql;
+mod backup;
 mod closed_shard;
 mod connect_peer;
 mod control;

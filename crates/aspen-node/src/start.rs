@@ -6,7 +6,7 @@ mod discovery;
 mod ignored_settings;
 mod network;
 mod peer_files;
-mod storage;
+pub(crate) mod storage;
 mod ticket_file;
 
 use std::sync::Arc;

@@ -21,6 +21,8 @@ mod placement;
 mod positions;
 #[path = "compose/resizing.rs"]
 mod resizing;
+#[path = "compose/resizing_combined.rs"]
+mod resizing_combined;
 #[path = "compose/same_answers.rs"]
 mod same_answers;
 #[path = "compose/sharding.rs"]

@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use aspen_core::{
-    Command, GroupId, LogIndex, NodeId, NodeRecord, Proposal, ProposalBatch, Term, codec, runtime,
+    Command, GroupId, LogIndex, NodeId, NodeRecord, Proposal, ProposalBatch, Reply, Term, codec,
+    runtime,
 };
 use aspen_storage::state::apply::LogBatch;
 use aspen_storage::{AppliedState, GroupLog, StateMachine};
@@ -86,6 +87,32 @@ impl ClosedReplica {
         commands: Vec<Command>,
     ) -> BoxFuture<'_, Result<(), OpenError>> {
         Box::pin(async { self.append(own, commands).await.map_err(|error| self.failed(&error)) })
+    }
+
+    /// Appends `commands` to the log as one entry and applies it; returns their replies. The replica
+    /// must be [separated](Self::separate), and `state` its own, with the whole log applied.
+    ///
+    /// # Errors
+    /// As [`ClosedReplica::separate`], and those of `state`.
+    pub fn run<'a>(
+        &'a self,
+        state: &'a dyn StateMachine,
+        commands: Vec<Command>,
+    ) -> BoxFuture<'a, Result<Vec<Reply>, OpenError>> {
+        Box::pin(async { self.commit(state, commands).await.map_err(|error| self.failed(&error)) })
+    }
+
+    async fn commit(
+        &self,
+        state: &dyn StateMachine,
+        commands: Vec<Command>,
+    ) -> io::Result<Vec<Reply>> {
+        let Some(payload) = batch_of(commands)? else { return Ok(Vec::new()) };
+        let last = self.entries().get_log_state().await?.last_log_id;
+        let last = last.ok_or_else(|| io::Error::other("the replica is not separated"))?;
+        let entry = RaftEntry { log_id: LogId { index: last.index + 1, ..last }, payload };
+        self.log.append(vec![wire::to_record(&entry)?]).await?;
+        Ok(state.apply(vec![to_entry(entry)?]).await?.concat())
     }
 
     async fn read_status(&self) -> io::Result<ReplicaStatus> {

@@ -43,6 +43,7 @@ pub use snapshot::{
 pub use sqlite::{
     HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards, READERS_MAX, STATE_FORMAT,
     ShardedSql, SqliteStateMachine, StateOptions, StoredPosition, check_dir, stored_position,
+    stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -25,8 +25,8 @@ const HEAL_PATIENCE: Duration = Duration::from_secs(120);
 /// How long the members may take to become what operators wish.
 const MEMBERS_PATIENCE: Duration = Duration::from_secs(120);
 
-/// How long a change of the number of shards may take before operators give it up.
-const RESIZE_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a change of the number of shards may take to finish or to cancel itself.
+const RESIZE_PATIENCE: Duration = Duration::from_secs(120);
 
 /// The promise that this page checks.
 const LIVENESS: &str = "a repaired cluster serves again";
@@ -105,8 +105,7 @@ async fn restore_members(world: &World, revived: &mut Revived) -> Result<(), Vio
     insist(world, ControlRequest::ChangeMembership { voters: living(world) }, revived).await
 }
 
-/// Lets a change of the number of shards come to its end. Operators give one up that does not: some
-/// of the new shards may have lost the nodes that they began with.
+/// Resumes a resize and waits for its end. One that stays stuck fails the run.
 async fn finish_resize(world: &World, revived: &mut Revived) -> Result<(), Violation> {
     let begun = runtime::now();
     loop {
@@ -117,15 +116,14 @@ async fn finish_resize(world: &World, revived: &mut Revived) -> Result<(), Viola
             Ok(ControlResponse::Resize(status)) if !is_under_way(status.as_deref()) => {
                 return Ok(());
             }
-            _ if passed > 2 * RESIZE_PATIENCE => {
+            _ if passed > RESIZE_PATIENCE => {
                 let detail = format!("resize: {status:?}\n{}", world.cluster.describe());
                 return Err(Violation::new(LIVENESS, detail));
             }
-            _ if passed > RESIZE_PATIENCE => ResizeRequest::Cancel,
             _ => ResizeRequest::Resume,
         };
         trace::note("operator", format!("{request:?}: {status:?}"));
-        // Either is asked for again.
+        // It is asked for again.
         let _ = world.operator().control(ControlRequest::Resize(request)).await;
         sleep(Duration::from_millis(500)).await;
     }

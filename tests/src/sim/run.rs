@@ -248,6 +248,7 @@ fn context(cluster: &SimCluster, recorder: &Recorder, stop: &Stop, client: u64) 
         watch: Arc::new(reached.clone()),
         leases: Arc::new(reached.clone()),
         connection: reached,
+        history: Duration::from_millis(setup.raft.history_ms),
         recorder: recorder.clone(),
         random,
         stop: stop.clone(),

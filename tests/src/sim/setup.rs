@@ -88,6 +88,11 @@ impl Setup {
         !OF_ONE_SHARD.contains(&self.workload.as_str())
     }
 
+    /// Whether operators change the cluster throughout the run.
+    pub(crate) fn is_lifecycle(&self) -> bool {
+        self.workload == "lifecycle"
+    }
+
     /// Whether clients read by the leader's lease, and so rely on clocks that run alike.
     pub(crate) fn trusts_leases(&self) -> bool {
         matches!(self.workload.as_str(), "lease_register" | "mixed")

@@ -13,18 +13,20 @@ use crate::check::Violation;
 
 /// Several workloads at once.
 pub(super) struct Mixed {
+    name: &'static str,
     parts: Vec<Arc<dyn Workload>>,
 }
 
 impl Mixed {
-    pub(super) fn new(parts: Vec<Arc<dyn Workload>>) -> Self {
-        Self { parts }
+    pub(super) fn new(name: &'static str, parts: Vec<Arc<dyn Workload>>) -> Self {
+        Self { name, parts }
     }
 }
 
 /// The same client with its own random choices.
 fn part_of(context: &Context) -> Context {
     Context {
+        history: context.history,
         client: context.client,
         clients: context.clients,
         store: context.store.clone(),
@@ -41,7 +43,7 @@ fn part_of(context: &Context) -> Context {
 #[async_trait]
 impl Workload for Mixed {
     fn name(&self) -> &'static str {
-        "mixed"
+        self.name
     }
 
     async fn prepare(&self, context: &Context) -> Result<(), Violation> {

@@ -194,8 +194,6 @@ impl ShardedWatch {
     /// Whether a new watch tells some transfers; false when these took longer than history is kept
     /// (seed 836616821).
     async fn follows_transfers(&self, context: &Context) -> Result<bool, Violation> {
-        /// The shortest history of a simulated cluster.
-        const HISTORY_MIN: Duration = Duration::from_secs(2);
         let began = runtime::now();
         let (mut accounts, position) = loop {
             if let Some(found) = self.snapshot(context).await? {
@@ -218,7 +216,7 @@ impl ShardedWatch {
         while accounts != found {
             match stream.next().await {
                 Ok(update) => apply(&mut accounts, update)?,
-                Err(WatchError::Compacted { .. }) if began.elapsed() >= HISTORY_MIN => {
+                Err(WatchError::Compacted { .. }) if began.elapsed() >= context.history => {
                     return Ok(false);
                 }
                 Err(error) => {

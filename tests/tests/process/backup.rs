@@ -8,12 +8,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use aspen_backup::{BackupReader, FileBlock, Moment, StoreShards, back_up};
 use aspen_client::Client;
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, LoadEntry, Operation, ScanRequest, Value, WriteCommand,
+    Key, KeyRange, KeyValueStore, LoadEntry, LoadId, LoadStep, Operation, Participant, Revision,
+    ScanRequest, Value, WriteCommand,
 };
 use aspen_node::NodeBuilder;
 use aspen_tests::{ProcessCluster, program};
 use aspen_txn::{Database, TransactionError};
 use tokio::task::JoinHandle;
+
+use crate::shell::{self, eventually, output, with};
 
 /// How many accounts there are; each shard has some.
 const ACCOUNTS: u64 = 40;
@@ -163,4 +166,32 @@ async fn a_backup_that_spans_a_resize_keeps_ttls() {
     }
     assert!(matches!(found[..], [LoadEntry::Put { ttl_ms: Some(3_600_000), .. }]), "{found:?}");
     node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_read_only_ticket_backs_up_busy_shards_and_an_unfinished_restore_is_reported() {
+    let mut cluster = ProcessCluster::new(|_| vec!["--shards".to_owned(), "8".to_owned()]);
+    cluster.launch(1).await;
+    let (client, admin) = (cluster.client().await, cluster.ticket());
+    let reader = output(&mut shell::aspen(&admin, "ticket --rights read")).unwrap();
+    let writers = (0..16).map(|number| {
+        let client = client.clone();
+        tokio::spawn(async move { while client.set(account(number), money(1)).await.is_ok() {} })
+    });
+    let writers: Vec<_> = writers.collect();
+    let command = format!("backup {}", cluster.directory().join("backups").display());
+    for _ in 0..3 {
+        output(&mut shell::aspen(reader.trim(), &command)).unwrap();
+    }
+    writers.iter().for_each(JoinHandle::abort);
+
+    let (load, range) = (LoadId::new(1), KeyRange::prefix("other"));
+    let shard = client.shard_for_key(&account(0)).await.unwrap();
+    shard.load(LoadStep::Begin { load, range, revision: Revision::ZERO }).await.unwrap();
+    let status = || output(&mut shell::aspen(&admin, "cluster status --json"));
+    eventually(|| with(r#""restore_unfinished":true"#, status()?));
+    let findings = shell::aspen(&admin, "doctor").output().unwrap().stdout;
+    with("aspen restore --give-up", String::from_utf8(findings).unwrap()).unwrap();
+    output(&mut shell::aspen(&admin, "restore --give-up")).unwrap();
+    eventually(|| with(r#""restore_unfinished":false"#, status()?));
 }

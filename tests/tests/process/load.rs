@@ -36,10 +36,18 @@ pub(crate) struct Load {
 impl Load {
     /// Starts workloads by name. The seed determines the clients' choices, but not their timing.
     pub(crate) async fn start(cluster: &ProcessCluster, names: &[&str], seed: u64) -> Self {
+        let workloads = names.iter().map(|name| workload::named(name).unwrap()).collect();
+        Self::start_all(cluster, workloads, seed).await
+    }
+
+    pub(crate) async fn start_all(
+        cluster: &ProcessCluster,
+        workloads: Vec<Arc<dyn Workload>>,
+        seed: u64,
+    ) -> Self {
         let client = cluster.client().await;
         let store =
             Arc::new(CountingStore { client: client.clone(), acknowledged: AtomicU64::new(0) });
-        let workloads = names.iter().map(|name| workload::named(name).unwrap()).collect();
         let mut load = Self {
             client,
             store,
@@ -70,6 +78,7 @@ impl Load {
             store: self.store.clone(),
             watch: Arc::new(self.client.clone()),
             leases: Arc::new(self.client.clone()),
+            history: Duration::from_secs(300),
             recorder: self.recorder.clone(),
             random: self.random.fork(),
             stop: self.stop.clone(),

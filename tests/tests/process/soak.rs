@@ -29,8 +29,10 @@ async fn process_soak() {
     let mut newest = NODES;
     while Instant::now() < end {
         // A new load each time, so that a violation is reported soon after the fault that caused
-        // it.
-        let load = Load::start(&cluster, &["mixed"], random.next_u64()).await;
+        // it. Workloads expect to find none of their keys.
+        let seed = random.next_u64();
+        let mixed = aspen_tests::workload::mixed(&format!("{seed:x}-"));
+        let load = Load::start_all(&cluster, vec![mixed], seed).await;
         for _ in 0..5 {
             load.more_writes(WRITES_BETWEEN, &cluster).await;
             inject_fault(&mut cluster, &load, &random, &mut newest).await;

@@ -97,13 +97,27 @@ async fn process_a_node_can_be_downgraded_until_the_upgrade_is_finished() {
     assert!(finishes_at_ms(&cluster) > first_deadline_ms, "the delay restarts");
     wait_for_status(&cluster, |status| status["waiting_for"] == json!([]));
 
-    run(&cluster, "cluster upgrade finish").unwrap();
+    an_interrupted_finish_enables_nothing(&mut cluster).await;
+    eventually(|| run(&cluster, "cluster upgrade finish"));
     wait_for_status(&cluster, |it| it["finished"] == true && it["pending"] == json!([]));
     run(&cluster, "cluster replication 1").unwrap();
     load.more_writes(50, &cluster).await;
     load.finish(&cluster).await;
     released_clients_work(&cluster);
     old_nodes_are_refused(&mut cluster, &program).await;
+}
+
+/// One node cannot write `identity.json`, so the finish stops with only the others closed to older
+/// versions. Then all nodes are killed.
+async fn an_interrupted_finish_enables_nothing(cluster: &mut ProcessCluster) {
+    let obstacle = cluster.node_directory(2).join("identity.json.new");
+    std::fs::create_dir(&obstacle).unwrap();
+    assert_refused(cluster, "cluster upgrade finish", "node 2: cannot write identity.json");
+    cluster.ids().into_iter().for_each(|id| cluster.kill(id));
+    std::fs::remove_dir(obstacle).unwrap();
+    cluster.ids().into_iter().for_each(|id| cluster.restart(id));
+    cluster.wait_converged().await;
+    wait_for_status(cluster, |it| it["finished"] == false && it["enabled"] == json!([]));
 }
 
 fn released_clients_work(cluster: &ProcessCluster) {

@@ -131,7 +131,7 @@ impl<'a> Follower<'a> {
         options: &'a FollowOptions,
         status: &'a mut FollowStatus,
     ) -> Result<Self, BackupError> {
-        prune::discard_unfinished(directory)?;
+        prune::discard_unfinished(directory, options.origin)?;
         let resumed = Recorder::resume(directory, store, options.origin).await?;
         // Shards of another number have no changes of those that were recorded.
         let has_same_shards = |recorder: &Recorder| {
@@ -268,7 +268,7 @@ impl<'a> Follower<'a> {
     /// Begins a new chain, because changes were missed.
     async fn begin_again(&mut self) -> Result<(), BackupError> {
         self.base = None;
-        prune::discard_unfinished(self.directory)?;
+        prune::discard_unfinished(self.directory, self.options.origin)?;
         let (mut recorder, changes, base) =
             new_chain(self.store, self.directory, self.options).await?;
         recorder.recorded_bytes = self.recorder.recorded_bytes;

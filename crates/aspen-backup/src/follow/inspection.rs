@@ -50,6 +50,12 @@ pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
     Ok(Inspection { spans_ms: merged(spans), problems: problems.into_iter().collect() })
 }
 
+/// Returns the last moment that a continuous backup has reported as restorable, in Unix
+/// milliseconds; `None` if it has reported none. It reads one small file, and blocks while it does.
+pub fn last_recorded_ms(directory: &Path) -> Option<u64> {
+    super::metrics::last_time_ms(&super::directory::FollowDirectory::new(directory))
+}
+
 fn merged(mut spans: Vec<RangeInclusive<u64>>) -> Vec<RangeInclusive<u64>> {
     spans.sort_by_key(|span| *span.start());
     let mut merged: Vec<RangeInclusive<u64>> = Vec::new();

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, LoadEntry, ShardId, runtime};
+use aspen_core::{
+    InvalidRequest, KeyValueStore, LoadEntry, Projection, ScanRequest, ShardId, runtime,
+};
 
 use super::catalog::Catalog;
 use super::directory::BaseFile;
@@ -151,15 +153,19 @@ pub async fn restore_past(
     let reader = state.base.open()?;
     let revision = options.revision(&state.revisions)?;
     let load = options.load_id(&state.base.header, &state.revisions);
-    let before = progress.keys();
     let mut loader = Loader::begin(store, load, &options.range, revision, progress).await?;
     load_blocks(&mut loader, reader, &options.range, progress).await?;
     loader.settle().await?;
     for (path, len_bytes) in &state.segments {
         load_changes(&mut loader, path, *len_bytes, state, options).await?;
     }
+    loader.flush().await?;
+    // Changes overwrite and delete keys, so only the store knows how many there are.
+    let range = ScanRequest::new(options.range.clone());
+    let keys =
+        store.whole.scan(ScanRequest { projection: Projection::CountOnly, ..range }).await?.count;
     let is_continued = loader.end().await?;
-    Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
+    Ok(RestoreSummary { keys, revision, is_continued })
 }
 
 async fn load_changes(

@@ -3,6 +3,7 @@
 use super::PastMoment;
 use super::catalog::{Catalog, first_segment};
 use super::directory::{FollowDirectory, remove};
+use super::segment::StoreIdentity;
 use crate::BackupError;
 
 /// Removes what is needed only for moments before `oldest_ms`, in Unix milliseconds: the newest
@@ -32,11 +33,16 @@ pub(crate) fn prune(directory: &FollowDirectory, oldest_ms: u64) -> Result<(), B
 }
 
 /// Removes the newest chain if its base was never finished. Nothing can be restored from it, and
-/// it would later look like a chain whose base was lost.
-pub(crate) fn discard_unfinished(directory: &FollowDirectory) -> Result<(), BackupError> {
+/// it would later look like a chain whose base was lost. Files of another store stay.
+pub(crate) fn discard_unfinished(
+    directory: &FollowDirectory,
+    origin: StoreIdentity,
+) -> Result<(), BackupError> {
     let catalog = Catalog::open(directory.path(), &PastMoment::Latest)?;
     let (bases, segments) = (&catalog.bases, &catalog.segments.usable);
-    let Some(newest) = segments.last() else { return Ok(()) };
+    let Some(newest) = segments.last().filter(|it| it.header.origin == origin) else {
+        return Ok(());
+    };
     let first = segments.iter().rposition(|it| it.header.chain != newest.header.chain);
     let first = first.map_or(0, |before| before + 1);
     let has_base = bases.usable.iter().any(|base| first_segment(segments, base) >= Some(first));

@@ -48,6 +48,8 @@ pub(super) fn is_passing(error: &BackupError) -> bool {
     };
     match error {
         BackupError::Write(error) if is_lost_reply(error) => true,
+        // The copy has used up the space, and only giving it up frees that.
+        BackupError::Write(WriteError { failure: WriteFailure::DiskFull(_), .. }) => false,
         error => {
             matches!(error.kind(), ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable)
         }

@@ -45,4 +45,8 @@ pub(crate) struct DoctorArgs {
     /// the directory may still be empty.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
+    /// Check that `aspen backup --follow` is recording into this directory, instead of examining
+    /// the cluster.
+    #[arg(long, value_name = "DIR", conflicts_with = "dir")]
+    pub(crate) backup: Option<PathBuf>,
 }

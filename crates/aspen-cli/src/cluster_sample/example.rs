@@ -40,7 +40,13 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         }],
         ..NodeReport::default()
     };
-    ClusterSample { status, reports: NODES.map(report).into(), upgrade: None }
+    ClusterSample {
+        status,
+        reports: NODES.map(report).into(),
+        upgrade: None,
+        resize: None,
+        restoring: Vec::new(),
+    }
 }
 
 pub(crate) fn latencies(count: u64, each_ms: u64) -> LatencyCounts {

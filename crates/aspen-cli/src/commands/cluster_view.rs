@@ -31,6 +31,8 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         json["growth"] =
             json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
         json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
+        json["resize"] = json!(sample.resize.as_ref().map(resize::json));
+        json["restore_unfinished"] = json!(!sample.restoring.is_empty());
         return output.json(&json);
     }
     output.line(format!("cluster {}", status.cluster))?;
@@ -42,6 +44,8 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     shards::table(status, output)?;
     output.table(GROUP_COLUMNS, status.groups.iter().map(|group| group_row(&group.metrics)))?;
     placement::lines(status, output)?;
+    sample.resize.iter().try_for_each(|it| resize::under_way(it, output))?;
+    sample.restore().iter().try_for_each(|it| output.line(format!("restore: {it}")))?;
     if let Some(unfinished) = sample.upgrade.as_ref().filter(|it| !it.is_finished()) {
         output.line(format!("upgrade: {}", upgrade::summary(unfinished)))?;
     }

@@ -1,5 +1,6 @@
 //! The command `aspen doctor`.
 
+mod backup;
 mod cluster;
 mod directory;
 mod finding;
@@ -28,6 +29,11 @@ pub(super) async fn run(
     args: DoctorArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    if let Some(dir) = args.backup {
+        let failed = CliError::io(format!("cannot examine {}", dir.display()));
+        let finding = runtime::spawn_blocking(move || backup::examine(&dir)).await;
+        return report(Vec::from_iter(finding.flatten().map_err(failed)?), output);
+    }
     let Some(dir) = args.dir else {
         return with_client(global, async |client| examine_cluster(&client, output).await).await;
     };

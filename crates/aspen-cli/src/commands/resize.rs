@@ -30,7 +30,7 @@ const UNANSWERED_MAX: Duration = Duration::from_secs(60);
 const LAST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The last change of the number of shards, if there was one and the cluster says so.
-pub(super) async fn last(client: &Client) -> Option<ResizeStatus> {
+pub(crate) async fn last(client: &Client) -> Option<ResizeStatus> {
     let asking = runtime::timeout(LAST_TIMEOUT, ask(client, ResizeRequest::Status)).await;
     asking.ok()?.ok()?
 }
@@ -132,7 +132,8 @@ async fn wait(
     display.clear();
     match status.phase {
         ResizePhase::Cancelled => {
-            let detail = format!("cancelled: the store still has {} shards", status.from);
+            let reason = status.problem.map_or_else(String::new, |it| format!("; {it}"));
+            let detail = format!("cancelled: the store still has {} shards{reason}", status.from);
             Err(CliError::Failed(detail))
         }
         _ => Ok(status),

@@ -57,6 +57,15 @@ fn replication_requests_are_pinned() {
 }
 
 #[test]
+fn backup_requests_are_pinned() {
+    let (group, range) = (GroupId::from_raw(1), crate::KeyRange::all());
+    let revisions = Some(vec![(crate::ShardId::new(2), crate::Revision::new(9))]);
+    let request = super::backup::GetConsistentRevisions { group, range };
+    pin(&request, &[7, 3, 1, 0, 0], &revisions, &[1, 1, 2, 9]);
+    pin(&super::backup::GetRestoringGroups, &[8, 0], &vec![group], &[1, 1]);
+}
+
+#[test]
 fn errors_are_pinned_and_unknown_causes_decode() {
     let error = RequestError::not_enabled("m").maybe_applied();
     assert_eq!(codec::encode(&error).unwrap(), &b"\x05\x02\x01\x00\x01m"[..]);

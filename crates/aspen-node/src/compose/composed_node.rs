@@ -30,7 +30,7 @@ pub struct ComposedNode {
     core: Arc<Core>,
     service: Arc<Service>,
     running: Arc<Running>,
-    client: Client,
+    client: Arc<Client>,
     /// The host asks it for as long as the node exists.
     _lease_homes: Arc<ShardLeaseHomes>,
     /// The service asks it for as long as the node exists.
@@ -47,6 +47,8 @@ impl ComposedNode {
         core.host.set_lease_homes(Arc::downgrade(&lease_homes) as Weak<dyn LeaseHomes>);
         let all_shards_sql = AllShardsSql::new(client.clone());
         service.set_all_shards(Arc::downgrade(&all_shards_sql));
+        let client = Arc::new(client);
+        core.client.get_or_init(|| Arc::downgrade(&client));
         Self {
             core,
             service,
@@ -96,12 +98,12 @@ impl ComposedNode {
     /// The cluster's store, used in process: what this node leads is served without the network,
     /// and the rest through the node's own connections.
     pub fn store(&self) -> Arc<dyn KeyValueStore> {
-        Arc::new(self.client.clone())
+        self.client.clone()
     }
 
     /// The same as a client, which can also change the cluster.
     pub fn client(&self) -> Client {
-        self.client.clone()
+        Client::clone(&self.client)
     }
 
     /// A ticket that names every node now known, with a grant of `rights` that does not expire.
@@ -128,8 +130,8 @@ impl ComposedNode {
     pub fn start_tasks(&self, sink: Option<Arc<dyn PeerSink>>) {
         self.running.tasks.start_disk_guard(&self.core, self.disk_check_every);
         self.running.tasks.start_membership(&self.core, sink);
-        self.running.tasks.start_transaction_resolver(&self.core, self.client.clone());
-        self.running.tasks.start_resizes(&self.core, self.client.clone());
+        self.running.tasks.start_transaction_resolver(&self.core, self.client());
+        self.running.tasks.start_resizes(&self.core, self.client());
     }
 
     /// Whether every group that this node is to hold is here, has a leader and has this node as a

@@ -125,6 +125,7 @@ impl OpenNode {
             meta: self.meta,
             source: self.source,
             log: Arc::downgrade(&self.log),
+            client: std::sync::OnceLock::new(),
             started: runtime::now(),
             registry: RwLock::default(),
             directory: Directory::new(entry.nodes),

@@ -295,7 +295,7 @@ fn a_setting_outside_of_config_has_layers_and_a_builder_method_and_is_never_drop
     let layers = layers.unwrap().texts("flag", [("id", "3")]).unwrap();
     let options = layers.clone().build_options().unwrap();
     assert_eq!(options, crate::NodeBuilder::new(3, "").upgrade_finish_after_ms(5).options);
-    assert!(options.to_toml().unwrap().ends_with("upgrade_finish_after_ms = 5\n"));
+    assert!(options.to_toml().unwrap().contains("\nupgrade_finish_after_ms = 5\n"));
     assert!(layers.build().unwrap_err().to_string().contains("build_options"));
     let bad = Layers::new().texts("flag", [("upgrade_finish_after_ms", "-1")]).unwrap_err();
     assert!(bad.to_string().contains("`upgrade_finish_after_ms`"), "{bad}");

@@ -6,7 +6,6 @@ use aspen_sharding::{ShardCount, ShardPlacement, Topology};
 use super::RecoveryError;
 use crate::placement::replication;
 use crate::registry::{self, Registry};
-use crate::resize::ResizeRecord;
 
 /// The topology with every shard on this node alone.
 pub(super) fn new_topology(registry: &Registry, own: NodeId) -> Result<Topology, RecoveryError> {
@@ -39,6 +38,8 @@ pub(super) fn registry_change(
     operations.extend(old.moves.keys().map(|shard| registry::set_move_request(*shard, None)));
     operations.push(registry::set_replication(replication(old)));
     operations.extend(end_resize(old)?);
+    // Their history ends with the jump of the revisions.
+    operations.extend(old.past.keys().map(|epoch| registry::set_past(*epoch, None)));
     let placed = registry::set_topology(topology);
     operations.push(placed.map_err(|error| RecoveryError::Registry {
         detail: format!("cannot be written: {error}"),
@@ -46,14 +47,13 @@ pub(super) fn registry_change(
     Ok(Transaction { success: operations, ..Transaction::default() })
 }
 
-/// Gives up a change of the number of shards, whose new groups other nodes may have led.
+/// Gives up a resize that has not switched, whose new groups other nodes may have led.
 fn end_resize(old: &Registry) -> Result<Vec<Operation>, RecoveryError> {
-    let Some(resize) = old.resize.as_ref().filter(|resize| resize.is_under_way()) else {
-        return Ok(Vec::new());
-    };
-    // Marks with a lower number are void, so that shards that are closed open again.
-    let number = resize.number + 1;
-    let ended = ResizeRecord { number, phase: ResizePhase::Cancelled, ..resize.clone() };
+    let Some(mut ended) = old.resize.clone() else { return Ok(Vec::new()) };
+    if ended.is_under_way() {
+        (ended.number, ended.phase) = (ended.number + 1, ResizePhase::Cancelled);
+        ended.reason = Some("the cluster was recovered".to_owned());
+    }
     let next = registry::set_next_topology(None).map_err(|error| RecoveryError::Registry {
         detail: format!("cannot be written: {error}"),
     })?;

@@ -34,3 +34,16 @@ pub struct GroupReport {
     /// Whether the cluster had moved the replica to other nodes, so that it may be old.
     pub was_moved: bool,
 }
+
+/// The shards of which a node has only a part or nothing, and where their keys come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FillReport {
+    /// The incomplete shards.
+    pub shards: Vec<GroupId>,
+    /// The complete shards from before a resize that they are filled from. These lack all changes
+    /// since that resize.
+    pub sources: Vec<GroupId>,
+    /// Whether the sources cover every key. Otherwise keys may be lost.
+    pub has_all_keys: bool,
+}

@@ -6,9 +6,11 @@ use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Transaction, runtime};
 use aspen_raft::{ClosedReplica, ReplicaStatus};
 use aspen_storage::RedbLogStore;
 use aspen_storage::state::{StoredPosition, stored_position};
+use futures_util::future::FutureExt;
 
+use super::generations::{Generations, catch_up_with_switch};
 use super::new_registry::{new_topology, registry_change};
-use super::registry_copy::read_registry;
+use super::state_copy::with_copy;
 use super::{GroupReport, RecoveryError, RecoveryReport};
 use crate::StartError;
 use crate::check::held_groups;
@@ -20,6 +22,7 @@ pub(super) struct Survey {
     pub(super) own: NodeRecord,
     pub(super) replicas: BTreeMap<GroupId, ClosedReplica>,
     pub(super) change: Transaction,
+    pub(super) generations: Generations,
     pub(super) report: RecoveryReport,
 }
 
@@ -31,7 +34,9 @@ pub(super) async fn survey(
 ) -> Result<Survey, RecoveryError> {
     let node = dir.identity().node;
     let held = held_groups(dir, log);
-    let registry = read_registry(dir, log).await?;
+    let mut registry =
+        with_copy(dir, log, GroupId::META, |it| Registry::of_state(it).boxed()).await?;
+    catch_up_with_switch((dir, log), &mut registry, &held).await?;
     let own = registry.nodes.get(&node).or_else(|| registry.removed.get(&node)).cloned();
     let own = own.ok_or_else(|| RecoveryError::Registry {
         detail: "does not name the node itself yet".to_owned(),
@@ -53,8 +58,11 @@ pub(super) async fn survey(
         return Err(RecoveryError::NotNeeded { node });
     }
     let other_nodes = registry.nodes.keys().copied().filter(|other| *other != node).collect();
+    let change = registry_change(&registry, &own, &topology)?;
+    let held = groups.iter().filter(|it| it.last_log.is_some()).map(|it| it.group).collect();
+    let generations = Generations::find((dir, log), &registry, topology.into(), &held).await?;
     let report = RecoveryReport { node, cluster, is_begun, other_nodes, groups };
-    Ok(Survey { change: registry_change(&registry, &own, &topology)?, own, replicas, report })
+    Ok(Survey { own, replicas, change, generations, report })
 }
 
 async fn closed_replica(
@@ -88,7 +96,6 @@ fn report_on(
 
 /// Whether a shard is on other nodes only.
 fn was_moved(registry: &Registry, group: GroupId, node: NodeId) -> bool {
-    let placements = registry.topology.iter().flat_map(|topology| topology.shards());
-    let mut placed = placements.filter(|placement| placement.group == group);
+    let mut placed = registry.placements().filter(|placement| placement.group == group);
     placed.any(|placement| !placement.replicas.contains(&node))
 }

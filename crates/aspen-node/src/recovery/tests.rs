@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod after_resize;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -65,7 +67,10 @@ async fn try_prepare(dir: &Path) -> Result<Recovery, RecoveryError> {
     let free = async {
         loop {
             match Recovery::prepare(dir).await {
-                Err(RecoveryError::Files(_)) => runtime::sleep(Duration::from_millis(20)).await,
+                Err(RecoveryError::Files(error)) => {
+                    eprintln!("{error}");
+                    runtime::sleep(Duration::from_millis(20)).await;
+                }
                 decided => return decided,
             }
         }
@@ -81,7 +86,8 @@ async fn serves_everything(node: &Node) {
     node.wait_until_serving(TIMEOUT).await.unwrap();
     for number in 0..KEYS {
         assert!(node.store().get(key(number)).await.unwrap().is_some(), "key {number}");
-        node.store().set(key(number), Value::default()).await.unwrap();
+        let written = node.store().set(key(number), Value::default()).await.unwrap();
+        assert!(written.revision.get() > aspen_backup::REVISION_MARGIN);
     }
     let nodes = node.status().await.unwrap().nodes;
     let ids: Vec<NodeId> = nodes.iter().map(|node| node.record.id).collect();

@@ -68,6 +68,11 @@ impl Registry {
         self.topologies().flat_map(|topology| topology.shards())
     }
 
+    /// The places of the present shards, and of those that a resize is filling.
+    pub(crate) fn live_placements(&self) -> impl Iterator<Item = &ShardPlacement> {
+        self.topology.iter().chain(&self.next_topology).flat_map(|topology| topology.shards())
+    }
+
     fn topologies(&self) -> impl Iterator<Item = &Arc<Topology>> {
         let past = self.past.values().map(|(_, topology)| topology);
         self.topology.iter().chain(&self.next_topology).chain(past)

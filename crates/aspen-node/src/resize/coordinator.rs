@@ -5,37 +5,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_backup::{BackupError, StoreShards, Transfer, TransferStart};
-use aspen_client::Client;
+use aspen_client::{Client, ShardClient};
 use aspen_core::runtime::Backoff;
 use aspen_core::{
-    Consistency, KeyValueStore, NodeId, Operation, ReadRequest, ResizePhase, Revision, ShardId,
-    ShardMap, Term, runtime,
+    Consistency, KeyValueStore, NodeId, Operation, ReadRequest, Rejection, ResizePhase, Revision,
+    ShardId, ShardMap, Term, WriteFailure, runtime,
 };
-use aspen_sharding::ShardCount;
+use aspen_sharding::{ShardCount, ShardedStore, Topology};
 use futures_util::future::try_join_all;
-use parking_lot::Mutex;
 
-use super::requests::next_shards;
-use super::{ResizeRecord, founding, switch};
+use super::past::PastShardsAge;
+use super::requests::{cancellation, next_shards};
+use super::{ResizeRecord, catch_up, founding, next_groups, switch};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
 
+/// A revision of each old shard.
+pub(super) type Revisions = BTreeMap<ShardId, Revision>;
+
 /// How often to look whether there is something to do.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// How long to wait after a failure, in milliseconds; twice as long after each. The old shards are
 /// open meanwhile. More often would keep the registry from coming to rest, for which changes of
 /// nodes wait.
 const PAUSE_AFTER_FAILURE_MS: (u64, u64) = (1_000, 15_000);
 
-/// How long the new groups may take to get their members. Then others take the place of nodes that
-/// do not answer, or an operator is told.
-const FOUNDING_TAKES: Duration = Duration::from_secs(10);
+/// How many attempts may fail before the resize is cancelled. With the pauses, that takes minutes.
+const FAILURES_MAX: u32 = 30;
 
-/// How many revisions may be missing when the old shards are closed: what is copied in some ten
-/// milliseconds. Fewer close them for a shorter time; more come to that sooner while much is
-/// written.
-const LAG_REVISIONS_MAX: u64 = 2_000;
+/// The same for attempts that closed the old shards, each of which blocks the store.
+const FAILED_SWITCHES_MAX: u32 = 5;
 
 /// Why a coordinator stops.
 #[derive(Debug, thiserror::Error)]
@@ -50,47 +50,96 @@ pub(super) enum Interrupted {
     /// lost that were to hold the new shards.
     #[error("{0}")]
     NeedsNewGroups(String),
+    /// Another attempt cannot help, so the resize is cancelled.
+    #[error("{0}")]
+    Impossible(String),
 }
 
 impl From<BackupError> for Interrupted {
     fn from(error: BackupError) -> Self {
-        match error.is_compacted() {
-            true => Self::NeedsNewGroups(error.to_string()),
-            false => Self::Failed(error.to_string()),
+        match &error {
+            _ if error.is_compacted() => Self::NeedsNewGroups(error.to_string()),
+            BackupError::Write(write) if exceeds_limit(&write.failure) => {
+                Self::Impossible(format!("a new shard cannot hold its keys: {}", write.failure))
+            }
+            _ => Self::Failed(error.to_string()),
         }
     }
+}
+
+fn exceeds_limit(failure: &WriteFailure) -> bool {
+    matches!(
+        failure,
+        WriteFailure::DiskFull(_)
+            | WriteFailure::Rejected(
+                Rejection::TooManyLeaseKeys { .. } | Rejection::TooManyLeases { .. }
+            )
+    )
 }
 
 /// Carries out resizes while this node leads the meta group, until it is dropped.
 pub(crate) async fn coordinate(core: Arc<Core>, client: Client) {
-    let (mut was_busy, mut pauses) = (false, pauses_after_failures());
+    let (mut failures, mut past) = (None::<Failures>, PastShardsAge::default());
     loop {
         runtime::sleep(LOOK_EVERY).await;
+        past.observe(&core.registry(), runtime::now());
         if !core.leads_meta() {
-            if std::mem::take(&mut was_busy) {
+            if failures.take().is_some() {
                 core.resize.reset();
             }
             continue;
         }
-        switch::forget_past(&core).await;
-        if !core.registry().resize.as_ref().is_some_and(ResizeRecord::is_under_way) {
+        past.forget_expired(&core).await;
+        let registry = core.registry();
+        let Some(resize) = registry.resize.as_ref().filter(|it| it.is_under_way()) else {
             continue;
-        }
-        was_busy = true;
-        match Coordinator::run(&core, &client).await {
-            Ok(()) | Err(Interrupted::Superseded) => pauses = pauses_after_failures(),
+        };
+        failures.take_if(|failures| failures.begun_ms != resize.begun_ms);
+        let failures = failures.get_or_insert_with(|| Failures::new(resize));
+        match Coordinator::run(&core, &client, failures).await {
+            Ok(()) | Err(Interrupted::Superseded) => {}
+            Err(Interrupted::Impossible(reason)) => tracing::warn!(reason, "resize cancelled"),
             Err(Interrupted::Failed(problem) | Interrupted::NeedsNewGroups(problem)) => {
                 tracing::warn!(problem, "the number of shards is not changed yet");
                 core.resize.set_problem(Some(problem));
-                runtime::sleep(pauses.pause()).await;
+                // Shards that are still closed reopen with the next attempt.
+                let resize = core.current_registry().await.resize.clone();
+                if resize.is_none_or(|it| it.phase != ResizePhase::Switching) {
+                    runtime::sleep(failures.pauses.pause()).await;
+                }
             }
         }
     }
 }
 
-fn pauses_after_failures() -> Backoff {
-    let (first, last) = PAUSE_AFTER_FAILURE_MS;
-    Backoff::new(first, last)
+/// The failed attempts of this node at one resize.
+struct Failures {
+    /// Identifies the resize.
+    begun_ms: u64,
+    attempts: u32,
+    switches: u32,
+    pauses: Backoff,
+}
+
+impl Failures {
+    fn new(resize: &ResizeRecord) -> Self {
+        let (first, last) = PAUSE_AFTER_FAILURE_MS;
+        let pauses = Backoff::new(first, last);
+        Self { begun_ms: resize.begun_ms, attempts: 0, switches: 0, pauses }
+    }
+
+    /// Counts an attempt, and makes its failure final if there have been too many.
+    fn count(&mut self, interrupted: Interrupted) -> Interrupted {
+        let (Interrupted::Failed(problem) | Interrupted::NeedsNewGroups(problem)) = &interrupted
+        else {
+            return interrupted;
+        };
+        self.attempts += 1;
+        if self.attempts < FAILURES_MAX && self.switches < FAILED_SWITCHES_MAX {
+            return interrupted;
+        }
+        Interrupted::Impossible(format!("{} attempts failed, the last: {problem}", self.attempts))
+    }
 }
 
 /// A coordinator in charge of a resize.
@@ -105,19 +154,36 @@ pub(super) struct Coordinator<'a> {
 
 impl<'a> Coordinator<'a> {
     /// Takes charge and goes on until the new shards have taken over.
-    async fn run(core: &'a Core, client: &'a Client) -> Result<(), Interrupted> {
+    async fn run(
+        core: &'a Core,
+        client: &'a Client,
+        failures: &mut Failures,
+    ) -> Result<(), Interrupted> {
         let term = core.meta.metrics().term;
         let mut coordinator = Self { core, client, term, number: 0 };
         coordinator.take_charge().await?;
-        let done = async {
+        let working = async {
             coordinator.prepare().await?;
-            coordinator.hand_over().await
+            tokio::select! {
+                biased;
+                done = coordinator.hand_over(&mut failures.switches) => done,
+                stuck = next_groups::supervise(&coordinator) => Err(stuck),
+            }
         };
-        let done = done.await;
-        if matches!(done, Err(Interrupted::NeedsNewGroups(_))) {
-            coordinator.begin_again().await?;
+        let Err(interrupted) = working.await else { return Ok(()) };
+        let interrupted = failures.count(interrupted);
+        match &interrupted {
+            Interrupted::Superseded => {}
+            Interrupted::Failed(_) => coordinator.open_again().await?,
+            Interrupted::NeedsNewGroups(_) => coordinator.begin_again().await?,
+            Interrupted::Impossible(reason) => {
+                let reason = || Some(reason.clone());
+                coordinator
+                    .update(|_, it| Ok(vec![cancellation(it, reason()).map_err(failed)?]))
+                    .await?;
+            }
         }
-        done
+        Err(interrupted)
     }
 
     /// Goes back to the beginning, with new groups: those that are there hold keys of whose
@@ -126,11 +192,16 @@ impl<'a> Coordinator<'a> {
         let answers = |node| self.answers(node);
         self.update(|registry, resize| {
             let count = ShardCount::new(resize.to).map_err(failed)?;
+            // Shards that were closed for the switch open again.
+            resize.number += 1;
             resize.generation = resize.generation.saturating_add(1);
             resize.phase = ResizePhase::Preparing;
             resize.after = Vec::new();
             let next = next_shards(registry, count, resize.generation, &answers);
-            Ok(vec![next.map_err(failed)?])
+            Ok(match next {
+                Ok(next) => vec![next],
+                Err(error) => vec![cancellation(resize, Some(error.to_string())).map_err(failed)?],
+            })
         })
         .await
     }
@@ -152,7 +223,7 @@ impl<'a> Coordinator<'a> {
         Ok(())
     }
 
-    fn answers(&self, node: NodeId) -> bool {
+    pub(super) fn answers(&self, node: NodeId) -> bool {
         node == self.core.node || self.core.links.peer_online(node)
     }
 
@@ -193,7 +264,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// The newest registry, if this coordinator is in charge by it.
-    async fn registry(&self) -> Result<(Arc<Registry>, ResizeRecord), Interrupted> {
+    pub(super) async fn registry(&self) -> Result<(Arc<Registry>, ResizeRecord), Interrupted> {
         let registry = self.core.current_registry().await;
         let resize = self.own_record(&registry).ok_or(Interrupted::Superseded)?;
         Ok((registry, resize))
@@ -201,51 +272,44 @@ impl<'a> Coordinator<'a> {
 
     /// Gives the new groups their members, and notes from which revisions on changes are copied.
     async fn prepare(&self) -> Result<(), Interrupted> {
-        let began = runtime::now();
-        loop {
-            let (registry, resize) = self.registry().await?;
-            if resize.phase != ResizePhase::Preparing {
-                return Ok(());
-            }
-            let next = registry.next_topology.as_ref().ok_or_else(no_topology)?;
-            let incomplete = founding::found(self.core, &registry, next).await;
-            if incomplete == 0 {
-                break;
-            }
-            if runtime::now().saturating_duration_since(began) > FOUNDING_TAKES {
-                let problem = format!("{incomplete} new groups lack members or a leader");
-                if next.shards().iter().flat_map(|it| &it.replicas).any(|node| !self.answers(*node))
-                {
-                    return Err(Interrupted::NeedsNewGroups(problem));
-                }
-                self.core.resize.set_problem(Some(problem));
-            }
-            runtime::sleep(LOOK_EVERY).await;
+        let (registry, resize) = self.registry().await?;
+        if resize.phase != ResizePhase::Preparing {
+            return Ok(());
         }
+        founding::found_all(self).await?;
         self.core.resize.set_problem(None);
-        let after = self.newest_revisions().await?;
+        let after = newest_revisions(&self.store_of(&registry.topology)?).await?;
         self.update(|_, resize| {
             resize.phase = ResizePhase::Copying;
-            resize.after = after.iter().map(|(shard, revision)| (*shard, *revision)).collect();
+            resize.after = after.clone().into_iter().collect();
             Ok(Vec::new())
         })
         .await
     }
 
+    /// Returns the shards of a topology. The client's own may be from before an earlier resize.
+    fn store_of(
+        &self,
+        topology: &Option<Arc<Topology>>,
+    ) -> Result<ShardedStore<ShardClient>, Interrupted> {
+        let topology = topology.as_deref().ok_or_else(no_topology)?;
+        self.client.sharded_at(&ShardMap::from(topology)).map_err(failed)
+    }
+
     /// Copies everything, and lets the new shards take over.
-    async fn hand_over(&self) -> Result<(), Interrupted> {
+    async fn hand_over(&self, switches: &mut u32) -> Result<(), Interrupted> {
         let (registry, resize) = self.registry().await?;
-        let next = registry.next_topology.as_ref().ok_or_else(no_topology)?;
-        let new = self.client.sharded_at(&ShardMap::from(&**next)).map_err(failed)?;
-        let old = self.client.sharded().await.map_err(failed)?;
-        let (old, target) = (StoreShards::new(old), StoreShards::new(&new));
+        let old = self.store_of(&registry.topology)?;
+        let new = self.store_of(&registry.next_topology)?;
+        let (source, target) = (StoreShards::new(&old), StoreShards::new(&new));
         let start = TransferStart {
             after: resize.after.iter().copied().collect(),
             is_copied: resize.is_copied(),
         };
         let copied = self.core.resize.copied();
-        let transfer = Transfer::begin(&old, &target, self.number, start, &copied);
+        let transfer = Transfer::begin(&source, &target, self.number, start, &copied);
         let mut transfer = self.unless_paused(transfer).await?;
+        self.core.resize.set_problem(None);
         if !resize.is_copied() {
             self.unless_paused(self.copy_keys(&mut transfer)).await?;
             self.update(|_, resize| {
@@ -254,17 +318,16 @@ impl<'a> Coordinator<'a> {
             })
             .await?;
         }
-        self.follow(&mut transfer).await?;
-        let switched = switch::switch(self, &mut transfer, &new).await;
-        if matches!(switched, Err(Interrupted::Failed(_))) {
-            self.open_again().await?;
-        }
-        switched
+        catch_up::catch_up(self, &mut transfer, &old).await?;
+        *switches += 1;
+        switch::switch(self, &mut transfer, &old, &new).await
     }
 
-    /// Lets the old shards serve again, unless the new ones have taken over: marks with an earlier
-    /// number are void.
+    /// Lets the old shards serve again if they were closed: marks with an earlier number are void.
     async fn open_again(&self) -> Result<(), Interrupted> {
+        if self.registry().await?.1.phase != ResizePhase::Switching {
+            return Ok(());
+        }
         self.update(|_, resize| {
             resize.number += 1;
             resize.phase = ResizePhase::Following;
@@ -273,36 +336,8 @@ impl<'a> Coordinator<'a> {
         .await
     }
 
-    /// Copies changes until few are missing.
-    async fn follow(&self, transfer: &mut Transfer) -> Result<(), Interrupted> {
-        let through = Mutex::new(BTreeMap::new());
-        let mut observe = |seen: &BTreeMap<ShardId, Revision>| through.lock().clone_from(seen);
-        let following = async { transfer.follow(&mut observe).await.map(|never| match never {}) };
-        let nearly_done = async {
-            loop {
-                runtime::sleep(LOOK_EVERY).await;
-                let newest = self.newest_revisions().await?;
-                let seen = through.lock().clone();
-                if lag(&seen, &newest).is_some_and(|lag| lag <= LAG_REVISIONS_MAX) {
-                    return Ok::<_, Interrupted>(seen);
-                }
-            }
-        };
-        let seen: BTreeMap<ShardId, Revision> = tokio::select! {
-            biased;
-            failed = self.unless_paused(following) => match failed? {},
-            seen = nearly_done => seen?,
-        };
-        // A successor need not copy these again.
-        self.update(|_, resize| {
-            resize.after = seen.iter().map(|(shard, revision)| (*shard, *revision)).collect();
-            Ok(Vec::new())
-        })
-        .await
-    }
-
     /// Does work while this coordinator is in charge; while it is paused, the work rests.
-    async fn unless_paused<T>(
+    pub(super) async fn unless_paused<T>(
         &self,
         work: impl Future<Output = Result<T, BackupError>>,
     ) -> Result<T, Interrupted> {
@@ -326,31 +361,22 @@ impl<'a> Coordinator<'a> {
             }
         }
     }
-
-    /// The newest revision of each of the old shards.
-    async fn newest_revisions(&self) -> Result<BTreeMap<ShardId, Revision>, Interrupted> {
-        let sharded = self.client.sharded().await.map_err(failed)?;
-        let shards = sharded.router().count().shards();
-        let asked =
-            shards.filter_map(|id| Some((id, sharded.shard(id)?))).map(|(id, shard)| async move {
-                let request =
-                    ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable };
-                shard.read(request).await.map(|reply| (id, reply.revision))
-            });
-        let asked = try_join_all(asked.collect::<Vec<_>>()).await;
-        Ok(asked.map_err(failed)?.into_iter().collect())
-    }
 }
 
-/// How many revisions are missing; `None` while that is unknown for a shard.
-fn lag(seen: &BTreeMap<ShardId, Revision>, newest: &BTreeMap<ShardId, Revision>) -> Option<u64> {
-    let lags = newest
-        .iter()
-        .map(|(shard, newest)| seen.get(shard).map(|seen| newest.get().saturating_sub(seen.get())));
-    lags.sum()
+/// Returns the newest revision of each shard.
+pub(super) async fn newest_revisions(
+    sharded: &ShardedStore<ShardClient>,
+) -> Result<Revisions, Interrupted> {
+    let shards = sharded.router().count().shards().filter_map(|id| Some((id, sharded.shard(id)?)));
+    let asked = shards.map(|(id, shard)| async move {
+        let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable };
+        shard.read(request).await.map(|reply| (id, reply.revision))
+    });
+    let asked = try_join_all(asked.collect::<Vec<_>>()).await;
+    Ok(asked.map_err(failed)?.into_iter().collect())
 }
 
-fn no_topology() -> Interrupted {
+pub(super) fn no_topology() -> Interrupted {
     Interrupted::Failed("the registry names no next shards".to_owned())
 }
 
@@ -363,13 +389,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lag_is_known_once_every_shard_has_told() {
-        let revisions = |of: &[(u16, u64)]| -> BTreeMap<ShardId, Revision> {
-            of.iter().map(|(id, at)| (ShardId::new(*id), Revision::new(*at))).collect()
+    fn repeated_failures_cancel_the_resize() {
+        let attempts_until_cancelled = |switches_each: u32| {
+            let pauses = Backoff::new(1, 1);
+            let mut failures = Failures { begun_ms: 0, attempts: 0, switches: 0, pauses };
+            (1..100).find(|_| {
+                failures.switches += switches_each;
+                matches!(failures.count(failed("late")), Interrupted::Impossible(_))
+            })
         };
-        let newest = revisions(&[(0, 10), (1, 20)]);
-        assert_eq!(lag(&revisions(&[(0, 10)]), &newest), None);
-        assert_eq!(lag(&revisions(&[(0, 9), (1, 17)]), &newest), Some(4));
-        assert_eq!(lag(&revisions(&[(0, 11), (1, 20)]), &newest), Some(0));
+        assert_eq!(attempts_until_cancelled(0), Some(FAILURES_MAX));
+        assert_eq!(attempts_until_cancelled(1), Some(FAILED_SWITCHES_MAX));
     }
 }

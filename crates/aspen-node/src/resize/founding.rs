@@ -1,22 +1,66 @@
 //! Founding of the new groups of a resize.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use aspen_core::{ClientRequest, ClusterController, ControlRequest, GroupId, GroupMetrics, NodeId};
+use aspen_core::{
+    ClientRequest, ClusterController, ControlRequest, GroupId, GroupMetrics, NodeId, runtime,
+};
 use aspen_sharding::{ShardPlacement, Topology};
 use futures_util::future::join_all;
 
+use super::coordinator::{Coordinator, Interrupted, LOOK_EVERY, no_topology};
 use crate::core::Core;
 use crate::placement::leaders;
 use crate::registry::Registry;
 use crate::remote::ask;
+
+/// How long no further group may become complete before nodes that do not answer are replaced.
+const REPLACE_AFTER: Duration = Duration::from_secs(10);
+
+/// The same before the resize is cancelled, if all nodes answer.
+const CANCEL_AFTER: Duration = Duration::from_secs(40);
+
+/// Founds the new groups, and waits until they have their members.
+pub(super) async fn found_all(coordinator: &Coordinator<'_>) -> Result<(), Interrupted> {
+    let (mut fewest, mut progressed) = (usize::MAX, runtime::now());
+    loop {
+        let (registry, _) = coordinator.registry().await?;
+        let next = registry.next_topology.as_ref().ok_or_else(no_topology)?;
+        let nodes = || next.shards().iter().flat_map(|it| &it.replicas);
+        if let Some(node) = nodes().find(|node| !registry.nodes.contains_key(node)) {
+            return Err(Interrupted::NeedsNewGroups(format!("node {node} was removed")));
+        }
+        let incomplete = found(coordinator.core, &registry, next).await;
+        if incomplete == 0 {
+            return Ok(());
+        }
+        if incomplete < fewest {
+            (fewest, progressed) = (incomplete, runtime::now());
+        }
+        let waited = runtime::now().saturating_duration_since(progressed);
+        if waited > REPLACE_AFTER {
+            let problem = format!("{incomplete} new groups lack members or a leader");
+            if nodes().any(|node| !coordinator.answers(*node)) {
+                return Err(Interrupted::NeedsNewGroups(problem));
+            }
+            if waited > CANCEL_AFTER {
+                return Err(Interrupted::Impossible(format!(
+                    "{problem}; check the nodes' logs, disk space and limit of open files"
+                )));
+            }
+            coordinator.core.resize.set_problem(Some(problem));
+        }
+        runtime::sleep(LOOK_EVERY).await;
+    }
+}
 
 /// Makes the first node of each group that has no leader its first member; each group's leader adds
 /// the others. Answers how many groups do not have their members yet.
 ///
 /// Only while the next topology does not change: then it is always the same node, and no group is
 /// founded twice.
-pub(super) async fn found(core: &Core, registry: &Registry, next: &Topology) -> usize {
+async fn found(core: &Core, registry: &Registry, next: &Topology) -> usize {
     let leaders = leaders(core).await;
     let missing = next.shards().iter().filter(|placed| !leaders.contains_key(&placed.group));
     join_all(missing.map(|placement| found_group(core, registry, placement))).await;

@@ -29,6 +29,9 @@ pub(crate) struct ResizeRecord {
     pub(crate) ended_ms: Option<u64>,
     /// The revisions of the old shards after which all changes must be copied.
     pub(crate) after: Vec<(ShardId, Revision)>,
+    /// Why it cancelled itself. Versions before 0.1.2 ignore this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
 }
 
 impl ResizeRecord {

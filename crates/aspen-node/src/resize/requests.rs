@@ -12,6 +12,7 @@ use aspen_sharding::{Epoch, ShardCount};
 use futures_util::future::join_all;
 
 use super::ResizeRecord;
+use super::next_groups::replicas_wanted;
 use crate::core::Core;
 use crate::placement::{node_views, replication};
 use crate::registry::{self, ChangeError, Registry};
@@ -111,6 +112,12 @@ fn begin(
     let Some(topology) = &registry.topology else {
         return Err(unavailable("the shards are not known here yet"));
     };
+    let wanted = replicas_wanted(registry);
+    if registry.nodes.keys().filter(|node| !registry.draining.contains(node)).count() < wanted {
+        return Err(ControlError::Invalid(format!(
+            "new shards need {wanted} nodes that are not draining: add a node, or undo the drain"
+        )));
+    }
     let last = registry.resize.as_ref();
     let generation = last.map_or(0, |last| last.generation).saturating_add(1);
     let next = next_shards(registry, count, generation, answers)?;
@@ -125,6 +132,7 @@ fn begin(
         begun_ms: runtime::unix_time_ms(),
         ended_ms: None,
         after: Vec::new(),
+        reason: None,
     };
     Ok(vec![next, registry::set_resize(&resize)])
 }
@@ -155,17 +163,25 @@ fn decide(registry: &Registry, request: ResizeRequest) -> Result<Vec<Operation>,
         ResizeRequest::Pause => resize.is_paused = true,
         ResizeRequest::Resume => resize.is_paused = false,
         ResizeRequest::Cancel => {
-            // Marks with a lower number are void, so that shards that are closed open again.
-            resize.number += 1;
-            resize.phase = ResizePhase::Cancelled;
-            resize.ended_ms = Some(runtime::unix_time_ms());
-            let next = registry::set_next_topology(None);
-            let next = next.map_err(|error| ControlError::Bug(error.to_string()))?;
+            let next = cancellation(&mut resize, None)?;
             return Ok(vec![next, registry::set_resize(&resize)]);
         }
         ResizeRequest::Start { .. } | ResizeRequest::Status => return Ok(Vec::new()),
     }
     Ok(vec![registry::set_resize(&resize)])
+}
+
+/// Marks a resize as cancelled, and returns the operation that drops its groups.
+pub(super) fn cancellation(
+    resize: &mut ResizeRecord,
+    reason: Option<String>,
+) -> Result<Operation, ControlError> {
+    // Marks with a lower number are void, so that shards that are closed open again.
+    resize.number += 1;
+    resize.phase = ResizePhase::Cancelled;
+    resize.ended_ms = Some(runtime::unix_time_ms());
+    resize.reason = reason;
+    registry::set_next_topology(None).map_err(|error| ControlError::Bug(error.to_string()))
 }
 
 async fn change(
@@ -234,6 +250,7 @@ mod tests {
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),
+            reason: None,
         });
         assert!(check_start(&registry, count(5)).unwrap(), "a repeated request has no effect");
         assert!(refusal(check_start(&registry, count(3))).contains("from 2 to 5"));
@@ -257,6 +274,7 @@ mod tests {
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),
+            reason: None,
         };
         let opened = |registry: &Registry, group| {
             let opened = (1..=6).filter(|number| registry.opening(group, *number).is_some());

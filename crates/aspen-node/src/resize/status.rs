@@ -49,7 +49,7 @@ impl ResizeProgress {
             keys: seen.copied.keys(),
             bytes: seen.copied.bytes(),
             sources: seen.copied.sources(),
-            problem: problem.filter(|_| resize.is_under_way()),
+            problem: problem.filter(|_| resize.is_under_way()).or_else(|| resize.reason.clone()),
         }
     }
 }

@@ -7,42 +7,42 @@ use aspen_backup::Transfer;
 use aspen_client::ShardClient;
 use aspen_client::txn::CrossShardStore;
 use aspen_core::{
-    LoadId, LoadStep, Participant, Rejection, ResizePhase, Revision, SHARD_ERAS_MAX, ShardEra,
-    ShardId, ShardMap, WriteFailure, runtime,
+    LoadId, LoadStep, Participant, Rejection, ResizePhase, Revision, ShardEra, ShardId, ShardMap,
+    WriteFailure, runtime,
 };
 use aspen_sharding::{ShardedStore, Topology};
 use futures_util::future::{join_all, try_join_all};
 
 use super::coordinator::{Coordinator, Interrupted, failed};
-use crate::core::Core;
-use crate::registry::{self, PastShards, Registry};
+use super::past::kept_for;
+use crate::registry::{self, PastShards};
 
 /// How long the old shards may be closed before they are opened again, to be closed later.
-const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long to wait for the end of a transaction before it is resolved.
 const PREPARED_WAIT: Duration = Duration::from_millis(20);
-
-/// How long the groups of earlier shards answer at least: longer than any request is retried.
-const PAST_KEPT_MIN: Duration = Duration::from_secs(10 * 60);
 
 /// Closes the old shards, copies what is missing, and makes the new ones the topology. If that
 /// takes too long, the next coordinator opens the old ones again.
 pub(super) async fn switch(
     coordinator: &Coordinator<'_>,
     transfer: &mut Transfer,
+    old: &ShardedStore<ShardClient>,
     new: &ShardedStore<ShardClient>,
 ) -> Result<(), Interrupted> {
+    let copied = transfer.copied().clone();
     coordinator
         .update(|_, resize| {
             resize.phase = ResizePhase::Switching;
+            // If the switch fails, the next attempt continues from here.
+            resize.after = copied.clone().into_iter().collect();
             Ok(Vec::new())
         })
         .await?;
     let began = runtime::now();
     let load = LoadId::of_resize(coordinator.number);
     let handing_over = async {
-        let old = coordinator.client.sharded().await.map_err(failed)?;
         let last = close(old, load).await?;
         Ok::<_, Interrupted>(transfer.finish(&last).await?)
     };
@@ -101,7 +101,7 @@ async fn seal(
 /// Makes the next topology the present one: the moment from which on nobody opens the old shards.
 async fn take_over(coordinator: &Coordinator<'_>, since: Revision) -> Result<(), Interrupted> {
     let now_ms = runtime::unix_time_ms();
-    let kept = coordinator.core.history.max(PAST_KEPT_MIN);
+    let kept = kept_for(coordinator.core);
     let until_ms = now_ms + kept.as_millis() as u64;
     coordinator
         .update(|registry, resize| {
@@ -125,26 +125,4 @@ async fn take_over(coordinator: &Coordinator<'_>, since: Revision) -> Result<(),
             Ok(operations)
         })
         .await
-}
-
-/// Forgets earlier shards whose time is over; nodes then remove their files.
-pub(super) async fn forget_past(core: &Core) {
-    let now_ms = runtime::unix_time_ms();
-    let over = |registry: &Registry| -> Vec<u64> {
-        let surplus = (registry.past.len() + 1).saturating_sub(SHARD_ERAS_MAX);
-        let is_over = |(place, past): &(usize, (&u64, &(PastShards, _)))| {
-            *place < surplus || past.1.0.until_ms <= now_ms
-        };
-        registry.past.iter().enumerate().filter(is_over).map(|(_, (epoch, _))| *epoch).collect()
-    };
-    if over(&core.registry()).is_empty() {
-        return;
-    }
-    let decide = |registry: &Registry| {
-        Ok::<_, ()>(over(registry).iter().map(|epoch| registry::set_past(*epoch, None)).collect())
-    };
-    match registry::change(&core.meta, decide).await {
-        Ok(_) => core.registry_changed.notify_one(),
-        Err(error) => tracing::debug!(%error, "earlier shards are not forgotten yet"),
-    }
 }

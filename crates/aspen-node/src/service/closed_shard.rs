@@ -4,7 +4,7 @@
 //! the keys have moved. What a shard has read before it was closed counts.
 
 use aspen_core::{
-    Caller, Consistency, ReadError, Rejection, Reply, WatchPosition, WatchReply, WriteError,
+    Caller, Consistency, Moved, ReadError, Rejection, Reply, WatchPosition, WatchReply, WriteError,
     WriteFailure, runtime,
 };
 use aspen_raft::Group;
@@ -37,18 +37,18 @@ pub(super) fn check_read<T>(
 }
 
 /// Turns the refusal of a closed group into what the caller can act on.
+///
+/// `Moved` promises that no attempt was applied, so `moved` must be from before the proposal. A
+/// shard that was only closed then may have reopened, applied a delayed attempt, and moved since.
 pub(super) fn check_write(
-    core: &Core,
-    group: &Group,
+    moved: Option<Moved>,
     answer: Result<Reply, WriteError>,
 ) -> Result<Reply, WriteError> {
     match answer {
-        Ok(Reply::Rejected(Rejection::Moving)) => {
-            Err(WriteError::not_applied(match core.registry().moved(group.id()) {
-                Some(moved) => WriteFailure::Moved(moved),
-                None => WriteFailure::Unavailable(MOVING.to_owned()),
-            }))
-        }
+        Ok(Reply::Rejected(Rejection::Moving)) => Err(WriteError::not_applied(match moved {
+            Some(moved) => WriteFailure::Moved(moved),
+            None => WriteFailure::Unavailable(MOVING.to_owned()),
+        })),
         answer => answer,
     }
 }

@@ -205,7 +205,7 @@ async fn wait_for_all_groups(
     let reached_meta = |metrics: &GroupMetrics| reached_in(GroupId::META, metrics);
     let converged = wait_for_members(&core.meta, MEMBERSHIP_TIMEOUT, reached_meta).await;
     converged.map_err(|_| late(GroupId::META))?;
-    for placement in registry.topology.iter().flat_map(|topology| topology.shards()) {
+    for placement in registry.live_placements() {
         let group = placement.group;
         let reached = |metrics: &GroupMetrics| reached_in(group, metrics);
         let converged = wait_for_shard_members(core, placement, MEMBERSHIP_TIMEOUT, reached).await;
@@ -278,7 +278,6 @@ fn require_other_replicas(
     leaders: &BTreeMap<GroupId, GroupMetrics>,
     node: NodeId,
 ) -> Result<(), ControlError> {
-    let topologies = registry.topology.iter().chain(&registry.next_topology);
     let needs_node = |shard: &&ShardPlacement| {
         // With a factor of 1, a second replica is only joining or leaving.
         let is_single =
@@ -286,13 +285,17 @@ fn require_other_replicas(
         (is_single && shard.replicas.contains(&node))
             || leaders.get(&shard.group).is_some_and(|metrics| metrics.voters == [node])
     };
-    match topologies.flat_map(|topology| topology.shards()).find(needs_node) {
-        None => Ok(()),
-        Some(ShardPlacement { shard, .. }) => Err(ControlError::Invalid(format!(
-            "node {node} holds the only replica of shard {shard}; run `aspen cluster drain-node \
-             {node}` first, or `aspen-node recover` on another node if it is lost for good"
-        ))),
+    let shards: BTreeSet<_> =
+        registry.live_placements().filter(needs_node).map(|it| it.shard).collect();
+    if shards.is_empty() {
+        return Ok(());
     }
+    let shards: Vec<String> = shards.iter().map(|shard| format!("shard {shard}")).collect();
+    Err(ControlError::Invalid(format!(
+        "node {node} holds the only replica of {}; while it runs, use `aspen cluster drain-node \
+         {node}` first, or run `aspen-node recover` on another node if it is lost for good",
+        shards.join(", ")
+    )))
 }
 
 #[cfg(test)]

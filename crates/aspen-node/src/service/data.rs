@@ -110,8 +110,9 @@ async fn propose(
     core.proposals.add(id, proposals.len());
     let results: Vec<_> = match core.host.group(id) {
         Some(group) => {
+            let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let answers = group.propose(proposals).await.into_iter();
-            answers.map(|answer| closed_shard::check_write(core, &group, answer)).collect()
+            answers.map(|answer| closed_shard::check_write(moved, answer)).collect()
         }
         None => {
             let missing = || Err(WriteError::not_applied(not_here_to_write(core, id)));

@@ -50,9 +50,10 @@ pub(super) fn check(
     }
 }
 
-/// Whether a group of the present topology owns these keys.
+/// Whether a shard of the present topology owns these keys. The meta group owns none.
 pub(super) fn owns_keys(registry: &Registry, group: GroupId, keys: &[Key]) -> bool {
-    registry.era_of(group) == GroupEra::Present
+    group != GroupId::META
+        && registry.era_of(group) == GroupEra::Present
         && registry.topology.as_ref().is_some_and(|it| check_keys(it, group, keys).is_ok())
 }
 

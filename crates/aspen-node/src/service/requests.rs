@@ -1,6 +1,7 @@
 //! Dispatch of the open set of requests: rights, capabilities and metrics follow from each
 //! request's declaration.
 
+use aspen_core::request::backup::{GetConsistentRevisions, GetRestoringGroups};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
@@ -8,7 +9,7 @@ use aspen_core::request::upgrade::{
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
 use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
 
-use super::{replication, rights};
+use super::{backup, replication, rights};
 use crate::core::Core;
 use crate::upgrade;
 
@@ -40,6 +41,8 @@ handlers! {
     RequireCapabilities => upgrade::require_here,
     SetReplication => replication::set,
     GetReplication => replication::status,
+    GetConsistentRevisions => backup::consistent_revisions,
+    GetRestoringGroups => backup::restoring_groups,
 }
 
 async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(

@@ -58,8 +58,11 @@ pub(super) async fn wait_for_shard_members(
     timeout: Duration,
     reached: impl Fn(&GroupMetrics) -> bool,
 ) -> Result<(), Elapsed> {
+    // A resize that ends or begins again drops groups.
+    let is_dropped = || core.registry().moved(placement.group).is_some();
     let waiting = async {
-        while !leader_metrics(core, placement).await.is_some_and(|metrics| reached(&metrics)) {
+        while !is_dropped() && !leader_metrics(core, placement).await.is_some_and(|it| reached(&it))
+        {
             runtime::sleep(ASK_AGAIN).await;
         }
     };

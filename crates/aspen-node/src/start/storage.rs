@@ -155,7 +155,7 @@ async fn close_state(group: GroupId, state: &dyn StateMachine) {
     }
 }
 
-fn options(group: GroupId, head_bytes_max: usize, shards: usize) -> StateOptions {
+pub(crate) fn options(group: GroupId, head_bytes_max: usize, shards: usize) -> StateOptions {
     let default = StateOptions::default();
     if group == GroupId::META {
         let head_bytes_max = head_bytes_max.min(META_HEAD_BYTES);

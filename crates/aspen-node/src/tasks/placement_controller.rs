@@ -1,11 +1,12 @@
 //! Placement controller: improves the topology while this node leads the meta group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{Operation, Revision, Term};
+use aspen_core::{GroupId, GroupMetrics, Operation, ResizePhase, Revision, Term};
 use aspen_sharding::Topology;
 use aspen_sharding::placement::{Blocked, PlacementJournal, Plan};
 
@@ -69,10 +70,12 @@ impl PlacementController {
                 if self.is_at_rest(&registry, &input, now) {
                     return;
                 }
-                let plan = input.plan(topology, &leaders(core).await);
+                let leaders = leaders(core).await;
+                let plan = input.plan(topology, &leaders);
+                let next = plan_next(&registry, &input, &leaders);
                 self.journal.observe(&plan);
-                self.note(core, &registry, &input, &plan, now);
-                self.carry_out(core, &registry, topology, &plan, term).await
+                self.note(core, &registry, &input, (&plan, next.is_at_rest), now);
+                self.carry_out(core, &registry, topology, (&plan, next.change), term).await
             }
         };
         if let Err(error) = written {
@@ -93,11 +96,10 @@ impl PlacementController {
         core: &Core,
         registry: &Registry,
         input: &PlacementInput<'_>,
-        plan: &Plan,
+        (plan, is_next_at_rest): (&Plan, bool),
         now: Instant,
     ) {
-        let unknown = |blocked: &Blocked| matches!(blocked, Blocked::NoLeader { .. });
-        let at_rest = plan.is_settled() && !plan.blocked.iter().any(unknown);
+        let at_rest = has_nothing_to_do(plan) && is_next_at_rest;
         self.at_rest = at_rest.then(|| (registry.revision, input.health(), now));
         *core.placement_result.lock() = PlacementResult {
             status: status(&self.journal.report(plan)),
@@ -110,10 +112,11 @@ impl PlacementController {
         core: &Core,
         registry: &Registry,
         topology: &Topology,
-        plan: &Plan,
+        (plan, next_change): (&Plan, Option<Operation>),
         term: Term,
     ) -> Result<(), ChangeError<Outdated>> {
         let mut operations = drop_final_failures(plan);
+        operations.extend(next_change);
         let next = plan.carry_out(topology);
         let next = next.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule"));
         if let Ok(Some(next)) = next {
@@ -128,6 +131,40 @@ impl PlacementController {
         self.journal.begin(&plan.steps);
         Ok(())
     }
+}
+
+fn has_nothing_to_do(plan: &Plan) -> bool {
+    let unknown = |blocked: &Blocked| matches!(blocked, Blocked::NoLeader { .. });
+    plan.is_settled() && !plan.blocked.iter().any(unknown)
+}
+
+/// The plan for the shards that a resize is filling.
+struct NextPlan {
+    is_at_rest: bool,
+    change: Option<Operation>,
+}
+
+fn plan_next(
+    registry: &Registry,
+    input: &PlacementInput<'_>,
+    leaders: &BTreeMap<GroupId, GroupMetrics>,
+) -> NextPlan {
+    let Some(next) = &registry.next_topology else {
+        return NextPlan { is_at_rest: true, change: None };
+    };
+    // Moving a replica before its group is founded could found the group twice.
+    if registry.resize.as_ref().is_none_or(|resize| resize.phase == ResizePhase::Preparing) {
+        return NextPlan { is_at_rest: false, change: None };
+    }
+    let plan = input.plan_next(next, leaders);
+    let changed = plan.carry_out(next);
+    let changed = changed.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule"));
+    // The epoch must not run ahead of the one that these shards get when they take over.
+    let change = changed.ok().flatten().and_then(|changed| {
+        let changed = Topology::new(next.epoch(), changed.shards().to_vec()).ok()?;
+        registry::set_next_topology(Some(&changed)).ok()
+    });
+    NextPlan { is_at_rest: has_nothing_to_do(&plan), change }
 }
 
 /// Drops requests that can never be carried out.

@@ -38,7 +38,8 @@ fn obstacle(member: &MemberBuild, all: &Capabilities, is_pending: bool) -> Optio
     }
     let lacking = lacking(build.as_ref(), all);
     let version = build.as_ref().map_or("0.1.1 or older", |build| &build.version);
-    (!lacking.is_empty()).then(|| format!("node {node} runs {version}: upgrade it"))
+    let lacks = if build.is_some() { format!(" without {lacking}") } else { String::new() };
+    (!lacking.is_empty()).then(|| format!("node {node} runs {version}{lacks}: upgrade it"))
 }
 
 /// Returns when the upgrade finishes automatically, going by the members' records.

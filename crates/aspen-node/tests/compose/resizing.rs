@@ -18,7 +18,7 @@ use aspen_node::compose::ComposedNode;
 use crate::cluster::PATIENCE;
 use crate::sharding::{check, fill, key, machines, start, stop};
 
-async fn resize(client: &Client, request: ResizeRequest) -> ResizeStatus {
+pub(crate) async fn resize(client: &Client, request: ResizeRequest) -> ResizeStatus {
     match client.control(ControlRequest::Resize(request)).await.unwrap() {
         ControlResponse::Resize(Some(status)) => *status,
         other => panic!("{other:?}"),

@@ -49,7 +49,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use body::integrity::check_dir;
 pub use body::schema::STATE_FORMAT;
-pub use body::stored_position::{StoredPosition, stored_position};
+pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub use query::{MemorySql, QueriedShards, ShardedSql};
 

@@ -44,7 +44,14 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
                 checked => return checked.map(|()| found),
             }
         }
-        self.consistent_revisions_locked(range, &owners).await
+        match self.consistent_revisions_locked(range, &owners).await {
+            Err(denied) if matches!(denied.failure, WriteFailure::Denied(_)) => {
+                let Some(shard) = owners.first() else { return Err(denied) };
+                let found = self.resolver.shard(*shard)?.snapshot_of_store(range).await;
+                found.map_err(to_write_error)?.ok_or(denied)
+            }
+            found => found,
+        }
     }
 
     async fn newest_revisions(

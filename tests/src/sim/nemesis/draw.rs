@@ -67,6 +67,7 @@ impl Schedule {
         }
         events.extend(resizes(setup));
         events.extend(replication_changes(setup));
+        events.extend(member_changes(setup));
         events.sort_by_key(|event| event.at_ms);
         Self { events }
     }
@@ -76,7 +77,7 @@ impl Schedule {
 /// other faults as they are.
 fn resizes(setup: &Setup) -> Vec<Event> {
     let random = SeededRandom::new(setup.seed ^ 0x5e51);
-    if !setup.may_resize() || !random.one_in(3) {
+    if !setup.may_resize() || !(random.one_in(3) || setup.is_lifecycle()) {
         return Vec::new();
     }
     let (mut events, mut at_ms) = (Vec::new(), random.below(setup.run_ms / 2));
@@ -96,7 +97,7 @@ fn resizes(setup: &Setup) -> Vec<Event> {
 /// In one run in four the replication factor changes, several times.
 fn replication_changes(setup: &Setup) -> Vec<Event> {
     let random = SeededRandom::new(setup.seed ^ 0x4e91);
-    if !random.one_in(4) {
+    if !random.one_in(if setup.is_lifecycle() { 2 } else { 4 }) {
         return Vec::new();
     }
     let factors: Vec<u8> =
@@ -107,6 +108,19 @@ fn replication_changes(setup: &Setup) -> Vec<Event> {
         let fault = Fault::ChangeReplication(ChangeReplication { factor });
         events.push(Event { at_ms, lasts_ms: 1 + random.below(3_000), fault });
         at_ms += 1 + random.below(10_000);
+    }
+    events
+}
+
+/// In the workload `lifecycle`, nodes come and go throughout the run.
+fn member_changes(setup: &Setup) -> Vec<Event> {
+    const CHANGES: [Draw; 4] = [add_node, remove_node, drain_node, lose_disk];
+    let random = SeededRandom::new(setup.seed ^ 0x11fe);
+    let (mut events, mut at_ms) = (Vec::new(), random.below(5_000));
+    while setup.is_lifecycle() && at_ms < setup.run_ms {
+        let fault = CHANGES[random.below(CHANGES.len() as u64) as usize](&random, setup);
+        events.push(Event { at_ms, lasts_ms: 1 + random.below(6_000), fault });
+        at_ms += 1 + random.below(8_000);
     }
     events
 }

@@ -98,6 +98,7 @@ impl Pins for DeadStore {
 
 fn context(hangs: bool) -> Context {
     Context {
+        history: std::time::Duration::from_secs(300),
         client: ClientId(0),
         clients: 1,
         store: Arc::new(DeadStore { hangs }),

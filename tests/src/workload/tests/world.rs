@@ -37,6 +37,7 @@ pub(super) fn simulate(
         let store = Arc::new(FaultyStore::new(seed, bug, stop.clone(), OPERATIONS));
         let (recorder, random) = (Recorder::new(), SeededRandom::new(!seed));
         let context = |client| Context {
+            history: std::time::Duration::from_secs(300),
             client: ClientId(client),
             clients: CLIENTS,
             store: store.clone(),

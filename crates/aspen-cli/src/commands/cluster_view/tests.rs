@@ -89,7 +89,13 @@ fn a_change_of_the_number_of_shards_is_told_by_its_parts() {
 }
 
 fn sampled(status: ClusterStatus) -> ClusterSample {
-    ClusterSample { status, reports: Vec::new(), upgrade: None }
+    ClusterSample {
+        status,
+        reports: Vec::new(),
+        upgrade: None,
+        resize: None,
+        restoring: Vec::new(),
+    }
 }
 
 fn printed(json: bool, print: impl FnOnce(&mut Output) -> Result<(), CliError>) -> String {

@@ -8,6 +8,7 @@ use super::finding::Severity::{Critical, Note, Warning};
 use super::finding::{Finding, judge_disk, judge_syncs};
 use crate::cluster_sample::ClusterSample;
 use crate::commands::cluster_view::ids;
+use crate::commands::cluster_view::resize::{has_ended, sentence};
 use crate::commands::upgrade::summary;
 
 /// The entries that a member may lack at both looks.
@@ -24,7 +25,8 @@ const GROUPS_NAMED_MAX: usize = 4;
 
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
-    let checks = [majorities, leaders, versions, upgrade, clocks, zones, voters, growth];
+    let checks =
+        [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
     for node in &sample.status.nodes {
         let id = node.record.id;
@@ -132,6 +134,20 @@ fn upgrade(sample: &ClusterSample) -> Option<Finding> {
     }
     let problem = format!("a node lacks an enabled capability: {}", status.waiting_for.first()?);
     Some(Warning.of("missing_capability", problem, action))
+}
+
+fn restore(sample: &ClusterSample) -> Option<Finding> {
+    let action = "if it is not running, repeat its command, or run `aspen restore --give-up`";
+    Some(Warning.of("restore_unfinished", sample.restore()?, action))
+}
+
+fn resize(sample: &ClusterSample) -> Option<Finding> {
+    let status = sample.resize.as_ref()?;
+    let problem = format!("resize {}: {}", sentence(status), status.problem.as_ref()?);
+    Some(match has_ended(status) {
+        true => Note.of("resize_cancelled", problem, "remove the cause, and resize again"),
+        false => Warning.of("resize_stuck", problem, "remove the cause, or `aspen shard cancel`"),
+    })
 }
 
 fn clocks(sample: &ClusterSample) -> Option<Finding> {

@@ -65,8 +65,7 @@ pub(super) async fn drain(core: &Core, node: NodeId, drain: bool) -> Outcome {
 
 /// A shard that the topology places on the node.
 fn held_by(registry: &Registry, node: NodeId) -> Option<ShardId> {
-    let topology = registry.topology.as_ref()?;
-    topology.shards_of(node).next().map(|placement| placement.shard)
+    registry.live_placements().find(|it| it.replicas.contains(&node)).map(|it| it.shard)
 }
 
 /// Waits until the registry is as expected, or placement has nothing to do on it; returns it.
@@ -95,7 +94,7 @@ async fn wait_for_all_shards(
     registry: &Registry,
     reached: impl Fn(&ShardPlacement, &GroupMetrics) -> bool,
 ) -> Outcome {
-    for placement in registry.topology.iter().flat_map(|topology| topology.shards()) {
+    for placement in registry.live_placements() {
         let reached = |metrics: &GroupMetrics| reached(placement, metrics);
         let reached = wait_for_shard_members(core, placement, MEMBERSHIP_TIMEOUT, reached).await;
         reached.map_err(|_| late(placement.group))?;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use aspen_core::GroupId;
+use aspen_core::{GroupId, Revision};
 use rusqlite::{Connection, OpenFlags};
 
 use super::registers::Registers;
@@ -28,6 +28,19 @@ pub struct StoredPosition {
 /// `Incompatible` when the state is another group's or a newer program's; `Corrupt` when it is
 /// damaged.
 pub fn stored_position(dir: &Path, group: GroupId) -> Result<Option<StoredPosition>, StateError> {
+    let position = |Registers { applied, clock_ms, .. }| StoredPosition { applied, clock_ms };
+    Ok(stored_registers(dir, group)?.map(position))
+}
+
+/// Like [`stored_position`], but returns the revision of the state.
+///
+/// # Errors
+/// As [`stored_position`].
+pub fn stored_revision(dir: &Path, group: GroupId) -> Result<Option<Revision>, StateError> {
+    Ok(stored_registers(dir, group)?.map(|registers| registers.revision))
+}
+
+fn stored_registers(dir: &Path, group: GroupId) -> Result<Option<Registers>, StateError> {
     let files = Files::new(dir);
     let Some(generation) = files.generation()? else { return Ok(None) };
     let path = files.database(generation);
@@ -40,8 +53,7 @@ pub fn stored_position(dir: &Path, group: GroupId) -> Result<Option<StoredPositi
         // Never committed: the connection is closed without it.
         upgrade_in_transaction(&connection, format)?;
     }
-    let Registers { applied, clock_ms, .. } = Registers::load(&connection)?;
-    Ok(Some(StoredPosition { applied, clock_ms }))
+    Registers::load(&connection).map(Some)
 }
 
 #[cfg(test)]

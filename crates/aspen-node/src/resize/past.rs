@@ -1,0 +1,81 @@
+//! Expiry of the shards that a resize has replaced.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use aspen_core::SHARD_ERAS_MAX;
+use aspen_core::runtime::{self, Instant};
+
+use crate::core::Core;
+use crate::registry::{self, Registry};
+
+/// How long the groups of earlier shards answer at least: longer than any request is retried.
+const PAST_KEPT_MIN: Duration = Duration::from_secs(10 * 60);
+
+/// Returns how long earlier shards are kept.
+pub(super) fn kept_for(core: &Core) -> Duration {
+    core.history.max(PAST_KEPT_MIN)
+}
+
+/// When this node first saw each set of earlier shards, by epoch. The registry's deadline alone
+/// would let a jump of the wall clock remove them early.
+#[derive(Default)]
+pub(super) struct PastShardsAge(BTreeMap<u64, Instant>);
+
+impl PastShardsAge {
+    pub(super) fn observe(&mut self, registry: &Registry, now: Instant) {
+        self.0.retain(|epoch, _| registry.past.contains_key(epoch));
+        for epoch in registry.past.keys() {
+            self.0.entry(*epoch).or_insert(now);
+        }
+    }
+
+    /// Forgets earlier shards whose time is over; nodes then remove their files.
+    pub(super) async fn forget_expired(&self, core: &Core) {
+        let expired = |registry: &Registry| {
+            self.expired(registry, kept_for(core), runtime::now(), runtime::unix_time_ms())
+        };
+        if expired(&core.registry()).is_empty() {
+            return;
+        }
+        let decide = |registry: &Registry| {
+            Ok::<_, ()>(expired(registry).iter().map(|it| registry::set_past(*it, None)).collect())
+        };
+        match registry::change(&core.meta, decide).await {
+            Ok(_) => core.registry_changed.notify_one(),
+            Err(error) => tracing::debug!(%error, "earlier shards are not forgotten yet"),
+        }
+    }
+
+    fn expired(&self, registry: &Registry, kept: Duration, now: Instant, now_ms: u64) -> Vec<u64> {
+        let surplus = (registry.past.len() + 1).saturating_sub(SHARD_ERAS_MAX);
+        let is_old = |seen: &Instant| now.saturating_duration_since(*seen) >= kept;
+        let expired = registry.past.iter().enumerate().filter(|(place, (epoch, (past, _)))| {
+            *place < surplus || (past.until_ms <= now_ms && self.0.get(epoch).is_some_and(is_old))
+        });
+        expired.map(|(_, (epoch, _))| *epoch).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aspen_core::{NodeId, Revision, ShardEra, ShardMap};
+    use aspen_sharding::{ShardCount, Topology};
+
+    use super::*;
+    use crate::registry::PastShards;
+
+    #[tokio::test]
+    async fn a_jump_of_the_wall_clock_does_not_expire_earlier_shards() {
+        let topology = Topology::founding(ShardCount::ONE, &[NodeId::new(1)].into()).unwrap();
+        let era = ShardEra { map: ShardMap::from(&topology), since: Revision::ZERO };
+        let past = [(1, (PastShards { era, until_ms: 100 }, topology.into()))].into();
+        let registry = Registry { past, ..Registry::default() };
+        let (mut age, now, kept) = (PastShardsAge::default(), runtime::now(), PAST_KEPT_MIN);
+        age.observe(&registry, now);
+        assert!(age.expired(&registry, kept, now, u64::MAX).is_empty());
+        assert!(age.expired(&registry, kept, now + kept, 99).is_empty());
+        assert_eq!(age.expired(&registry, kept, now + kept, 100), [1]);
+    }
+}

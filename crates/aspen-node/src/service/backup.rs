@@ -1,0 +1,40 @@
+//! Handlers of the requests for backups and restores.
+
+use std::collections::BTreeSet;
+use std::sync::Weak;
+
+use aspen_client::txn::CrossShardStore;
+use aspen_core::request::RequestError;
+use aspen_core::request::backup::{GetConsistentRevisions, GetRestoringGroups};
+use aspen_core::{Caller, ErrorKind, GroupId, Revision, ShardId, ShardMap, Shards};
+use futures_util::future::join_all;
+
+use crate::core::Core;
+use crate::remote;
+
+pub(super) async fn consistent_revisions(
+    core: &Core,
+    _: Caller,
+    request: GetConsistentRevisions,
+) -> Result<Option<Vec<(ShardId, Revision)>>, RequestError> {
+    let stopping = || RequestError::new(ErrorKind::Unavailable, "the node is starting or stopping");
+    let client = core.client.get().and_then(Weak::upgrade).ok_or_else(stopping)?;
+    let topology = core.topology().ok_or_else(stopping)?;
+    if !topology.shards().iter().any(|placement| placement.group == request.group) {
+        return Ok(None);
+    }
+    let shards = CrossShardStore::over(&client.sharded_at(&ShardMap::from(&*topology))?);
+    Ok(Some(shards.snapshot(&request.range).await?.into_iter().collect()))
+}
+
+pub(super) async fn restoring_groups(
+    core: &Core,
+    caller: Caller,
+    request: GetRestoringGroups,
+) -> Result<Vec<GroupId>, RequestError> {
+    let asking =
+        core.nodes_to_ask(caller).into_iter().map(|it| remote::request(core, it, &request));
+    let others = join_all(asking).await.into_iter().flatten().flatten().flatten();
+    let own = core.host.groups().into_iter().filter(|it| it.is_being_restored()).map(|it| it.id());
+    Ok(own.chain(others).collect::<BTreeSet<_>>().into_iter().collect())
+}
