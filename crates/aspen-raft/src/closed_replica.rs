@@ -89,8 +89,8 @@ impl ClosedReplica {
         Box::pin(async { self.append(own, commands).await.map_err(|error| self.failed(&error)) })
     }
 
-    /// Appends `commands` to the log as one entry and applies it; returns their replies. The replica
-    /// must be [separated](Self::separate), and `state` its own, with the whole log applied.
+    /// Appends `commands` to the log as one entry and applies it; returns their replies. The
+    /// replica must be [separated](Self::separate), and `state` its own with the whole log applied.
     ///
     /// # Errors
     /// As [`ClosedReplica::separate`], and those of `state`.

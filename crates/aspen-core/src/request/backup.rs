@@ -10,8 +10,8 @@ use crate::{GroupId, KeyRange, Revision, Rights, ShardId};
 /// On busy shards that takes a brief lock, which a read-only ticket cannot take itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetConsistentRevisions {
-    /// Any group of the shards that the caller reads. The response is `None` if the node knows other
-    /// shards, before or after a resize.
+    /// Any group of the shards that the caller reads. The response is `None` if the node knows
+    /// other shards, before or after a resize.
     pub group: GroupId,
     /// The keys.
     pub range: KeyRange,
@@ -32,8 +32,8 @@ impl Request for GetConsistentRevisions {
     }
 }
 
-/// Asks for the groups that are closed to writes by a running or interrupted restore. Groups without
-/// a reachable leader are left out.
+/// Asks for the groups that are closed to writes by a running or interrupted restore. Groups
+/// without a reachable leader are left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetRestoringGroups;
 

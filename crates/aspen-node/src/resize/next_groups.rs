@@ -19,7 +19,7 @@ const LEADERLESS_MAX: Duration = Duration::from_secs(20);
 
 /// How long a resize may wait without progress, beyond the time after which placement replaces a
 /// node, before it is cancelled. History is not compacted meanwhile.
-const STALLED_MAX: Duration = Duration::from_secs(10 * 60);
+const NO_PROGRESS_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// Returns when the resize cannot continue with these groups.
 pub(super) async fn supervise(coordinator: &Coordinator<'_>) -> Interrupted {
@@ -44,7 +44,7 @@ pub(super) async fn supervise(coordinator: &Coordinator<'_>) -> Interrupted {
         }
         let status = core.resize.status(&resize);
         let has_copied = std::mem::replace(&mut keys, status.keys) != status.keys;
-        let limit = STALLED_MAX.saturating_add(core.placement.replace_after);
+        let limit = NO_PROGRESS_MAX.saturating_add(core.placement.replace_after);
         match status.problem.filter(|_| !resize.is_paused && !has_copied) {
             None => progressed = now,
             Some(problem) if now.saturating_duration_since(progressed) > limit => {
@@ -71,7 +71,7 @@ pub(super) async fn wait_for_voters(coordinator: &Coordinator<'_>) -> Result<(),
         let wanted = replicas_wanted(&registry);
         let problem = format!("new shard {shard} does not have its {wanted} replicas yet");
         // The copy makes progress under writes, so the supervisor does not see this wait.
-        let limit = STALLED_MAX.saturating_add(coordinator.core.placement.replace_after);
+        let limit = NO_PROGRESS_MAX.saturating_add(coordinator.core.placement.replace_after);
         if runtime::now().saturating_duration_since(began) > limit {
             return Err(Interrupted::Impossible(format!("{problem}; start or add nodes")));
         }

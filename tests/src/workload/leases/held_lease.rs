@@ -35,6 +35,11 @@ fn hold(ttl_ms: u64) -> Duration {
     Duration::from_millis(ttl_ms) * 3 / 4
 }
 
+fn is_spread(context: &Context, keys: &[Key]) -> bool {
+    let shard = |key| context.store.sole_shard(&KeyRange::single(key));
+    keys.iter().any(|key| shard(key) != shard(&keys[0]))
+}
+
 impl HeldLease {
     /// Grants a lease; `None` if that is not known to have happened.
     pub(super) async fn with_lease(
@@ -56,8 +61,7 @@ impl HeldLease {
         };
         let hold = hold(ttl_ms);
         let held_until = sent + hold;
-        let shard = |key| context.store.sole_shard(&KeyRange::single(key));
-        let is_spread = keys.iter().any(|key| shard(key) != shard(&keys[0]));
+        let is_spread = is_spread(context, &keys);
         let has_shards = context.store.sole_shard(&KeyRange::all()).is_none();
         let ends_later = is_spread || !near_keys && has_shards;
         let (attached, ended) = (false, false);
@@ -130,7 +134,9 @@ impl HeldLease {
             ReadRequest { keys: self.keys.clone(), consistency: Consistency::Linearizable };
         let Some(reply) = context.read(request).await? else { return Ok(()) };
         let present = reply.values.iter().flatten().count();
-        if present != 0 && present != self.keys.len() && !self.is_spread {
+        // A resize may have separated the keys since the grant.
+        let is_spread = self.is_spread || is_spread(context, &self.keys);
+        if present != 0 && present != self.keys.len() && !is_spread {
             return Err(violation("the keys of a lease go away together", self));
         }
         if present < self.keys.len() && self.attached {
