@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use aspen_core::{GroupId, NodeId, Revision, runtime};
+use aspen_core::{NodeId, Revision, runtime};
 use aspen_node::{FillReport, GroupReport, Recovery, RecoveryReport};
 
 use crate::program::Failure;
@@ -29,7 +29,13 @@ pub(crate) async fn recover(
         return Err(format!("--above: {error}").into());
     }
     let report = recovery.report();
-    say(&describe(report, recovery.fill_report()));
+    say(&describe(report, &recovery.fill_reports()));
+    if let Some(above) = above {
+        say(&format!(
+            "Revisions continue above {above}, or above this node's highest. If the cluster had\n\
+             reached a higher revision, revisions and fencing tokens repeat.\n"
+        ));
+    }
     if !report.is_begun && !is_confirmed && !runtime::spawn_blocking(ask).await?? {
         recovery.close().await;
         say("Nothing was changed.");
@@ -62,7 +68,7 @@ fn ask() -> io::Result<bool> {
     Ok(answer.trim().eq_ignore_ascii_case("yes"))
 }
 
-fn describe(report: &RecoveryReport, fill: Option<FillReport>) -> String {
+fn describe(report: &RecoveryReport, fills: &[FillReport]) -> String {
     let RecoveryReport { node, cluster, .. } = report;
     let mut text = format!("Node {node} of cluster {cluster} has of each group:\n\n");
     let row = |group: &str, cells: [&str; 4]| {
@@ -70,35 +76,37 @@ fn describe(report: &RecoveryReport, fill: Option<FillReport>) -> String {
         format!("{group:<10} {term:>6} {entry:>12}  {time:<20}  {leader}\n")
     };
     text += &row("group", ["term", "last entry", "last write", "last leader"]);
-    let outcome = match fill.as_ref().is_some_and(|fill| !fill.sources.is_empty()) {
-        true => "it is filled from older shards",
-        false => "its keys are lost, and it begins empty",
-    };
     for group in &report.groups {
         let name = group.group.to_string();
+        let fill = fills.iter().find(|fill| fill.group == group.group);
         let Some((term, index)) = group.last_log else {
-            let _ = writeln!(text, "{name:<10} nothing: {outcome}");
+            let outcome = fill.map_or_else(String::new, |it| format!(": {}", outcome(it, true)));
+            let _ = writeln!(text, "{name:<10} nothing{outcome}");
             continue;
         };
         let (term, index) = (term.to_string(), index.to_string());
         let time = time_of(group.last_write_ms);
         text += &row(&name, [&term, &index, &time, &leader_of(group, report.node)]);
+        if let Some(fill) = fill {
+            let _ = writeln!(text, "{name:<10} half copied by a resize: {}", outcome(fill, false));
+        }
     }
-    text + "\n" + &fill.as_ref().map_or_else(String::new, describe_fill) + &consequences(report)
+    if fills.iter().any(|fill| !fill.sources.is_empty()) {
+        text +=
+            "\nFilled keys are as they were before a resize. Later writes and deletes are lost.\n";
+    }
+    text + "\n" + &consequences(report)
 }
 
-fn describe_fill(fill: &FillReport) -> String {
-    let names = |groups: &[GroupId]| groups.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let mut text = format!("Missing or incomplete here: {}.\n", names(&fill.shards).join(", "));
-    if !fill.sources.is_empty() {
-        let sources = names(&fill.sources).join(", ");
-        let _ = writeln!(text, "Their keys are taken from before a resize, out of {sources}.");
-        text += "Writes and deletes of those keys since that resize are lost.\n";
+/// Says what becomes of the keys of an incomplete shard.
+fn outcome(fill: &FillReport, is_empty: bool) -> String {
+    let sources: Vec<String> = fill.sources.iter().map(ToString::to_string).collect();
+    match (sources.join(", "), fill.has_all_keys) {
+        (none, _) if none.is_empty() && is_empty => "its keys are lost, and it begins empty".into(),
+        (none, _) if none.is_empty() => "its other keys are lost".into(),
+        (sources, true) => format!("it is filled from {sources}"),
+        (sources, false) => format!("it is partly filled from {sources}; other keys are lost"),
     }
-    if !fill.has_all_keys {
-        text += "Keys of which this node has no copy are lost.\n";
-    }
-    text + "\n"
 }
 
 fn consequences(report: &RecoveryReport) -> String {
@@ -116,7 +124,7 @@ fn consequences(report: &RecoveryReport) -> String {
          started, do that instead.\n\
          - If several nodes are left, look at each first: another may have shards that this one\n  \
          lacks, or more of a group: that with the later term has more, then the later entry.\n\
-         - Revisions jump forward, and the history is compacted.\n\
+         - Revisions jump forward, the history is compacted, and a running resize is cancelled.\n\
          - Old tickets stop working.\n",
         others.join(", ")
     )

@@ -129,12 +129,9 @@ impl Recovery {
         &self.report
     }
 
-    /// Returns the shards that the node does not hold completely; `None` if there are none.
-    pub fn fill_report(&self) -> Option<FillReport> {
-        let shards: Vec<GroupId> = self.generations.incomplete().collect();
-        let (sources, has_all_keys) =
-            (self.generations.sources(), self.generations.has_whole_source());
-        (!shards.is_empty()).then_some(FillReport { shards, sources, has_all_keys })
+    /// Returns the shards that the node does not hold completely.
+    pub fn fill_reports(&self) -> Vec<FillReport> {
+        self.generations.report()
     }
 
     /// Continues the revisions above `revision`, or above the node's highest if that is higher. By

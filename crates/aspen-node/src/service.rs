@@ -2,7 +2,7 @@
 
 mod admission;
 pub(crate) mod all_shards_sql;
-mod backup;
+pub(crate) mod backup;
 mod closed_shard;
 mod connect_peer;
 mod control;

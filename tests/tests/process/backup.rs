@@ -192,6 +192,8 @@ async fn process_a_read_only_ticket_backs_up_busy_shards_and_an_unfinished_resto
     eventually(|| with(r#""restore_unfinished":true"#, status()?));
     let findings = shell::aspen(&admin, "doctor").output().unwrap().stdout;
     with("aspen restore --give-up", String::from_utf8(findings).unwrap()).unwrap();
+    let refusal = output(&mut shell::aspen(&admin, "shard resize 2")).unwrap_err();
+    with("a restore is unfinished", refusal).unwrap();
     output(&mut shell::aspen(&admin, "restore --give-up")).unwrap();
     eventually(|| with(r#""restore_unfinished":false"#, status()?));
 }

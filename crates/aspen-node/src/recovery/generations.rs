@@ -3,15 +3,16 @@
 //! A resize fills new shards before it opens them, so a lagging replica of one holds only a part of
 //! its keys. The older generation that it was filled from may still be on the same disk.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::{GroupId, LoadId, ResizePhase, Revision, ShardEra, ShardMap, runtime};
-use aspen_sharding::Topology;
+use aspen_sharding::{Topology, jump_hash};
 use aspen_storage::state::stored_revision;
 use aspen_storage::{RedbLogStore, StateMachine};
 use futures_util::future::{FutureExt, ready};
 
+use super::FillReport;
 use super::state_copy::with_copy;
 use crate::StartError;
 use crate::data_dir::{DataDir, Stage};
@@ -19,6 +20,9 @@ use crate::registry::{PastShards, Registry};
 
 /// The load by which a recovery closes a shard. It takes over from that of any resize.
 pub(super) const RECOVERY_LOAD: LoadId = LoadId::of_resize(u64::MAX);
+
+/// Two shards of different generations share either no hash or at least one in 65,536.
+const HASHES_SAMPLED: u64 = 1 << 20;
 
 /// The shards that the recovered cluster has, and those that their keys may come from.
 pub(super) struct Generations {
@@ -63,9 +67,26 @@ impl Generations {
         older.flat_map(|it| groups(it)).filter(|group| self.complete.contains(group)).collect()
     }
 
-    /// Returns whether every key has a complete copy in an older generation.
-    pub(super) fn has_whole_source(&self) -> bool {
-        self.older.iter().any(|older| self.is_whole(older))
+    /// Finds the sources of each incomplete shard by routing a sample of hashes through the
+    /// generations. The fill itself routes every key.
+    pub(super) fn report(&self) -> Vec<FillReport> {
+        let empty = |group| (group, FillReport { group, sources: Vec::new(), has_all_keys: true });
+        let mut reports: BTreeMap<_, _> = self.incomplete().map(empty).collect();
+        for sample in 0..if reports.is_empty() { 0 } else { HASHES_SAMPLED } {
+            let hash = sample.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let owner =
+                |it: &Topology| Some(it.placement(jump_hash(hash, it.router().count()))?.group);
+            let Some(report) = owner(&self.present).and_then(|it| reports.get_mut(&it)) else {
+                continue;
+            };
+            match self.newest_copy(owner) {
+                Some(source) if report.sources.contains(&source) => {}
+                Some(source) => report.sources.push(source),
+                None => report.has_all_keys = false,
+            }
+        }
+        reports.values_mut().for_each(|report| report.sources.sort());
+        reports.into_values().collect()
     }
 
     /// Returns the newest complete replica among those that `owner` picks from each generation.
@@ -141,4 +162,38 @@ async fn applied_state(
 ) -> Result<(Revision, Option<u64>), StartError> {
     let read = |state: &dyn StateMachine| Ok((state.revision(), state.resize_number()));
     with_copy(dir, log, group, |state| ready(read(state)).boxed()).await
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aspen_core::{NodeId, ShardId};
+    use aspen_sharding::ShardCount;
+
+    use super::*;
+
+    fn group(generation: u16, shard: u16) -> GroupId {
+        GroupId::of_generation(generation, ShardId::new(shard)).unwrap()
+    }
+
+    fn topology(generation: u16, count: u16) -> Arc<Topology> {
+        let first = Topology::founding(ShardCount::new(count).unwrap(), &[NodeId::new(1)].into());
+        let (first, mut shards) = (first.unwrap(), Vec::new());
+        shards.extend_from_slice(first.shards());
+        shards.iter_mut().for_each(|it| it.group = group(generation, it.shard.get()));
+        Topology::new(first.epoch(), shards).unwrap().into()
+    }
+
+    #[test]
+    fn only_shards_that_share_keys_are_named_as_sources() {
+        // From two shards to three: the third takes keys from both of the others.
+        let (present, older) = (topology(1, 3), vec![topology(0, 2)]);
+        let generations = Generations { present, older, complete: [group(0, 1)].into() };
+        let found = generations.report().into_iter().map(|it| (it.sources, it.has_all_keys));
+        let source = || vec![group(0, 1)];
+        assert_eq!(
+            found.collect::<Vec<_>>(),
+            [(vec![], false), (source(), true), (source(), false)]
+        );
+    }
 }

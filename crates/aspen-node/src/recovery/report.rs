@@ -35,15 +35,15 @@ pub struct GroupReport {
     pub was_moved: bool,
 }
 
-/// The shards of which a node has only a part or nothing, and where their keys come from.
+/// A shard of which a node has only a part or nothing, and where its keys come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FillReport {
-    /// The incomplete shards.
-    pub shards: Vec<GroupId>,
-    /// The complete shards from before a resize that they are filled from. These lack all changes
+    /// The shard's group.
+    pub group: GroupId,
+    /// The complete shards from before a resize that it is filled from. These lack all changes
     /// since that resize.
     pub sources: Vec<GroupId>,
-    /// Whether the sources cover every key. Otherwise keys may be lost.
+    /// Whether the sources cover every key of the shard. Otherwise keys may be lost.
     pub has_all_keys: bool,
 }

@@ -71,6 +71,7 @@ fn exceeds_limit(failure: &WriteFailure) -> bool {
     matches!(
         failure,
         WriteFailure::DiskFull(_)
+            | WriteFailure::Invalid(_)
             | WriteFailure::Rejected(
                 Rejection::TooManyLeaseKeys { .. } | Rejection::TooManyLeases { .. }
             )

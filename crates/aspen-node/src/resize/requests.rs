@@ -17,6 +17,7 @@ use crate::core::Core;
 use crate::placement::{node_views, replication};
 use crate::registry::{self, ChangeError, Registry};
 use crate::remote::ask;
+use crate::service::backup::restoring;
 
 /// How long an operator's request may take to be written.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,6 +50,11 @@ async fn start(core: &Core, shards: u16, mb_per_s: Option<u32>) -> Result<(), Co
         };
     }
     check_versions(core, &known).await?;
+    let others = known.nodes.keys().copied().filter(|node| *node != core.node);
+    if !restoring(core, others.collect()).await.is_empty() {
+        let detail = "a restore is unfinished: finish it, or run `aspen restore --give-up`";
+        return Err(ControlError::Invalid(detail.to_owned()));
+    }
     let answers = |node| node == core.node || core.links.peer_online(node);
     change(core, |registry| match check_start(registry, count)? {
         true => Ok(set_rate(registry, mb_per_s)),

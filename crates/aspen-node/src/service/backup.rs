@@ -6,7 +6,7 @@ use std::sync::Weak;
 use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{GetConsistentRevisions, GetRestoringGroups};
-use aspen_core::{Caller, ErrorKind, GroupId, Revision, ShardId, ShardMap, Shards};
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
 use futures_util::future::join_all;
 
 use crate::core::Core;
@@ -30,11 +30,15 @@ pub(super) async fn consistent_revisions(
 pub(super) async fn restoring_groups(
     core: &Core,
     caller: Caller,
-    request: GetRestoringGroups,
+    _: GetRestoringGroups,
 ) -> Result<Vec<GroupId>, RequestError> {
-    let asking =
-        core.nodes_to_ask(caller).into_iter().map(|it| remote::request(core, it, &request));
+    Ok(restoring(core, core.nodes_to_ask(caller)).await)
+}
+
+/// Returns the groups that a restore has closed, of those that this node or one of `others` leads.
+pub(crate) async fn restoring(core: &Core, others: Vec<NodeId>) -> Vec<GroupId> {
+    let asking = others.into_iter().map(|node| remote::request(core, node, &GetRestoringGroups));
     let others = join_all(asking).await.into_iter().flatten().flatten().flatten();
     let own = core.host.groups().into_iter().filter(|it| it.is_being_restored()).map(|it| it.id());
-    Ok(own.chain(others).collect::<BTreeSet<_>>().into_iter().collect())
+    own.chain(others).collect::<BTreeSet<_>>().into_iter().collect()
 }

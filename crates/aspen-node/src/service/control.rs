@@ -285,12 +285,18 @@ fn require_other_replicas(
         (is_single && shard.replicas.contains(&node))
             || leaders.get(&shard.group).is_some_and(|metrics| metrics.voters == [node])
     };
-    let shards: BTreeSet<_> =
-        registry.live_placements().filter(needs_node).map(|it| it.shard).collect();
+    let present = registry.topology.iter().flat_map(|topology| topology.shards());
+    let shards: Vec<_> =
+        present.filter(needs_node).map(|it| format!("shard {}", it.shard)).collect();
     if shards.is_empty() {
-        return Ok(());
+        return registry.live_placements().find(needs_node).map_or(Ok(()), |new| {
+            Err(ControlError::Invalid(format!(
+                "node {node} holds the only replica of shard {} of the running resize; drain the \
+                 node, or run `aspen shard cancel` first",
+                new.shard
+            )))
+        });
     }
-    let shards: Vec<String> = shards.iter().map(|shard| format!("shard {shard}")).collect();
     Err(ControlError::Invalid(format!(
         "node {node} holds the only replica of {}; while it runs, use `aspen cluster drain-node \
          {node}` first, or run `aspen-node recover` on another node if it is lost for good",

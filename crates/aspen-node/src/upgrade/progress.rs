@@ -145,7 +145,10 @@ mod tests {
         responses.insert(SECOND, Some(build(&["a", "b"])));
         let status = progress(&registry, &responses);
         assert_eq!(status.pending.to_string(), "a, b");
-        assert_eq!(status.waiting_for, [1, 3].map(|id| format!("node {id} runs v1: upgrade it")));
+        assert_eq!(
+            status.waiting_for,
+            [1, 3].map(|id| format!("node {id} runs v1 without b: upgrade it"))
+        );
         assert_eq!(finishes_at_ms(&registry), None);
     }
 

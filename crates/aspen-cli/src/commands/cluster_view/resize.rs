@@ -50,7 +50,7 @@ pub(in crate::commands) fn sentence(status: &ResizeStatus) -> String {
 /// What is under way, in each of the old shards, and what is in the way.
 pub(super) fn under_way(status: &ResizeStatus, output: &mut Output) -> Result<(), CliError> {
     if has_ended(status) {
-        let mut reason = status.problem.iter();
+        let mut reason = status.problem.iter().filter(|_| status.phase == ResizePhase::Cancelled);
         return reason.try_for_each(|it| output.line(format!("{}: {it}", sentence(status))));
     }
     output.line(sentence(status))?;

@@ -83,6 +83,9 @@ fn a_change_of_the_number_of_shards_is_told_by_its_parts() {
     let json: Json = serde_json::from_str(&listed(true)).unwrap();
     assert_eq!(json["resize"]["phase"], "copying");
     assert_eq!(json["resize"]["sources"][1]["copied_permille"], 900);
+    let cancelled = ResizeStatus { phase: ResizePhase::Cancelled, ..resize.clone() };
+    let text = printed(false, |out| shards(&sample(), Some(&cancelled), out));
+    assert!(text.contains("cancelled: node 3 is full"), "{text}");
     let done = ResizeStatus { phase: ResizePhase::Done, ..resize };
     let text = printed(false, |out| shards(&sample(), Some(&done), out));
     assert!(!text.contains("shards:"), "{text}");

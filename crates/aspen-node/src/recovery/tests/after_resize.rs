@@ -71,12 +71,11 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
     // It is interrupted after the fill, before the shard is opened.
     for is_last in [false, true] {
         let mut recovery = prepare(&dir).await;
-        let fill = recovery.fill_report().unwrap();
+        let (sources, has_all_keys) = (vec![GroupId::shard(ShardId::new(0))], true);
         assert_eq!(
-            (fill.shards, fill.sources),
-            (vec![lost], vec![GroupId::shard(ShardId::new(0))])
+            recovery.fill_reports(),
+            [crate::FillReport { group: lost, sources, has_all_keys }]
         );
-        assert!(fill.has_all_keys);
         assert!(recovery.set_above(Revision::new(u64::MAX)).is_err());
         recovery.set_above(Revision::new(highest.get() + 5_000)).unwrap();
         let steps = recovery.steps().into_iter();
