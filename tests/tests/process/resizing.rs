@@ -27,10 +27,14 @@ async fn process_resize_while_nodes_are_killed() {
         start(&client, &cluster, shards).await;
         wait_for(&client, &cluster, phase).await;
         cluster.kill(id);
-        let done = wait_for(&client, &cluster, ResizePhase::Done).await;
-        assert_eq!(done.to, shards);
+        // Every shard needs all five nodes, so one that never became a voter holds up the switch.
+        let is_voter = phase != ResizePhase::Preparing;
+        let without_it = if is_voter { ResizePhase::Done } else { ResizePhase::Following };
+        wait_for(&client, &cluster, without_it).await;
         writers.more_writes(&cluster).await;
         cluster.restart(id);
+        let done = wait_for(&client, &cluster, ResizePhase::Done).await;
+        assert_eq!((done.phase, done.to), (ResizePhase::Done, shards));
         writers.more_writes(&cluster).await;
     }
     writers.check(&client).await;
