@@ -63,7 +63,7 @@ async fn start(client: &Client, cluster: &ProcessCluster, shards: u16) {
 /// Waits until a change has come so far, or further.
 async fn wait_for(client: &Client, cluster: &ProcessCluster, phase: ResizePhase) -> ResizeStatus {
     let mut last = None;
-    for _ in 0..2_400 {
+    for _ in 0..4_800 {
         last = Some(ask(client, ResizeRequest::Status).await);
         if let Some(Ok(status)) = &last
             && status.phase as u8 >= phase as u8

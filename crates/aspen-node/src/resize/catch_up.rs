@@ -17,10 +17,10 @@ use super::next_groups;
 
 /// How long the first round may take. Each further round gets that much more, up to
 /// [`ROUND_MAX`], because slow links and steady writes keep rounds from getting shorter.
-const ROUND_STEP: Duration = Duration::from_millis(100);
+const ROUND_STEP: Duration = Duration::from_millis(250);
 
 /// The longest round after which the shards are closed.
-const ROUND_MAX: Duration = Duration::from_secs(1);
+const ROUND_MAX: Duration = Duration::from_secs(3);
 
 /// How many rounds may be too long before the resize is cancelled.
 const ROUNDS_MAX: u32 = 200;
@@ -117,8 +117,8 @@ mod tests {
     fn only_a_short_round_is_followed_by_the_switch() {
         assert_eq!(outcome(|_| 5), Some((1, true)));
         assert_eq!(outcome(|round| 64_000 >> (2 * round)), Some((4, true)));
-        assert_eq!(outcome(|_| 800), Some((8, true)), "a slow link");
-        assert_eq!(outcome(|_| 3_000), Some((ROUNDS_MAX.into(), false)));
+        assert_eq!(outcome(|_| 800), Some((4, true)), "a slow link");
+        assert_eq!(outcome(|_| 4_000), Some((ROUNDS_MAX.into(), false)));
         assert_eq!(outcome(|round| 10_000 << round), Some((GROWING_ROUNDS_MAX.into(), false)));
     }
 }

@@ -18,7 +18,7 @@ use super::past::kept_for;
 use crate::registry::{self, PastShards};
 
 /// How long the old shards may be closed before they are opened again, to be closed later.
-const SWITCH_TIMEOUT: Duration = Duration::from_secs(4);
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait for the end of a transaction before it is resolved.
 const PREPARED_WAIT: Duration = Duration::from_millis(20);
