@@ -19,10 +19,12 @@ mod rot;
 mod run;
 mod scenario;
 mod seeds;
+mod sequel;
 mod set_back;
 pub mod setup;
 mod states;
 mod store;
+mod survivor;
 pub mod trace;
 mod world;
 

@@ -28,6 +28,8 @@ mod key_history;
 mod key_space;
 mod leases;
 mod ledger;
+#[cfg(madsim)]
+pub(crate) mod lifecycle;
 mod lists;
 mod locks;
 mod mixed;
@@ -148,23 +150,8 @@ pub fn all() -> Vec<Arc<dyn Workload>> {
     #[cfg(madsim)]
     workloads.push(Arc::new(continuous_backup::BackupWorkload::new("")));
     #[cfg(madsim)]
-    workloads.push(lifecycle("lifecycle-"));
+    workloads.push(Arc::new(lifecycle::Lifecycle::new()));
     workloads
-}
-
-/// Backups, leases, locks, indexed records and transfers, for a schedule in which operators keep
-/// changing the shards, the nodes and the replication factor.
-#[cfg(madsim)]
-fn lifecycle(before: &str) -> Arc<dyn Workload> {
-    let parts: Vec<Arc<dyn Workload>> = vec![
-        Arc::new(continuous_backup::BackupWorkload::new(before)),
-        Arc::new(LeaseWorkload::new(before)),
-        Arc::new(Locks::new(before)),
-        Arc::new(Indexes::new(before)),
-        Arc::new(AppendOnce::new(before)),
-        Arc::new(ShardedBank::new(before)),
-    ];
-    Arc::new(Mixed::new("lifecycle", parts))
 }
 
 /// A new instance of the workload `mixed`, with `before` in front of its keys.

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::sync::Arc;
 
 use aspen_core::{
-    Consistency, KeyRange, LOAD_LEASES_MAX, Projection, SCAN_RESULTS_MAX, ScanOrder, ScanRequest,
-    ShardId, runtime,
+    Consistency, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection, ReadError, Revision,
+    SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::file::BackupWriter;
 use crate::frame;
-use crate::lease_ttls::LeaseTtls;
+use crate::lease_ttls::{with_known_ttls, with_ttls};
 use crate::parts::{Part, PartQueue, midpoint};
 use crate::{BackupError, FileBlock, Moment, Progress, StoreShard, StoreShards};
 
@@ -61,7 +61,7 @@ pub async fn back_up<W: Write + Send + 'static>(
         store: store.clone(),
         revisions: moment.header.revisions.clone(),
         parts: PartQueue::new(parts),
-        ttls: LeaseTtls::new(moment.header.is_stale),
+        is_stale: moment.header.is_stale,
         writer: writer.clone(),
     });
     // Readers end when nobody waits for them any more.
@@ -150,9 +150,9 @@ impl<W> Drop for CloseOnDrop<W> {
 /// What the readers share.
 struct Reading<W> {
     store: StoreShards,
-    revisions: std::collections::BTreeMap<ShardId, aspen_core::Revision>,
+    revisions: std::collections::BTreeMap<ShardId, Revision>,
     parts: PartQueue,
-    ttls: LeaseTtls,
+    is_stale: bool,
     writer: BlockSink<W>,
 }
 
@@ -176,7 +176,7 @@ impl<W: Send + 'static> Reading<W> {
             let rest = page.cursor.map(|cursor| cursor.last_key.successor());
             let keys = page.entries.len();
             if keys > 0 {
-                let entries = self.ttls.entries(&**shard, page.entries).await?;
+                let entries = self.entries(&**shard, page.entries, page.revision).await?;
                 self.writer.write(&FileBlock::Keys { shard: part.shard, entries }, keys).await?;
             }
             let Some(rest) = rest else { return Ok(()) };
@@ -188,6 +188,21 @@ impl<W: Send + 'static> Reading<W> {
                 self.split(&**shard, &mut part).await?;
             }
         }
+    }
+
+    async fn entries(
+        &self,
+        shard: &dyn StoreShard,
+        keys: Vec<KeyValue>,
+        revision: Revision,
+    ) -> Result<Vec<LoadEntry>, BackupError> {
+        if self.is_stale {
+            return Ok(with_known_ttls(shard, keys, revision).await);
+        }
+        let detail = "no reachable replica knows the TTL of a key that changed during the \
+                      backup; run the backup again";
+        let unknown = || ReadError::Unavailable(detail.to_owned()).into();
+        with_ttls(shard, keys, revision).await?.ok_or_else(unknown)
     }
 
     /// Gives half of a part to another reader.

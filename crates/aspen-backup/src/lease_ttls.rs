@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyValue, LeaseId, LoadEntry, ReadError};
+use aspen_core::{
+    KEEP_ALIVE_LEASES_MAX, KeyValue, LeaseId, LoadEntry, ReadError, Revision, runtime,
+};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use parking_lot::Mutex;
 
 use crate::{BackupError, StoreShard};
 
-/// The TTL, in milliseconds, that a restored key gets when its lease had ended before it could be
-/// asked for its own. Nobody holds such a key any more; it ends soon after the restore.
+/// The TTL, in milliseconds, that a restored key gets when its lease had ended and nobody knew its
+/// TTL. That happens only in stale backups, and with stores that keep no ended leases.
 pub const LEASE_TTL_MS_UNKNOWN: u64 = 60_000;
 
 /// How many leases are asked for at a time.
@@ -18,102 +19,67 @@ pub(crate) const ASKED_AT_ONCE: usize = 64;
 /// How many requests for many leases are sent at a time.
 const BATCHES_ASKED_AT_ONCE: usize = 8;
 
-/// How many leases are remembered; beyond that all are asked for again.
-const REMEMBERED_MAX: usize = 100_000;
+/// Leases with their TTLs in milliseconds.
+type Ttls = BTreeMap<LeaseId, u64>;
 
-/// Turns keys into what a backup holds of them.
-#[derive(Debug, Default)]
-pub(crate) struct LeaseTtls {
-    known: Mutex<BTreeMap<LeaseId, u64>>,
-    /// Whether nobody can be asked.
-    is_stale: bool,
-    /// Whether all nodes answer for many leases at once.
-    is_batched: bool,
+/// Returns keys as a backup holds them, or `None` if no replica knows the TTL of one. The keys were
+/// read at `revision` or before.
+pub(crate) async fn with_ttls(
+    shard: &dyn StoreShard,
+    keys: Vec<KeyValue>,
+    revision: Revision,
+) -> Result<Option<Vec<LoadEntry>>, BackupError> {
+    let leases = leases_of(&keys);
+    let ttls = match granted_ttls(shard, &leases, revision).await? {
+        _ if runtime::planted("backup-forgets-ttls") => each_ttl_of(shard, leases).await?,
+        Some(ttls) if ttls.len() < leases.len() => return Ok(None),
+        Some(ttls) => ttls,
+        None => each_ttl_of(shard, leases).await?,
+    };
+    Ok(Some(entries(keys, &ttls)))
 }
 
-impl LeaseTtls {
-    pub(crate) fn new(is_stale: bool) -> Self {
-        Self { known: Mutex::default(), is_stale, is_batched: false }
-    }
+/// The same for a stale backup, which takes whatever it can get.
+pub(crate) async fn with_known_ttls(
+    shard: &dyn StoreShard,
+    keys: Vec<KeyValue>,
+    revision: Revision,
+) -> Vec<LoadEntry> {
+    let ttls = granted_ttls(shard, &leases_of(&keys), revision).await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "some keys get a TTL of one minute");
+        None
+    });
+    entries(keys, &ttls.unwrap_or_default())
+}
 
-    /// The same for nodes that answer for many leases at once.
-    pub(crate) fn batched() -> Self {
-        Self { is_batched: true, ..Self::new(false) }
-    }
+/// The same for a resize. An ended lease does not matter there: the change that ended it follows.
+pub(crate) async fn with_present_ttls(
+    shard: &dyn StoreShard,
+    keys: Vec<KeyValue>,
+) -> Result<Vec<LoadEntry>, BackupError> {
+    let ttls = ttls_of(shard, leases_of(&keys)).await?;
+    Ok(entries(keys, &ttls.into_iter().collect()))
+}
 
-    /// Keys of a shard with the TTLs of their leases.
-    pub(crate) async fn entries(
-        &self,
-        shard: &dyn StoreShard,
-        keys: Vec<KeyValue>,
-    ) -> Result<Vec<LoadEntry>, BackupError> {
-        let leases: BTreeSet<LeaseId> = keys.iter().filter_map(|entry| entry.lease).collect();
-        let ttls = match leases.is_empty() {
-            true => BTreeMap::new(),
-            false => self.of(shard, leases).await?,
-        };
-        let loaded = |mut entry: KeyValue| {
-            let ttl_ms =
-                entry.lease.map(|it| ttls.get(&it).copied().unwrap_or(LEASE_TTL_MS_UNKNOWN));
-            entry.lease = entry.lease.filter(|lease| !lease.is_private());
-            LoadEntry::Put { entry, ttl_ms }
-        };
-        Ok(keys.into_iter().map(loaded).collect())
-    }
+fn leases_of(keys: &[KeyValue]) -> BTreeSet<LeaseId> {
+    keys.iter().filter_map(|entry| entry.lease).collect()
+}
 
-    async fn of(
-        &self,
-        shard: &dyn StoreShard,
-        mut leases: BTreeSet<LeaseId>,
-    ) -> Result<BTreeMap<LeaseId, u64>, BackupError> {
-        let mut ttls = BTreeMap::new();
-        if self.is_stale {
-            return Ok(ttls);
-        }
-        {
-            let known = self.known.lock();
-            ttls.extend(leases.iter().filter_map(|it| Some((*it, *known.get(it)?))));
-        }
-        leases.retain(|lease| !ttls.contains_key(lease));
-        let found = match self.is_batched {
-            true => ttls_of(shard, leases).await?,
-            false => match each_ttl_of(shard, leases.clone()).await {
-                // After a resize, the old shard answers only this request.
-                Err(BackupError::Read(ReadError::Moved(_))) => ttls_of(shard, leases).await?,
-                found => self.with_ended(shard, leases, found?).await,
-            },
-        };
-        self.remember(&found);
-        ttls.extend(found);
-        Ok(ttls)
-    }
+fn entries(keys: Vec<KeyValue>, ttls: &Ttls) -> Vec<LoadEntry> {
+    let ttl_of = |lease| ttls.get(&lease).copied().unwrap_or(LEASE_TTL_MS_UNKNOWN);
+    keys.into_iter().map(|entry| LoadEntry::of_key(entry, ttl_of)).collect()
+}
 
-    /// Adds the TTLs of keys that were rewritten or deleted since the moment of the backup.
-    async fn with_ended(
-        &self,
-        shard: &dyn StoreShard,
-        mut leases: BTreeSet<LeaseId>,
-        mut found: Vec<(LeaseId, u64)>,
-    ) -> Vec<(LeaseId, u64)> {
-        for (lease, _) in &found {
-            leases.remove(lease);
-        }
-        // Nodes of 0.1.0 do not know this request, which must not fail the backup.
-        match ttls_of(shard, leases.into_iter().filter(|lease| lease.is_private())).await {
-            Ok(ended) => found.extend(ended),
-            Err(error) => tracing::warn!(%error, "rewritten keys get a TTL of one minute"),
-        }
-        found
-    }
-
-    /// Only shared leases are met again.
-    fn remember(&self, found: &[(LeaseId, u64)]) {
-        let mut known = self.known.lock();
-        if known.len() > REMEMBERED_MAX {
-            known.clear();
-        }
-        known.extend(found.iter().copied().filter(|(lease, _)| !lease.is_private()));
-    }
+/// Returns `None` if the shard keeps no ended leases.
+async fn granted_ttls(
+    shard: &dyn StoreShard,
+    leases: &BTreeSet<LeaseId>,
+    revision: Revision,
+) -> Result<Option<Ttls>, ReadError> {
+    let Some(pins) = shard.pins().filter(|_| !leases.is_empty()) else { return Ok(None) };
+    let ttls = pins.granted_ttls(leases.iter().copied().collect(), revision).await?;
+    let known = |(lease, ttl_ms): (&LeaseId, Option<u64>)| Some((*lease, ttl_ms?));
+    Ok(ttls.map(|ttls| leases.iter().zip(ttls).filter_map(known).collect()))
 }
 
 /// The TTL of a lease in a shard, in milliseconds; `None` when it has ended.
@@ -128,7 +94,7 @@ pub(crate) async fn ttl_of(
 async fn each_ttl_of(
     shard: &dyn StoreShard,
     leases: BTreeSet<LeaseId>,
-) -> Result<Vec<(LeaseId, u64)>, BackupError> {
+) -> Result<Ttls, BackupError> {
     let asked: Vec<_> = leases
         .into_iter()
         .map(|lease| async move { Ok::<_, BackupError>((lease, ttl_of(shard, lease).await?)) })

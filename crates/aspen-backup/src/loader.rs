@@ -1,263 +1,271 @@
-//! Loading of keys into the shards of a store, several steps at a time.
+//! Loading of keys into closed shards, for restores and resizes.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+pub(crate) mod outbox;
+pub(crate) mod patience;
+pub(crate) mod throttle;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use aspen_core::{
-    Key, KeyRange, LOAD_ENTRIES_MAX, LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadEntry, LoadId,
-    LoadStep, Revision, ShardId, runtime,
+    Consistency, Key, KeyRange, LOAD_LEASES_MAX, LeaseGrant, LoadEntry, LoadId, LoadStep,
+    Projection, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanRequest, ShardId, WriteError, runtime,
 };
 use futures_util::future::try_join_all;
-use tokio::sync::mpsc;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::{BackupError, Progress, StoreShard, StoreShards, closing};
+use outbox::Outbox;
+use patience::patiently;
 
-/// How many steps are under way at the same time, over all shards; each shard has at least one.
-const LANES: usize = 8;
+/// How far the new shards are moved beyond the revisions that they need. More lets revisions jump
+/// further when the new shards take over; less costs each of them a step more often.
+const REVISIONS_AHEAD: u64 = 50_000;
 
-/// How many bytes of keys and values a step carries, if there is one shard. A longer one is cheaper
-/// to replicate, and makes readers wait longer.
-const STEP_BYTES: usize = 1024 * 1024;
+/// How many KiB of keys and values are on their way to the shards.
+const ROOM_KIB: u32 = 16 * 1024;
 
-/// The least such number, however many shards there are: together they bound the memory.
-const STEP_BYTES_MIN: usize = 64 * 1024;
+/// What a step takes of that at least, so that small ones are not too many.
+const STEP_KIB_MIN: u32 = 64;
 
-/// Steps of one shard that are carried out one after the other.
-struct Lane {
-    steps: mpsc::Sender<LoadStep>,
-    task: runtime::JoinHandle<Result<(), BackupError>>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// Fails when a shard cannot be reached, so that its user hears of it.
+    Restore,
+    /// Waits for such a shard.
+    Resize,
 }
 
-/// Changed keys that wait for a step.
-#[derive(Default)]
-struct ChangedKeys {
-    entries: BTreeMap<Key, LoadEntry>,
-    bytes: usize,
-}
-
-/// Loads keys into a store that it has closed to others.
+/// Loads keys into shards that nobody else writes to, several steps at a time.
 pub(crate) struct Loader {
-    store: StoreShards,
-    load: LoadId,
+    pub(crate) store: StoreShards,
+    pub(crate) load: LoadId,
+    purpose: Purpose,
     progress: Arc<Progress>,
-    lanes: BTreeMap<ShardId, Vec<Lane>>,
-    /// Where the next step goes that may go anywhere.
-    next_lane: usize,
-    /// Leases that their home has, or is about to get.
-    homed: BTreeSet<LeaseId>,
-    /// Those that it is about to get.
-    homeless: BTreeMap<ShardId, Vec<LeaseGrant>>,
-    /// The newest changes of keys, by the shard and the lane that they will go to.
-    changed: BTreeMap<(ShardId, usize), ChangedKeys>,
-    /// Whether an earlier attempt had begun.
-    is_continued: bool,
+    /// Whether an earlier load has begun, so that keys may be there.
+    pub(crate) is_continued: bool,
+    /// All new shards are at this revision, or beyond.
+    reached: Mutex<Revision>,
+    room: Arc<Semaphore>,
+    /// How many steps have begun and not succeeded.
+    unfinished: AtomicUsize,
+    /// Why a step was refused.
+    refused: OnceLock<WriteError>,
 }
 
 impl Loader {
-    /// Closes all shards, none of which may hold a key of the range.
-    pub(crate) async fn begin(
+    fn new(store: &StoreShards, load: LoadId, purpose: Purpose, progress: &Arc<Progress>) -> Self {
+        Self {
+            store: store.clone(),
+            load,
+            purpose,
+            progress: progress.clone(),
+            is_continued: false,
+            reached: Mutex::default(),
+            room: Arc::new(Semaphore::new(ROOM_KIB as usize)),
+            unfinished: AtomicUsize::new(0),
+            refused: OnceLock::new(),
+        }
+    }
+
+    /// Closes all shards at a revision. None may hold a key of the range.
+    pub(crate) async fn begin_restore(
         store: &StoreShards,
         load: LoadId,
         range: &KeyRange,
         revision: Revision,
         progress: &Arc<Progress>,
-    ) -> Result<Self, BackupError> {
+    ) -> Result<Arc<Self>, BackupError> {
         let is_continued = closing::close(store, load, range, revision).await?;
-        let mut loader = Self {
-            store: store.clone(),
-            load,
-            progress: progress.clone(),
-            lanes: BTreeMap::new(),
-            next_lane: 0,
-            homed: BTreeSet::new(),
-            homeless: BTreeMap::new(),
-            changed: BTreeMap::new(),
-            is_continued,
-        };
-        loader.open_lanes();
-        Ok(loader)
+        let loader = Self::new(store, load, Purpose::Restore, progress);
+        Ok(Arc::new(Self { is_continued, reached: Mutex::new(revision), ..loader }))
     }
 
-    fn open_lanes(&mut self) {
-        let lanes = (LANES / usize::from(self.store.router().count().get())).max(1);
-        let open = |(id, shard): (ShardId, &Arc<dyn StoreShard>)| {
-            let lane = |_| Lane::open(shard.clone(), self.progress.clone());
-            (id, (0..lanes).map(lane).collect())
-        };
-        self.lanes = self.store.iter().map(open).collect();
+    /// Takes all shards over from loads with lower numbers.
+    pub(crate) async fn begin_resize(
+        store: &StoreShards,
+        number: u64,
+        above: Revision,
+        progress: &Arc<Progress>,
+    ) -> Result<Arc<Self>, BackupError> {
+        let mut new = Self::new(store, LoadId::of_resize(number), Purpose::Resize, progress);
+        let revision = ahead_of(above);
+        let begin = || LoadStep::Begin { load: new.load, range: KeyRange::all(), revision };
+        let begun = store.iter().map(|(shard, _)| new.step(shard, begin()));
+        new.is_continued = try_join_all(begun).await?.contains(&true);
+        // A shard that was begun before stays where it is.
+        if !new.is_continued {
+            *new.reached.lock() = revision;
+        }
+        Ok(Arc::new(new))
     }
 
-    /// How many bytes a step is to carry.
-    fn step_bytes(&self) -> usize {
-        let lanes: usize = self.lanes.values().map(Vec::len).sum();
-        (STEP_BYTES * LANES / lanes.max(1)).clamp(STEP_BYTES_MIN, STEP_BYTES)
-    }
-
-    /// Loads leases into their homes.
-    pub(crate) async fn leases(
-        &mut self,
-        leases: impl IntoIterator<Item = LeaseGrant>,
-    ) -> Result<(), BackupError> {
-        for grant in leases {
-            if self.homed.insert(grant.lease) {
-                let home = self.store.router().shard_for_lease(grant.lease);
-                self.homeless.entry(home).or_default().push(grant);
+    /// Carries out a step in a shard. Answers whether that was done before.
+    pub(crate) async fn step(&self, shard: ShardId, step: LoadStep) -> Result<bool, BackupError> {
+        let store = self.shard(shard)?;
+        match self.purpose {
+            Purpose::Restore => Ok(store.load(step).await?),
+            Purpose::Resize => {
+                patiently(&self.progress, || async { Ok(store.load(step.clone()).await?) }).await
             }
         }
-        let full = self.homeless.extract_if(.., |_, leases| leases.len() >= LOAD_LEASES_MAX / 2);
-        let full: Vec<_> = full.collect();
-        self.send_leases(full).await
     }
 
-    async fn send_leases(
-        &mut self,
-        leases: impl IntoIterator<Item = (ShardId, Vec<LeaseGrant>)>,
-    ) -> Result<(), BackupError> {
-        for (home, leases) in leases {
-            for leases in leases.chunks(LOAD_LEASES_MAX) {
-                let (load, leases) = (self.load, leases.to_vec());
-                self.send(home, None, LoadStep::Add { load, leases, entries: Vec::new() }).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Loads keys, each of which comes once, in ascending order.
-    pub(crate) async fn keys(&mut self, entries: Vec<LoadEntry>) -> Result<(), BackupError> {
-        self.leases(entries.iter().filter_map(shared_lease)).await?;
-        let mut shards = BTreeMap::<ShardId, Vec<LoadEntry>>::new();
-        for entry in entries {
-            let shard = self.store.router().shard_for_key(entry.key().as_bytes());
-            shards.entry(shard).or_default().push(entry);
-        }
-        for (shard, entries) in shards {
-            self.add(shard, None, entries).await?;
-        }
-        Ok(())
-    }
-
-    /// Loads changes, of which a later one of the same key replaces an earlier one. All changes of
-    /// a key go the same way, so that they stay in order.
-    pub(crate) async fn changes(&mut self, entries: Vec<LoadEntry>) -> Result<(), BackupError> {
-        self.leases(entries.iter().filter_map(shared_lease)).await?;
-        for entry in entries {
-            let key = entry.key().as_bytes();
-            let shard = self.store.router().shard_for_key(key);
-            let lanes = self.lanes.get(&shard).map_or(1, Vec::len).max(1);
-            let lane = crc32fast::hash(key) as usize % lanes;
-            let changed = self.changed.entry((shard, lane)).or_default();
-            changed.bytes += entry.len_bytes();
-            changed.entries.insert(entry.key().clone(), entry);
-            let is_full = changed.entries.len() == LOAD_ENTRIES_MAX;
-            let bytes = changed.bytes;
-            if is_full || bytes >= self.step_bytes() {
-                self.send_changed(shard, lane).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn send_changed(&mut self, shard: ShardId, lane: usize) -> Result<(), BackupError> {
-        let changed = self.changed.remove(&(shard, lane)).unwrap_or_default();
-        self.add(shard, Some(lane), changed.entries.into_values().collect()).await
-    }
-
-    /// Loads keys of one shard in ascending order, after all that went the same way before.
-    async fn add(
-        &mut self,
+    /// Those of these keys, which are in ascending order, that an earlier load has not copied.
+    pub(crate) async fn missing(
+        &self,
         shard: ShardId,
-        lane: Option<usize>,
+        mut entries: Vec<LoadEntry>,
+    ) -> Result<Vec<LoadEntry>, BackupError> {
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
+            return Ok(entries);
+        };
+        let range = KeyRange::half_open(first.key().clone().into_bytes(), last.key().successor());
+        let request = ScanRequest {
+            limit: SCAN_RESULTS_MAX,
+            projection: Projection::KeysOnly,
+            // What a replica has is there for good.
+            consistency: Consistency::Stale,
+            ..ScanRequest::new(range)
+        };
+        let store = self.shard(shard)?;
+        let scan = || async { Ok(store.scan(request.clone()).await?) };
+        let found = patiently(&self.progress, scan).await?.entries.into_iter();
+        let copied: BTreeMap<Key, Revision> = found.map(|it| (it.key, it.mod_revision)).collect();
+        entries.retain(|it| copied.get(it.key()).is_none_or(|copied| *copied < it.revision()));
+        Ok(entries)
+    }
+
+    /// Loads keys into a shard, in ascending order. Returns when there is room for more;
+    /// [`Loader::settle`] waits until they are there.
+    pub(crate) async fn add(
+        self: &Arc<Self>,
+        shard: ShardId,
         entries: Vec<LoadEntry>,
     ) -> Result<(), BackupError> {
-        let (load, step_bytes) = (self.load, self.step_bytes());
-        let (mut step, mut bytes) = (Vec::new(), 0);
-        for entry in entries {
-            bytes += entry.len_bytes();
-            step.push(entry);
-            if bytes >= step_bytes || step.len() == LOAD_ENTRIES_MAX {
-                let entries = std::mem::take(&mut step);
-                let step = LoadStep::Add { load, leases: Vec::new(), entries };
-                self.send(shard, lane, step).await?;
-                bytes = 0;
-            }
-        }
-        if step.is_empty() {
-            return Ok(());
-        }
-        self.send(shard, lane, LoadStep::Add { load, leases: Vec::new(), entries: step }).await
+        self.reach(entries.iter().map(LoadEntry::revision).max().unwrap_or_default()).await?;
+        let store = self.shard(shard)?.clone();
+        let step = LoadStep::Add { load: self.load, leases: Vec::new(), entries };
+        let kib = u32::try_from(step.len_bytes() / 1024).unwrap_or(ROOM_KIB);
+        let room = self.room.clone().acquire_many_owned(kib.clamp(STEP_KIB_MIN, ROOM_KIB)).await;
+        let room = room.map_err(|error| BackupError::Bug(error.to_string()))?;
+        self.check()?;
+        self.unfinished.fetch_add(1, Ordering::Relaxed);
+        let (loader, purpose) = (Arc::downgrade(self), self.purpose);
+        let progress = self.progress.clone();
+        // As a task of its own it ends however the caller does, so that no later step can overtake
+        // it.
+        let _loading = runtime::spawn(async move {
+            run_add(loader, purpose, &*store, step, &progress).await;
+            drop(room);
+        });
+        Ok(())
     }
 
-    async fn send(
-        &mut self,
-        shard: ShardId,
-        lane: Option<usize>,
-        step: LoadStep,
+    /// Loads keys in ascending order into the shards that own them, as [`Loader::add`] does.
+    pub(crate) async fn add_all(
+        self: &Arc<Self>,
+        entries: impl IntoIterator<Item = LoadEntry>,
     ) -> Result<(), BackupError> {
-        self.next_lane += 1;
-        let lane = lane.unwrap_or(self.next_lane);
-        let sent = match self.lanes.get(&shard) {
-            Some(lanes) => lanes[lane % lanes.len()].steps.send(step).await.is_ok(),
-            None => false,
-        };
-        match sent {
-            true => Ok(()),
-            // A lane has failed, and says why.
-            false => self.settle().await,
+        let mut outbox = Outbox::new(self);
+        for entry in entries {
+            outbox.add(entry).await?;
         }
+        outbox.send_all().await
+    }
+
+    /// Grants leases in a shard.
+    pub(crate) async fn grant(
+        &self,
+        shard: ShardId,
+        leases: &[LeaseGrant],
+    ) -> Result<(), BackupError> {
+        for leases in leases.chunks(LOAD_LEASES_MAX) {
+            let (load, leases, entries) = (self.load, leases.to_vec(), Vec::new());
+            self.step(shard, LoadStep::Add { load, leases, entries }).await?;
+        }
+        Ok(())
     }
 
     /// Waits until everything that was given to it is loaded.
-    pub(crate) async fn settle(&mut self) -> Result<(), BackupError> {
-        for Lane { steps, task } in std::mem::take(&mut self.lanes).into_values().flatten() {
-            drop(steps);
-            let ended = task.await.map_err(|error| BackupError::Bug(error.to_string()))?;
-            ended?;
+    pub(crate) async fn settle(&self) -> Result<(), BackupError> {
+        let all = self.room.acquire_many(ROOM_KIB).await;
+        let _all = all.map_err(|error| BackupError::Bug(error.to_string()))?;
+        self.check()?;
+        match self.unfinished.load(Ordering::Relaxed) {
+            0 => Ok(()),
+            lost => Err(BackupError::Bug(format!("{lost} steps have ended without an answer"))),
         }
-        self.open_lanes();
+    }
+
+    fn check(&self) -> Result<(), BackupError> {
+        self.refused.get().map_or(Ok(()), |refused| Err(refused.clone().into()))
+    }
+
+    /// Moves all shards to a revision, unless they are there: keys of later ones are refused.
+    async fn reach(&self, revision: Revision) -> Result<(), BackupError> {
+        if revision <= *self.reached.lock() {
+            return Ok(());
+        }
+        let revision = ahead_of(revision);
+        let advance = || LoadStep::Advance { load: self.load, revision };
+        try_join_all(self.store.iter().map(|(shard, _)| self.step(shard, advance()))).await?;
+        let mut reached = self.reached.lock();
+        *reached = revision.max(*reached);
         Ok(())
     }
 
-    /// Sends the changes and leases that wait for a full step, and waits for everything.
-    pub(crate) async fn flush(&mut self) -> Result<(), BackupError> {
-        let changed: Vec<(ShardId, usize)> = self.changed.keys().copied().collect();
-        for (shard, lane) in changed {
-            self.send_changed(shard, lane).await?;
-        }
-        let homeless = std::mem::take(&mut self.homeless);
-        self.send_leases(homeless).await?;
-        self.settle().await
-    }
-
-    /// Waits for everything, and opens the shards; answers whether this has continued an earlier
-    /// attempt.
-    pub(crate) async fn end(mut self) -> Result<bool, BackupError> {
-        self.flush().await?;
-        let end = || LoadStep::End { load: Some(self.load) };
-        try_join_all(self.store.iter().map(|(_, shard)| shard.load(end()))).await?;
-        Ok(self.is_continued)
-    }
-}
-
-impl Lane {
-    fn open(shard: Arc<dyn StoreShard>, progress: Arc<Progress>) -> Self {
-        let (steps, mut waiting) = mpsc::channel::<LoadStep>(1);
-        let task = runtime::spawn(async move {
-            while let Some(step) = waiting.recv().await {
-                let keys = match &step {
-                    LoadStep::Add { entries, .. } => entries.len(),
-                    _ => 0,
-                };
-                shard.load(step).await?;
-                progress.add_keys(keys);
-            }
-            Ok(())
+    /// The revision of each shard.
+    pub(crate) async fn revisions(&self) -> Result<BTreeMap<ShardId, Revision>, BackupError> {
+        let revisions = self.store.iter().map(|(shard, store)| async move {
+            let nothing = ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable };
+            let read = || async { Ok(store.read(nothing.clone()).await?) };
+            Ok::<_, BackupError>((shard, patiently(&self.progress, read).await?.revision))
         });
-        Self { steps, task }
+        Ok(try_join_all(revisions).await?.into_iter().collect())
+    }
+
+    fn shard(&self, shard: ShardId) -> Result<&Arc<dyn StoreShard>, BackupError> {
+        let missing = || BackupError::Bug(format!("there is no shard {shard}"));
+        self.store.sharded.shard(shard).ok_or_else(missing)
     }
 }
 
-/// The lease of a key, if other keys may have it too.
-pub(crate) fn shared_lease(entry: &LoadEntry) -> Option<LeaseGrant> {
-    let LoadEntry::Put { entry, ttl_ms: Some(ttl_ms) } = entry else { return None };
-    entry.lease.map(|lease| LeaseGrant { lease, ttl_ms: *ttl_ms })
+fn ahead_of(revision: Revision) -> Revision {
+    Revision::new(revision.get().saturating_add(REVISIONS_AHEAD))
+}
+
+/// Loads keys, for as long as the loader lives.
+async fn run_add(
+    loader: Weak<Loader>,
+    purpose: Purpose,
+    store: &dyn StoreShard,
+    step: LoadStep,
+    progress: &Progress,
+) {
+    let add = || async {
+        match loader.strong_count() {
+            0 => Err(BackupError::Bug("the load was given up".to_owned())),
+            _ => Ok(store.load(step.clone()).await?),
+        }
+    };
+    let added = match purpose {
+        Purpose::Restore => add().await,
+        Purpose::Resize => patiently(progress, add).await,
+    };
+    let Some(loader) = loader.upgrade() else { return };
+    match added {
+        Ok(_) => {
+            loader.unfinished.fetch_sub(1, Ordering::Relaxed);
+            progress.add_keys(step.len());
+            // A restore counts the bytes of its file.
+            if purpose == Purpose::Resize {
+                progress.add_bytes(step.len_bytes());
+            }
+        }
+        Err(BackupError::Write(refused)) => drop(loader.refused.set(refused)),
+        Err(_) => {}
+    }
 }

@@ -48,7 +48,7 @@ impl Moment {
     }
 
     /// The state that single nodes have, without a majority. The last writes may be missing, and
-    /// transactions over several shards may be there in part. The TTLs of leases are unknown.
+    /// transactions over several shards may be there in part.
     ///
     /// # Errors
     /// When no node answers for a shard.

@@ -1,5 +1,7 @@
 //! The restore of a backup into an empty store.
 
+mod writer;
+
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use aspen_core::{KeyRange, LOAD_REVISION_MAX, LoadId, LoadStep, Revision, ShardI
 
 use crate::loader::Loader;
 use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards};
+pub(crate) use writer::RestoreWriter;
 
 /// How far the revisions of a restored store are above the highest of the backup: more than a
 /// store writes in a day, so that whatever was written after the backup, and is lost, had lower
@@ -94,15 +97,16 @@ pub async fn restore<R: Read + Send + 'static>(
     let revision = options.revision(&header.revisions)?;
     let load = options.load_id(header, &header.revisions);
     let before = progress.keys();
-    let mut loader = Loader::begin(store, load, &options.range, revision, progress).await?;
-    load_blocks(&mut loader, reader, &options.range, progress).await?;
-    let is_continued = loader.end().await?;
+    let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
+    let mut writer = RestoreWriter::new(loader);
+    load_blocks(&mut writer, reader, &options.range, progress).await?;
+    let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
 }
 
 /// Loads what a backup holds of a range.
 pub(crate) async fn load_blocks<R: Read + Send + 'static>(
-    loader: &mut Loader,
+    writer: &mut RestoreWriter,
     mut reader: BackupReader<R>,
     range: &KeyRange,
     progress: &Progress,
@@ -113,13 +117,13 @@ pub(crate) async fn load_blocks<R: Read + Send + 'static>(
         progress.set_bytes(reader.len_bytes());
         match block {
             Some(FileBlock::Leases(leases)) if *range == KeyRange::all() => {
-                loader.leases(leases).await?;
+                writer.leases(leases).await?;
             }
             // The store may have revoked them since. Restored keys bring their own leases along.
             Some(FileBlock::Leases(_)) => {}
             Some(FileBlock::Keys { mut entries, .. }) => {
                 entries.retain(|entry| range.contains(entry.key().as_bytes()));
-                loader.keys(entries).await?;
+                writer.keys(entries).await?;
             }
             None => return Ok(()),
         }

@@ -9,11 +9,7 @@ mod change_copy;
 mod key_copy;
 mod leases;
 mod merged_keys;
-mod new_shards;
 mod old_shards;
-mod outbox;
-mod patience;
-mod throttle;
 mod tracker;
 
 use std::collections::BTreeMap;
@@ -25,12 +21,12 @@ use aspen_core::{InvalidRequest, ResizeSource, Revision, ShardId};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
 
+use crate::loader::Loader;
+use crate::loader::throttle::Throttle;
 use crate::{BackupError, Progress, StoreShards};
 use change_copy::ChangeCopy;
 use key_copy::{KEY_READERS, KeyCopy};
-use new_shards::NewShards;
 use old_shards::OldShards;
-use throttle::Throttle;
 use tracker::Tracker;
 
 /// What a transfer finds when it begins.
@@ -51,7 +47,7 @@ type KeyReaders = FuturesUnordered<BoxFuture<'static, Result<(), BackupError>>>;
 /// error is final: begin another transfer, with a higher number. Dropped futures lose nothing; call
 /// the method again, and it goes on.
 pub struct Transfer {
-    new: Arc<NewShards>,
+    new: Arc<Loader>,
     old: Arc<OldShards>,
     /// Whether all keys are copied.
     is_copied: bool,
@@ -86,7 +82,7 @@ impl Transfer {
         let TransferStart { after, is_copied } = start;
         check_shards(source, &after)?;
         let above = after.values().copied().max().unwrap_or_default();
-        let new = NewShards::begin(target, number, above, progress).await?;
+        let new = Loader::begin_resize(target, number, above, progress).await?;
         let old = Arc::new(OldShards::new(source, after.clone(), progress));
         let tracker = Tracker::start(source, progress, after.clone());
         let throttle = Arc::new(Throttle::unlimited());

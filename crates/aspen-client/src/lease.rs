@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::request::backup::GetGrantedTtls;
 use aspen_core::{
     ClientRequest, Command, KEEP_ALIVE_LEASES_MAX, Key, LeaseGrant, LeaseId, LeaseRequest,
     LeaseResponse, LeaseRevocation, LeaseStatus, Leases, Pins, ReadError, Reply, Revision,
@@ -83,6 +84,24 @@ impl Leases for ShardClient {
             }
         }
         Ok(ttls)
+    }
+
+    async fn granted_ttls(
+        &self,
+        leases: Vec<LeaseId>,
+        revision: Revision,
+    ) -> Result<Option<Vec<Option<u64>>>, ReadError> {
+        let mut ttls = Vec::with_capacity(leases.len());
+        for part in leases.chunks(KEEP_ALIVE_LEASES_MAX) {
+            let request = GetGrantedTtls { group: self.group(), leases: part.to_vec(), revision };
+            match self.shared.request(&request).await {
+                Ok(these) if these.len() == part.len() => ttls.extend(these),
+                Ok(_) => return Err(wrong_answer()),
+                Err(error) if error.is_unsupported() => return Ok(None),
+                Err(error) => return Err(ReadError::Unavailable(error.to_string())),
+            }
+        }
+        Ok(Some(ttls))
     }
 
     async fn list(&self) -> Result<Vec<LeaseId>, ReadError> {

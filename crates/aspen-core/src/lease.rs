@@ -84,6 +84,11 @@ impl LeaseId {
         self.get() & PRIVATE_BIT != 0
     }
 
+    /// Returns the revision that created a private lease, or `None` for any other.
+    pub fn private_revision(self) -> Option<Revision> {
+        self.is_private().then(|| Revision::new((self.get() & !PRIVATE_BIT) >> PLACE_BITS))
+    }
+
     /// The id for a random number: never [`LeaseId::UNCHOSEN`], never a private one.
     pub const fn drawn(random: u64) -> Self {
         let id = random & !PRIVATE_BIT;

@@ -6,6 +6,7 @@ mod identity;
 mod last_run;
 mod lock;
 mod removed_groups;
+mod state_options;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ pub use error::DataDirError;
 pub(crate) use identity::{Identity, Stage};
 use lock::DirLock;
 pub(crate) use removed_groups::RemovedGroups;
+pub(crate) use state_options::state_options;
 
 /// The name of the log's file.
 pub(crate) const LOG_FILE: &str = "log.redb";

@@ -3,16 +3,21 @@
 use std::net::SocketAddr;
 
 use aspen_core::{ControlError, GroupId};
-use aspen_net::{BindError, InvalidCookie, SecretKeyError};
+use aspen_net::InvalidCookie;
+#[cfg(not(madsim))]
+use aspen_net::{BindError, SecretKeyError};
 use aspen_raft::{InvalidOptions, OpenError};
 use aspen_storage::{LogError, StateError};
 
-use crate::{ConfigError, DataDirError, JoinFailure};
+#[cfg(not(madsim))]
+use crate::ConfigError;
+use crate::{DataDirError, JoinFailure};
 
 /// A node that did not start; what it had opened is closed again.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The configuration is not valid.
+    #[cfg(not(madsim))]
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The cookie file cannot be read.
@@ -33,6 +38,7 @@ pub enum StartError {
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     /// The node's key cannot be used.
+    #[cfg(not(madsim))]
     #[error(transparent)]
     SecretKey(#[from] SecretKeyError),
     /// The Raft log cannot be used.
@@ -47,6 +53,7 @@ pub enum StartError {
         error: StateError,
     },
     /// The network endpoint cannot be opened.
+    #[cfg(not(madsim))]
     #[error(transparent)]
     Bind(#[from] BindError),
     /// The directory is new, and nothing says what to do with it.
@@ -88,6 +95,7 @@ impl StartError {
                 matches!(error, StateError::DiskFull(_) | StateError::Io(_))
             }
             Self::DataDir(error) => matches!(error, DataDirError::Io { .. }),
+            #[cfg(not(madsim))]
             Self::Bind(error) => matches!(error, BindError::Socket { .. }),
             Self::Ops { .. } | Self::Runtime(_) => true,
             _ => false,

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_client::Client;
-use aspen_core::{GroupId, LeaseId, Leases, runtime};
+use aspen_client::{Client, ShardClient};
+use aspen_core::{GroupId, LeaseId, Leases, ReadError, Revision, runtime};
 use aspen_raft::LeaseHomes;
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 
 use crate::core::Core;
 
@@ -30,6 +31,22 @@ impl ShardLeaseHomes {
         let shard = topology.router().shard_for_lease(lease);
         topology.placement(shard).map(|placement| placement.group)
     }
+
+    async fn ask<T>(
+        &self,
+        lease: LeaseId,
+        question: impl FnOnce(&ShardClient) -> BoxFuture<'_, Result<Option<T>, ReadError>>,
+    ) -> Result<Option<T>, String> {
+        let asking = async {
+            let sharded = self.client.sharded().await?;
+            match sharded.shard(sharded.router().shard_for_lease(lease)) {
+                Some(home) => question(home).await,
+                None => Ok(None),
+            }
+        };
+        let answer = runtime::timeout(ANSWER_TIMEOUT, asking).await;
+        answer.map_err(|_| "no answer in time".to_owned())?.map_err(|error| error.to_string())
+    }
 }
 
 #[async_trait]
@@ -42,17 +59,12 @@ impl LeaseHomes for ShardLeaseHomes {
     }
 
     async fn remaining(&self, lease: LeaseId) -> Result<Option<Duration>, String> {
-        let asking = async {
-            let sharded = self.client.sharded().await?;
-            let home = sharded.shard(sharded.router().shard_for_lease(lease));
-            match home {
-                Some(home) => home.time_to_live(lease, false).await,
-                None => Ok(None),
-            }
-        };
-        let status = runtime::timeout(ANSWER_TIMEOUT, asking).await;
-        let status = status.map_err(|_| "no answer in time".to_owned())?;
-        let status = status.map_err(|error| error.to_string())?;
+        let status = self.ask(lease, |home| home.time_to_live(lease, false)).await?;
         Ok(status.map(|status| Duration::from_millis(status.remaining_ms)))
+    }
+
+    async fn last_ttl_ms(&self, lease: LeaseId) -> Result<Option<u64>, String> {
+        let ttls = self.ask(lease, |home| home.granted_ttls(vec![lease], Revision::ZERO)).await?;
+        Ok(ttls.and_then(|ttls| ttls.first().copied().flatten()))
     }
 }

@@ -51,14 +51,19 @@
 pub mod compose;
 
 mod bootstrap;
+mod check;
 mod core;
+#[cfg_attr(madsim, allow(dead_code, reason = "a simulation only recovers directories"))]
+mod data_dir;
 mod directory;
 mod disk_guard;
 mod embedded;
+mod error;
 mod join;
 mod lease_homes;
 mod placement;
 mod proposal_counters;
+mod recovery;
 mod registry;
 mod remote;
 mod request_metrics;
@@ -67,25 +72,23 @@ mod service;
 mod tasks;
 mod upgrade;
 
+pub use check::{Findings, check_dir};
+pub use data_dir::DataDirError;
+pub use error::StartError;
 pub use join::JoinFailure;
+pub use recovery::{
+    FillReport, GroupReport, Recovery, RecoveryError, RecoveryOutcome, RecoveryReport,
+};
 
-// Everything below is about processes, files and sockets, which a simulation replaces.
+// Everything below is about processes and sockets, which a simulation replaces.
 #[cfg(not(madsim))]
 mod builder;
 #[cfg(not(madsim))]
-mod check;
-#[cfg(not(madsim))]
 mod config;
-#[cfg(not(madsim))]
-mod data_dir;
-#[cfg(not(madsim))]
-mod error;
 #[cfg(not(madsim))]
 mod node;
 #[cfg(not(madsim))]
 mod ops;
-#[cfg(not(madsim))]
-mod recovery;
 #[cfg(not(madsim))]
 mod start;
 #[cfg(all(feature = "program", not(madsim)))]
@@ -94,8 +97,6 @@ mod watches;
 
 #[cfg(not(madsim))]
 pub use builder::NodeBuilder;
-#[cfg(not(madsim))]
-pub use check::{Findings, check_dir};
 #[cfg(all(feature = "program", not(madsim)))]
 pub use config::Layers;
 #[cfg(not(madsim))]
@@ -104,13 +105,7 @@ pub use config::{
     ReachSetting, SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
-pub use data_dir::DataDirError;
-#[cfg(not(madsim))]
-pub use error::StartError;
-#[cfg(not(madsim))]
 pub use node::Node;
-#[cfg(not(madsim))]
-pub use recovery::{FillReport, GroupReport, Recovery, RecoveryError, RecoveryReport};
 #[cfg(all(feature = "program", not(madsim)))]
 pub use telemetry::{flush_traces, start_logging};
 

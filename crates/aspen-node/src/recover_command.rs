@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_core::{NodeId, Revision, runtime};
-use aspen_node::{FillReport, GroupReport, Recovery, RecoveryReport};
+use aspen_node::{FillReport, GroupReport, Recovery, RecoveryOutcome, RecoveryReport};
 
 use crate::program::Failure;
 
@@ -41,13 +41,29 @@ pub(crate) async fn recover(
         say("Nothing was changed.");
         return Ok(ExitCode::from(NOT_CONFIRMED));
     }
-    let cluster = recovery.carry_out().await?;
-    say(&format!(
+    say(&describe_outcome(&recovery.run().await?));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe_outcome(outcome: &RecoveryOutcome) -> String {
+    let RecoveryOutcome { cluster, revision, keys_without_lease, .. } = outcome;
+    let mut text = format!(
         "Recovered: this node is now the first one of cluster {cluster}.\n\
          Remove `join` and `join_file` from its settings and start it. Clients and new nodes need\n\
-         the ticket that it then writes."
-    ));
-    Ok(ExitCode::SUCCESS)
+         the ticket that it then writes. Revisions continue at {revision}."
+    );
+    if *keys_without_lease > 0 {
+        let _ = write!(
+            text,
+            "\nWarning: {keys_without_lease} filled keys no longer expire, because their leases \
+             exceeded the limits of a shard."
+        );
+    }
+    if outcome.is_being_restored {
+        text += "\nA restore is unfinished, and the store refuses writes. Run it again with the same\n\
+                 backup, or give it up with `aspen restore --give-up`.";
+    }
+    text
 }
 
 /// Prints text. If nobody reads it any more, that must not end a recovery in the middle.

@@ -27,7 +27,7 @@ mod offline_shard;
 mod report;
 mod state_copy;
 mod survey;
-#[cfg(test)]
+#[cfg(all(test, not(madsim)))]
 mod tests;
 
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ use aspen_raft::ClosedReplica;
 use aspen_storage::{LogError, LogOptions, RedbLogStore};
 
 pub use error::RecoveryError;
-pub use report::{FillReport, GroupReport, RecoveryReport};
+pub use report::{FillReport, GroupReport, RecoveryOutcome, RecoveryReport};
 
 use crate::StartError;
 use crate::check::check_owner;
@@ -57,8 +57,8 @@ use survey::Survey;
 pub struct Recovery {
     dir: DataDir,
     log: Arc<RedbLogStore>,
-    /// The cluster that it founds.
-    next: ClusterId,
+    /// The cluster that it founds, and what the steps so far have found.
+    outcome: RecoveryOutcome,
     /// This node.
     own: NodeRecord,
     /// One for each group of the new cluster.
@@ -107,7 +107,7 @@ impl Recovery {
                 Ok(Self {
                     dir,
                     log,
-                    next,
+                    outcome: RecoveryOutcome::new(next),
                     own,
                     replicas,
                     change,
@@ -151,11 +151,19 @@ impl Recovery {
     ///
     /// # Errors
     /// When the files cannot be written.
-    pub async fn carry_out(mut self) -> Result<ClusterId, RecoveryError> {
+    pub async fn carry_out(self) -> Result<ClusterId, RecoveryError> {
+        Ok(self.run().await?.cluster)
+    }
+
+    /// The same as [`Recovery::carry_out`], with more about the result.
+    ///
+    /// # Errors
+    /// When the files cannot be written.
+    pub async fn run(mut self) -> Result<RecoveryOutcome, RecoveryError> {
         for step in self.steps() {
             self.take(step).await?;
         }
-        Ok(self.next)
+        Ok(RecoveryOutcome { revision: self.first_revision(), ..self.outcome })
     }
 
     /// Leaves the node as it is.
@@ -182,20 +190,23 @@ impl Recovery {
         match step {
             // It is begun already when an earlier recovery was interrupted.
             Step::Begin if self.report.is_begun => {}
-            Step::Begin => self.dir.begin_recovery(self.next)?,
+            Step::Begin => self.dir.begin_recovery(self.outcome.cluster)?,
             Step::Separate(group) => self.separate(group).await?,
             Step::ReadRevisions => self.read_revisions().await?,
-            Step::Fill => fill::fill(self.files(), &self.generations, &self.revisions).await?,
+            Step::Fill => {
+                let filling = fill::fill(self.files(), &self.generations, &self.revisions);
+                self.outcome.keys_without_lease = filling.await?;
+            }
             Step::Jump(group) => {
                 let shard = OfflineShard::open(self.files(), group, 1).await?;
-                shard.jump_to(self.first_revision()).await?;
+                self.outcome.is_being_restored |= !shard.jump_to(self.first_revision()).await?;
                 shard.close().await?;
             }
-            Step::RebindLog => self.log.rebind(self.next, self.own.id).await?,
+            Step::RebindLog => self.log.rebind(self.outcome.cluster, self.own.id).await?,
             Step::ForgetPeers => self.dir.forget_peers()?,
             Step::Finish => {
                 self.log.close().await?;
-                self.dir.enter(self.next, Stage::Member)?;
+                self.dir.enter(self.outcome.cluster, Stage::Member)?;
             }
         }
         Ok(())
@@ -221,6 +232,7 @@ impl Recovery {
         let highest = self.revisions.values().copied().max().unwrap_or_default();
         let default =
             highest.get().saturating_add(REVISION_MARGIN).min(LOAD_REVISION_MAX.get() - 1);
+        let default = if runtime::planted("recover-reuses-revisions") { 0 } else { default };
         self.above.unwrap_or(Revision::new(default)).max(highest).next()
     }
 

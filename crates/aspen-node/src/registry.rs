@@ -39,12 +39,10 @@ use aspen_core::{
 use aspen_raft::Group;
 use aspen_sharding::Topology;
 use aspen_sharding::placement::{DesiredMembers, MoveRequest, ReplicationFactor, Zone};
-#[cfg(not(madsim))]
 use aspen_storage::{StateError, StateMachine};
 
 pub(crate) use change::{ChangeError, change};
 pub(crate) use eras::{GroupEra, PastShards};
-#[cfg(not(madsim))]
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
     registration, removal, set_draining, set_enabled, set_move_request, set_next_topology,
@@ -97,7 +95,6 @@ impl Registry {
     }
 
     /// Reads the registry from a state of the meta group that no replica uses.
-    #[cfg(not(madsim))]
     pub(crate) async fn of_state(state: &dyn StateMachine) -> Result<Self, StateError> {
         Self::read_pages(Consistency::Stale, |request| state.scan(request, None)).await
     }

@@ -3,6 +3,5 @@
 pub(crate) mod clock;
 mod copies;
 pub(crate) mod deadlines;
-mod ended_ttls;
 pub(crate) mod expiry;
 pub(crate) mod homes;

@@ -17,7 +17,7 @@ use madsim::runtime::Handle;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::machine::{Machine, Papers, Running, Stage};
+use super::machine::{DiskCopy, Machine, Papers, Running, Stage};
 use super::network::{ClientChannel, SimNetwork, record_of};
 use super::oracle::Oracle;
 use super::process::{Surroundings, node_id, start};
@@ -52,33 +52,62 @@ impl SimCluster {
     /// Starts the setup's nodes, with their files below a directory; the first founds the cluster,
     /// the others join it.
     pub(crate) fn start(setup: Arc<Setup>, directory: &Path) -> Arc<Self> {
-        let cluster = Arc::new(Self {
-            network: SimNetwork::new(setup.latency),
-            machines: Mutex::default(),
-            cluster: ClusterId::new([7; 16]),
-            directory: directory.to_owned(),
-            oracle: Oracle::new(),
-            replication: Mutex::new(setup.replication),
-            setup,
-        });
+        let cluster = Self::new(setup, directory, ClusterId::new([7; 16]));
         for number in 0..cluster.setup.nodes {
             cluster.add(node_id(number));
         }
         cluster
     }
 
+    /// Starts a recovered node from its disks, and joins the others with ids from `unused` on.
+    pub(crate) fn recovered(
+        setup: Arc<Setup>,
+        directory: &Path,
+        id: ClusterId,
+        (node, unused): (NodeId, NodeId),
+        disks: &DiskCopy,
+    ) -> Arc<Self> {
+        let cluster = Self::new(setup, directory, id);
+        cluster.oracle.inherit_from(node);
+        cluster.install(node, Stage::Member).set_disks_back(disks);
+        cluster.restart(node);
+        for number in 0..cluster.setup.nodes - 1 {
+            cluster.add(NodeId::new(unused.get() + number));
+        }
+        cluster
+    }
+
+    fn new(setup: Arc<Setup>, directory: &Path, cluster: ClusterId) -> Arc<Self> {
+        Arc::new(Self {
+            network: SimNetwork::new(setup.latency),
+            machines: Mutex::default(),
+            cluster,
+            directory: directory.to_owned(),
+            oracle: Oracle::new(),
+            replication: Mutex::new(setup.replication),
+            setup,
+        })
+    }
+
+    pub(crate) fn id(&self) -> ClusterId {
+        self.cluster
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// Adds a machine and starts its node.
     pub(crate) fn add(&self, node: NodeId) {
-        let first = node == node_id(0);
-        let papers = Papers {
-            stage: if first { Stage::Founding } else { Stage::Outside },
-            cluster: self.cluster,
-            peers: vec![record_of(node)],
-        };
-        let kind = self.setup.state.clone();
-        let machine = Machine::new(node, papers, kind, &self.directory);
-        self.machines.lock().insert(node, machine);
+        self.install(node, if node == node_id(0) { Stage::Founding } else { Stage::Outside });
         self.restart(node);
+    }
+
+    fn install(&self, node: NodeId, stage: Stage) -> Arc<Machine> {
+        let papers = Papers { stage, cluster: self.cluster, peers: vec![record_of(node)] };
+        let machine = Machine::new(node, papers, self.setup.state.clone(), &self.directory);
+        self.machines.lock().insert(node, machine.clone());
+        machine
     }
 
     /// Every machine, those included that have lost their disk.

@@ -59,8 +59,8 @@ pub(crate) struct Machine {
 
 /// What the disks of a machine once held: log, and states in files.
 pub(crate) struct DiskCopy {
-    log: Platter,
-    states: PathBuf,
+    pub(super) log: Platter,
+    pub(super) states: PathBuf,
 }
 
 struct Status {

@@ -126,6 +126,10 @@ impl StateMachine for ObservedState {
         self.inner.leases().await
     }
 
+    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
+        self.inner.granted_ttls(leases).await
+    }
+
     async fn leased(
         &self,
         lease: LeaseId,

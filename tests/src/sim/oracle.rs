@@ -14,6 +14,7 @@ mod log_id;
 mod logs;
 mod votes;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::runtime::watch;
@@ -61,6 +62,10 @@ struct Known {
     committed: Committed,
     digests: Digests,
     appends: Appends,
+    /// The node that this cluster was recovered from.
+    survivor: Option<NodeId>,
+    /// The entries that it brought along, whose elections were in another cluster.
+    inherited: BTreeMap<GroupId, BTreeSet<LogId>>,
 }
 
 type Judgement = Result<(), Violation>;
@@ -69,6 +74,11 @@ impl Oracle {
     /// An oracle that has seen nothing.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { known: Mutex::default(), verdict: watch::Sender::new(None) })
+    }
+
+    /// Notes that the cluster begins with the logs of a recovered node.
+    pub fn inherit_from(&self, survivor: NodeId) {
+        self.known.lock().survivor = Some(survivor);
     }
 
     /// Remembers a broken promise; the first stays.
@@ -113,6 +123,10 @@ impl Oracle {
     pub fn log_opened(&self, replica: Replica, found: &Found, vote: Option<Vote>) {
         self.judge(|known| {
             known.appends.opened(replica);
+            if known.survivor == Some(replica.node) {
+                let entries = || found.entries.iter().map(|(id, _)| *id).collect();
+                known.inherited.entry(replica.group).or_insert_with(entries);
+            }
             let applied = known.committed.last(replica.group);
             known.votes.opened(replica, vote, applied)?;
             known.logs.opened(replica, found)
@@ -156,7 +170,9 @@ impl Oracle {
                     let applied = known.votes.applied_before(replica, id.term);
                     known.committed.judge_leader(replica, *id, applied, &known.logs)?;
                 }
-                judge_elected(replica, *id, &known.votes)?;
+                if !known.inherited.get(&replica.group).is_some_and(|it| it.contains(id)) {
+                    judge_elected(replica, *id, &known.votes)?;
+                }
                 known.logs.appended(replica, *id, *digest)?;
             }
             Ok(())

@@ -15,6 +15,7 @@ use super::cluster::SimCluster;
 use super::heal::{has_converged, heal};
 use super::nemesis::Schedule;
 use super::replicas::compare;
+use super::sequel::play_lifecycle;
 use super::setup::Setup;
 use super::store::ThinkingStore;
 use super::trace;
@@ -148,36 +149,50 @@ async fn supervise(
     directory: &Path,
 ) -> (Result<(), Violation>, u64) {
     let setup = Arc::new(plan.setup);
-    let (taken_up, happens) = setup.buggify_per_mille;
-    seam::buggify_everywhere(f64::from(taken_up) / 1_000.0, f64::from(happens) / 1_000.0);
+    setup.buggify();
     if let Some(bug) = &setup.plant {
         seam::plant(bug);
     }
     let disks = DiskTimes::install(setup.disk_us_max);
     let cluster = SimCluster::start(setup, directory);
     let world = World::new(cluster, disks);
-    let violation = world.cluster.oracle.first_violation();
-    let verdict = tokio::select! {
-        biased;
-        violation = violation => Err(violation),
-        verdict = play(&world, plan.schedule, &recorder) => verdict,
+    let playing = async {
+        let setup = &world.cluster.setup;
+        if setup.is_lifecycle() {
+            return play_lifecycle(&world, plan.schedule, &recorder).await;
+        }
+        let workload = workload::named(&setup.workload).expect("the workload exists");
+        play(&world, plan.schedule, workload, &recorder).await
     };
-    let simulated_ms = TimeHandle::current().elapsed().as_millis() as u64;
-    // Nodes and machines hold each other: a run that left them would keep their memory for ever.
-    world.cluster.end();
-    (verdict, simulated_ms)
+    let verdict = watched(&world, playing).await;
+    (verdict, TimeHandle::current().elapsed().as_millis() as u64)
 }
 
-async fn play(
+/// Plays until that is through or the oracle objects, and then ends the cluster.
+pub(super) async fn watched(
+    world: &World,
+    playing: impl Future<Output = Result<(), Violation>>,
+) -> Result<(), Violation> {
+    let verdict = tokio::select! {
+        biased;
+        violation = world.cluster.oracle.first_violation() => Err(violation),
+        verdict = playing => verdict,
+    };
+    // Nodes and machines hold each other: a run that left them would keep their memory for ever.
+    world.cluster.end();
+    verdict
+}
+
+pub(super) async fn play(
     world: &Arc<World>,
     schedule: Schedule,
+    workload: Arc<dyn Workload>,
     recorder: &Recorder,
 ) -> Result<(), Violation> {
     let (cluster, setup) = (&world.cluster, &world.cluster.setup);
     if !cluster.wait_for(SETTLE_PATIENCE, has_converged).await {
         return Err(Violation::new("a healthy cluster comes together", cluster.describe()));
     }
-    let workload = workload::named(&setup.workload).expect("the workload exists");
     let stop = Stop::new();
     workload.prepare(&context(cluster, recorder, &stop, 0)).await?;
     trace::note("phase", "prepared");

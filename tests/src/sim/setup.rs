@@ -1,6 +1,7 @@
 //! What a run is made of, drawn from its seed.
 
 use aspen_client::ClientOptions;
+use aspen_core::runtime::sim::buggify_everywhere;
 use aspen_raft::RaftOptions;
 use aspen_storage::state::HEAD_BYTES_MIN;
 use aspen_storage::{LogOptions, StateOptions};
@@ -81,6 +82,12 @@ impl Setup {
             buggify_per_mille: [(0, 0), (250, 50), (500, 10)][random.below(3) as usize],
             plant: None,
         }
+    }
+
+    /// Switches the rare paths on.
+    pub(crate) fn buggify(&self) {
+        let (taken_up, happens) = self.buggify_per_mille;
+        buggify_everywhere(f64::from(taken_up) / 1_000.0, f64::from(happens) / 1_000.0);
     }
 
     /// Whether the number of shards may change during the run.

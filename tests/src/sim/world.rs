@@ -38,8 +38,9 @@ pub(crate) struct World {
 impl World {
     /// The world around a cluster.
     pub(crate) fn new(cluster: Arc<SimCluster>, disks: Arc<DiskTimes>) -> Arc<Self> {
+        let last_node = cluster.machines().last().map_or(0, |machine| machine.node.get());
         Arc::new(Self {
-            next_node: AtomicU64::new(cluster.setup.nodes + 1),
+            next_node: AtomicU64::new(last_node + 1),
             cluster,
             disks,
             membership: tokio::sync::Mutex::default(),

@@ -9,7 +9,7 @@
 //! an empty store with another number of shards, and so is the last state.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -78,6 +78,10 @@ impl BackupWorkload {
     pub(super) fn new(before: &str) -> Self {
         let (directory, moments) = (BackupPlace::new(), Mutex::default());
         Self { before: before.to_owned(), directory, moments }
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory.0
     }
 
     fn key(&self, number: u64) -> Key {

@@ -24,7 +24,7 @@ impl Mixed {
 }
 
 /// The same client with its own random choices.
-fn part_of(context: &Context) -> Context {
+pub(super) fn part_of(context: &Context) -> Context {
     Context {
         history: context.history,
         client: context.client,

@@ -5,6 +5,9 @@ use aspen_core::{WriteError, WriteFailure};
 
 use crate::check::Violation;
 
+/// What a shard tells writers during a restore.
+pub(super) const BEING_RESTORED: &str = "is being restored";
+
 /// The answer to one write.
 #[derive(Debug)]
 pub(super) enum WriteAnswer {
@@ -45,6 +48,11 @@ impl WriteAnswer {
     /// The error is one that a well-formed write never gets.
     pub(super) fn from_error(error: WriteError) -> Result<Self, Violation> {
         match (error.failure, error.applied) {
+            (WriteFailure::Rejected(Rejection::Invalid(detail)), Applied::No)
+                if detail.contains(BEING_RESTORED) =>
+            {
+                Ok(Self::Failed)
+            }
             (
                 failure @ (WriteFailure::Invalid(_)
                 | WriteFailure::Bug(_)

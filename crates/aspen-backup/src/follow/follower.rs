@@ -83,8 +83,11 @@ async fn record(
 ) -> Result<Infallible, BackupError> {
     let mut follower = Follower::begin(store, directory, options, status).await?;
     loop {
-        if let Some(status) = follower.step().await? {
-            observe(status);
+        match follower.step().await {
+            Ok(Some(status)) => observe(status),
+            Ok(None) => {}
+            Err(error) if error.is_compacted() => follower.begin_again().await?,
+            Err(error) => return Err(error),
         }
     }
 }
@@ -260,7 +263,6 @@ impl<'a> Follower<'a> {
                 self.recorder.add(shard, revision, events).await
             }
             Ok(_) => Ok(()),
-            Err(error) if is_compacted(&error) => self.begin_again().await,
             Err(error) => Err(error.error.into()),
         }
     }

@@ -12,7 +12,7 @@ use super::directory::BaseFile;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
 use super::utc;
 use crate::loader::Loader;
-use crate::restore::load_blocks;
+use crate::restore::{RestoreWriter, load_blocks};
 use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
 
 /// A moment to go back to.
@@ -153,23 +153,23 @@ pub async fn restore_past(
     let reader = state.base.open()?;
     let revision = options.revision(&state.revisions)?;
     let load = options.load_id(&state.base.header, &state.revisions);
-    let mut loader = Loader::begin(store, load, &options.range, revision, progress).await?;
-    load_blocks(&mut loader, reader, &options.range, progress).await?;
-    loader.settle().await?;
+    let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
+    let mut writer = RestoreWriter::new(loader);
+    load_blocks(&mut writer, reader, &options.range, progress).await?;
     for (path, len_bytes) in &state.segments {
-        load_changes(&mut loader, path, *len_bytes, state, options).await?;
+        load_changes(&mut writer, path, *len_bytes, state, options).await?;
     }
-    loader.flush().await?;
+    writer.flush().await?;
     // Changes overwrite and delete keys, so only the store knows how many there are.
     let range = ScanRequest::new(options.range.clone());
     let keys =
         store.whole.scan(ScanRequest { projection: Projection::CountOnly, ..range }).await?.count;
-    let is_continued = loader.end().await?;
+    let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys, revision, is_continued })
 }
 
 async fn load_changes(
-    loader: &mut Loader,
+    writer: &mut RestoreWriter,
     path: &Path,
     len_bytes: u64,
     state: &PastState,
@@ -189,7 +189,7 @@ async fn load_changes(
                 entries.retain(|entry| {
                     state.adds(shard, entry) && options.range.contains(entry.key().as_bytes())
                 });
-                loader.changes(entries).await?;
+                writer.changes(entries).await?;
             }
         }
     }

@@ -6,7 +6,7 @@ use std::io::{Seek, SeekFrom, Write};
 
 use aspen_core::{
     InvalidRequest, KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange,
-    WatchEvents, runtime,
+    WatchError, WatchEvents, runtime,
 };
 
 use super::directory::{FollowDirectory, SegmentFile, remove};
@@ -15,7 +15,7 @@ use super::segment::{
     beginning,
 };
 use super::{in_background, metrics};
-use crate::lease_ttls::LeaseTtls;
+use crate::lease_ttls::with_ttls;
 use crate::{BackupError, NewFile, StoreShards, frame};
 
 /// How many bytes of keys and values a frame gathers.
@@ -25,7 +25,6 @@ const FRAME_BYTES: usize = 1024 * 1024;
 pub(crate) struct Recorder {
     directory: FollowDirectory,
     store: StoreShards,
-    ttls: LeaseTtls,
     /// `None` while it is being written to.
     file: Option<File>,
     segment: SegmentFile,
@@ -118,7 +117,6 @@ impl Recorder {
         Self {
             directory: directory.clone(),
             store: store.clone(),
-            ttls: LeaseTtls::new(false),
             file: Some(file),
             position: segment.header.revisions.clone(),
             segment,
@@ -173,7 +171,7 @@ impl Recorder {
     async fn write_waiting(&mut self) -> Result<(), BackupError> {
         self.waiting_bytes = 0;
         for (shard, (through, changes)) in std::mem::take(&mut self.waiting) {
-            let entries = self.entries(shard, changes).await?;
+            let entries = self.entries(shard, through, changes).await?;
             let (mut part, mut bytes) = (Vec::new(), 0);
             for entry in entries {
                 // Until its last change is there, a revision is not complete.
@@ -196,6 +194,7 @@ impl Recorder {
     async fn entries(
         &self,
         shard: ShardId,
+        through: Revision,
         changes: Vec<WatchChange>,
     ) -> Result<Vec<LoadEntry>, BackupError> {
         let missing = || BackupError::Bug(format!("there is no shard {shard}"));
@@ -207,7 +206,9 @@ impl Recorder {
                 WatchChange::Delete { .. } => None,
             })
             .collect();
-        let mut puts = self.ttls.entries(&**store, puts).await?.into_iter();
+        // Changes without their TTLs are as lost as compacted ones.
+        let lost = WatchError::Compacted { requested: through, oldest: through.next() };
+        let mut puts = with_ttls(&**store, puts, through).await?.ok_or(lost)?.into_iter();
         let entries = changes.into_iter().filter_map(|change| match change {
             WatchChange::Put(_) => puts.next(),
             WatchChange::Delete { key, revision } => Some(LoadEntry::Delete { key, revision }),

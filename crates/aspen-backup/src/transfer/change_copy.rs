@@ -17,11 +17,10 @@ use aspen_sharding::{ShardedUpdate, ShardedWatchError, ShardedWatchStream};
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture, try_join_all};
 
 use super::leases::LeaseCopy;
-use super::new_shards::NewShards;
 use super::old_shards::OldShards;
-use super::outbox::Outbox;
-use super::patience::{is_passing, patiently};
 use crate::BackupError;
+use crate::loader::Loader;
+use crate::loader::patience::{is_passing, patiently};
 
 /// How many bytes and changes a round holds at most, about. More are cheaper to write and need more
 /// memory.
@@ -58,7 +57,7 @@ impl Round {
 /// Copies changes in the order of each old shard.
 pub(super) struct ChangeCopy {
     old: Arc<OldShards>,
-    new: Arc<NewShards>,
+    new: Arc<Loader>,
     /// The watch of all old shards, once it has begun.
     changes: Option<ShardedWatchStream>,
     /// Where it begins.
@@ -74,7 +73,7 @@ pub(super) struct ChangeCopy {
 }
 
 impl ChangeCopy {
-    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<NewShards>, after: Revisions) -> Self {
+    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<Loader>, after: Revisions) -> Self {
         Self {
             old: old.clone(),
             new: new.clone(),
@@ -202,7 +201,7 @@ async fn watch(old: &OldShards, after: &Revisions) -> Result<ShardedWatchStream,
     patiently(&old.progress, watch).await
 }
 
-async fn write(old: &OldShards, new: &Arc<NewShards>, round: Round) -> Result<(), BackupError> {
+async fn write(old: &OldShards, new: &Arc<Loader>, round: Round) -> Result<(), BackupError> {
     let mut puts = BTreeMap::<ShardId, Vec<KeyValue>>::new();
     let mut entries = Vec::with_capacity(round.changes.len());
     for (shard, change) in round.changes.into_values() {
@@ -216,10 +215,6 @@ async fn write(old: &OldShards, new: &Arc<NewShards>, round: Round) -> Result<()
     let puts = puts.into_iter().map(|(shard, keys)| old.entries(shard, keys));
     entries.extend(try_join_all(puts).await?.into_iter().flatten());
     entries.sort_by(|a, b| a.key().cmp(b.key()));
-    let mut outbox = Outbox::new(new);
-    for entry in entries {
-        outbox.add(entry).await?;
-    }
-    outbox.send_all().await?;
+    new.add_all(entries).await?;
     new.settle().await
 }

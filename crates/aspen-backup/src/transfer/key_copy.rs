@@ -6,12 +6,12 @@ use aspen_core::{KeyRange, ShardId};
 use bytes::Bytes;
 
 use super::merged_keys::{MergedKeys, UpperHalf};
-use super::new_shards::NewShards;
 use super::old_shards::OldShards;
-use super::outbox::Outbox;
-use super::throttle::Throttle;
 use super::tracker::Tracker;
 use crate::BackupError;
+use crate::loader::Loader;
+use crate::loader::outbox::Outbox;
+use crate::loader::throttle::Throttle;
 use crate::parts::{PartQueue, portion};
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
@@ -28,7 +28,7 @@ struct KeyPart {
 /// Copies keys with several readers, each of which calls [`KeyCopy::run`].
 pub(super) struct KeyCopy {
     old: Arc<OldShards>,
-    new: Arc<NewShards>,
+    new: Arc<Loader>,
     tracker: Arc<Tracker>,
     throttle: Arc<Throttle>,
     parts: PartQueue<KeyPart>,
@@ -37,7 +37,7 @@ pub(super) struct KeyCopy {
 impl KeyCopy {
     pub(super) fn new(
         old: &Arc<OldShards>,
-        new: &Arc<NewShards>,
+        new: &Arc<Loader>,
         tracker: &Arc<Tracker>,
         throttle: &Arc<Throttle>,
     ) -> Self {

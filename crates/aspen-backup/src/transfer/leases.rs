@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aspen_core::{LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadStep, ShardId};
+use aspen_core::{
+    LEASE_TTL_MS_MIN, LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadStep, Revision, ShardId,
+};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
-use super::new_shards::NewShards;
 use super::old_shards::OldShards;
-use super::patience::patiently;
 use crate::lease_ttls::ttls_of;
+use crate::loader::Loader;
+use crate::loader::patience::patiently;
 use crate::{BackupError, Progress, StoreShards};
 
 /// Leases with their TTLs in milliseconds.
@@ -29,14 +31,14 @@ struct LeaseChanges {
 /// Compares the leases of the old and the new shards.
 pub(super) struct LeaseCopy {
     old: Arc<OldShards>,
-    new: Arc<NewShards>,
+    new: Arc<Loader>,
     /// What each new shard was told. A lease that came with a key may have the TTL of an earlier
     /// one with the same id, until it is told here.
     told: Mutex<BTreeMap<ShardId, LeaseTerms>>,
 }
 
 impl LeaseCopy {
-    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<NewShards>) -> Self {
+    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<Loader>) -> Self {
         Self { old: old.clone(), new: new.clone(), told: Mutex::default() }
     }
 
@@ -47,10 +49,36 @@ impl LeaseCopy {
         // In this order a lease that is not among the old ones has ended, and is not just too new.
         let copied = patiently(progress, || listed(&self.new.store)).await?;
         let in_force = in_force(&self.old.store, progress).await?;
-        let changes = self.compare(&copied, &in_force);
+        let mut changes = self.compare(&copied, &in_force);
+        let ended = changes.values().flat_map(|it| &it.ended).copied().collect();
+        let expired = self.ended_at_home(ended).await?;
+        for LeaseChanges { granted, ended } in changes.values_mut() {
+            // The old shard may close before it has deleted the keys, which keep the lease here.
+            let expired = ended.iter().filter(|lease| expired.contains(lease));
+            granted.extend(expired.map(|&lease| LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }));
+        }
         let applied = changes.into_iter().map(|(shard, it)| apply(&self.new, shard, it));
         try_join_all(applied).await?;
         Ok(())
+    }
+
+    /// Returns the leases that their home has had. The others belong to one shard alone.
+    async fn ended_at_home(
+        &self,
+        leases: BTreeSet<LeaseId>,
+    ) -> Result<BTreeSet<LeaseId>, BackupError> {
+        let mut by_home = BTreeMap::<ShardId, Vec<LeaseId>>::new();
+        for lease in leases {
+            by_home.entry(self.old.store.router().shard_for_lease(lease)).or_default().push(lease);
+        }
+        let asked = by_home.into_iter().map(|(home, leases)| async move {
+            let Some(pins) = self.old.shard(home)?.pins() else { return Ok(Vec::new()) };
+            let ask = || async { Ok(pins.granted_ttls(leases.clone(), Revision::ZERO).await?) };
+            let ttls = patiently(&self.old.progress, ask).await?.unwrap_or_default();
+            let known = leases.iter().zip(ttls).filter_map(|(lease, ttl)| ttl.map(|_| *lease));
+            Ok::<_, BackupError>(known.collect())
+        });
+        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
     }
 
     fn compare(
@@ -91,14 +119,11 @@ impl LeaseCopy {
     }
 }
 
-async fn apply(new: &NewShards, shard: ShardId, changes: LeaseChanges) -> Result<(), BackupError> {
+async fn apply(new: &Loader, shard: ShardId, changes: LeaseChanges) -> Result<(), BackupError> {
     let load = new.load;
+    new.grant(shard, &changes.granted).await?;
     for leases in changes.ended.chunks(LOAD_LEASES_MAX) {
         new.step(shard, LoadStep::EndLeases { load, leases: leases.to_vec() }).await?;
-    }
-    for leases in changes.granted.chunks(LOAD_LEASES_MAX) {
-        let (leases, entries) = (leases.to_vec(), Vec::new());
-        new.step(shard, LoadStep::Add { load, leases, entries }).await?;
     }
     Ok(())
 }

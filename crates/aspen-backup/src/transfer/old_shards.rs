@@ -9,8 +9,8 @@ use aspen_core::{
 };
 use bytes::Bytes;
 
-use super::patience::patiently;
-use crate::lease_ttls::LeaseTtls;
+use crate::lease_ttls::with_present_ttls;
+use crate::loader::patience::patiently;
 use crate::{BackupError, Progress, StoreShard, StoreShards};
 
 /// Reads keys, each shard at one revision, with the TTLs of their leases.
@@ -18,7 +18,6 @@ pub(super) struct OldShards {
     pub(super) store: StoreShards,
     pub(super) progress: Arc<Progress>,
     at: BTreeMap<ShardId, Revision>,
-    ttls: LeaseTtls,
 }
 
 impl OldShards {
@@ -28,7 +27,7 @@ impl OldShards {
         progress: &Arc<Progress>,
     ) -> Self {
         let (store, progress) = (store.clone(), progress.clone());
-        Self { store, progress, at, ttls: LeaseTtls::batched() }
+        Self { store, progress, at }
     }
 
     /// The first keys of a range in a shard, and where the rest begins.
@@ -68,9 +67,9 @@ impl OldShards {
     ) -> Result<Vec<LoadEntry>, BackupError> {
         let store = self.shard(shard)?;
         if keys.iter().all(|entry| entry.lease.is_none()) {
-            return self.ttls.entries(&**store, keys).await;
+            return with_present_ttls(&**store, keys).await;
         }
-        patiently(&self.progress, || self.ttls.entries(&**store, keys.clone())).await
+        patiently(&self.progress, || with_present_ttls(&**store, keys.clone())).await
     }
 
     fn scan(&self, shard: ShardId, range: KeyRange) -> ScanRequest {

@@ -107,6 +107,13 @@ pub enum LoadEntry {
 }
 
 impl LoadEntry {
+    /// Returns the entry that loads a key elsewhere. `ttl_ms_of` gives the TTL of its lease.
+    pub fn of_key(mut entry: KeyValue, ttl_ms_of: impl FnOnce(LeaseId) -> u64) -> Self {
+        let ttl_ms = entry.lease.map(ttl_ms_of);
+        entry.lease = entry.lease.filter(|lease| !lease.is_private());
+        Self::Put { entry, ttl_ms }
+    }
+
     /// The key.
     pub fn key(&self) -> &Key {
         match self {

@@ -85,6 +85,20 @@ pub trait Leases: Send + Sync {
         Ok(ttls)
     }
 
+    /// Returns the TTLs of the leases that keys had up to `revision`, also of those that have ended
+    /// since. A TTL is `None` if no replica knows it. The result is `None` if the store keeps no
+    /// ended leases, which is the default.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    async fn granted_ttls(
+        &self,
+        _leases: Vec<LeaseId>,
+        _revision: Revision,
+    ) -> Result<Option<Vec<Option<u64>>>, ReadError> {
+        Ok(None)
+    }
+
     /// All leases by id, but private ones.
     ///
     /// # Errors

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
-use crate::{GroupId, KeyRange, Revision, Rights, ShardId};
+use crate::codec::bounded::bounded_by;
+use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, KeyRange, LeaseId, Revision, Rights, ShardId};
+
+bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
 
 /// Asks a node for a revision of each shard of a range that together are one consistent state.
 ///
@@ -49,5 +52,32 @@ impl Request for GetRestoringGroups {
 
     fn leader_of(&self) -> Option<GroupId> {
         None
+    }
+}
+
+/// Asks for the TTLs of leases in milliseconds, also of those that have ended. It needs no leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetGrantedTtls {
+    /// The group.
+    pub group: GroupId,
+    /// At most [`KEEP_ALIVE_LEASES_MAX`] leases.
+    #[serde(with = "leases_bound")]
+    pub leases: Vec<LeaseId>,
+    /// Only replicas that have reached this revision are consulted.
+    pub revision: Revision,
+}
+
+impl Request for GetGrantedTtls {
+    type Response = Vec<Option<u64>>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(9),
+        label: "granted_ttls",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(self.group)
     }
 }

@@ -63,6 +63,9 @@ fn backup_requests_are_pinned() {
     let request = super::backup::GetConsistentRevisions { group, range };
     pin(&request, &[7, 3, 1, 0, 0], &revisions, &[1, 1, 2, 9]);
     pin(&super::backup::GetRestoringGroups, &[8, 0], &vec![group], &[1, 1]);
+    let (leases, revision) = (vec![crate::LeaseId::new(5)], crate::Revision::new(6));
+    let request = super::backup::GetGrantedTtls { group, leases, revision };
+    pin(&request, &[9, 4, 1, 1, 5, 6], &vec![Some(7)], &[1, 1, 7]);
 }
 
 #[test]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use aspen_backup::LEASE_TTL_MS_UNKNOWN;
 use aspen_core::{
     GroupId, Key, KeyRange, KeyValue, LOAD_ENTRIES_MAX, LOAD_LEASES_MAX, LeaseGrant, LeaseId,
-    LoadEntry, LoadStep, Revision, ScanRequest,
+    LoadEntry, LoadStep, Rejection, Revision, ScanRequest,
 };
 use aspen_sharding::Topology;
 use aspen_storage::RedbLogStore;
@@ -24,15 +25,16 @@ struct Fill<'a> {
 }
 
 /// Gives each incomplete shard its keys from their newest complete copies. `revisions` has the last
-/// revision of every replica. It can be repeated after an interruption.
+/// revision of every replica. It can be repeated after an interruption. Returns how many keys lost
+/// their lease because a shard would have exceeded a limit.
 pub(super) async fn fill(
     files: (&DataDir, &RedbLogStore),
     generations: &Generations,
     revisions: &BTreeMap<GroupId, Revision>,
-) -> Result<(), StartError> {
+) -> Result<u64, StartError> {
     let (sources, count) = (generations.sources(), generations.incomplete().count());
     let Some(newest) = sources.iter().filter_map(|it| revisions.get(it)).max() else {
-        return Ok(());
+        return Ok(0);
     };
     let mut fill = Fill { generations, targets: BTreeMap::new() };
     for group in generations.incomplete() {
@@ -42,15 +44,16 @@ pub(super) async fn fill(
         fill.delete_outdated(&target, revisions).await?;
         fill.targets.insert(group, target);
     }
+    let mut unleased = 0;
     for group in sources.into_iter().filter(|_| count > 0) {
         let source = OfflineShard::open(files, group, 1).await?;
-        fill.copy(&source).await?;
+        unleased += fill.copy(&source).await?;
         source.close().await?;
     }
     for target in fill.targets.into_values() {
         target.close().await?;
     }
-    Ok(())
+    Ok(unleased)
 }
 
 impl Fill<'_> {
@@ -72,25 +75,26 @@ impl Fill<'_> {
         Ok(())
     }
 
-    async fn copy(&self, source: &OfflineShard) -> Result<(), StartError> {
+    async fn copy(&self, source: &OfflineShard) -> Result<u64, StartError> {
         let leases = source.state.leases().await.map_err(source.failed())?;
         let ttls: BTreeMap<_, _> = leases.into_iter().map(|(id, it)| (id, it.ttl_ms)).collect();
-        let mut rest = Some(KeyRange::all());
+        let (mut rest, mut unleased) = (Some(KeyRange::all()), 0);
         while let Some(page) = next_page(source, &mut rest).await? {
             let mut steps = BTreeMap::<GroupId, Vec<LoadEntry>>::new();
-            for mut entry in page {
+            for entry in page {
                 let Some(target) = self.target(source, |it| owner_of(it, &entry.key)) else {
                     continue;
                 };
-                let ttl_ms = entry.lease.and_then(|lease| ttls.get(&lease).copied());
-                entry.lease = entry.lease.filter(|lease| !lease.is_private());
-                steps.entry(target).or_default().push(LoadEntry::Put { entry, ttl_ms });
+                let ttl_of = |lease| ttls.get(&lease).copied().unwrap_or(LEASE_TTL_MS_UNKNOWN);
+                steps.entry(target).or_default().push(LoadEntry::of_key(entry, ttl_of));
             }
             for (group, target) in &self.targets {
-                add(target, Vec::new(), steps.remove(group).unwrap_or_default()).await?;
+                unleased +=
+                    add(target, Vec::new(), steps.remove(group).unwrap_or_default()).await?;
             }
         }
-        self.copy_lease_homes(source, ttls).await
+        self.copy_lease_homes(source, ttls).await?;
+        Ok(unleased)
     }
 
     /// Grants leases in their homes, without which their keys in other shards would expire.
@@ -130,15 +134,31 @@ fn owner_of(topology: &Topology, key: &Key) -> Option<GroupId> {
     Some(topology.placement(topology.router().shard_for_key(key.as_bytes()))?.group)
 }
 
+/// Loads leases and keys. A recovery cannot go back, so keys whose leases exceed a limit are loaded
+/// without them. Returns how many those are.
 async fn add(
     target: &OfflineShard,
     leases: Vec<LeaseGrant>,
-    entries: Vec<LoadEntry>,
-) -> Result<(), StartError> {
+    mut entries: Vec<LoadEntry>,
+) -> Result<u64, StartError> {
     if leases.is_empty() && entries.is_empty() {
-        return Ok(());
+        return Ok(0);
     }
-    target.load(vec![LoadStep::Add { load: RECOVERY_LOAD, leases, entries }]).await
+    let load = RECOVERY_LOAD;
+    match target.try_load(vec![LoadStep::Add { load, leases, entries: entries.clone() }]).await? {
+        None => return Ok(0),
+        Some(Rejection::TooManyLeaseKeys { .. } | Rejection::TooManyLeases { .. }) => {}
+        Some(rejection) => return Err(target.refused(&rejection)),
+    }
+    let mut unleased = 0;
+    for entry in &mut entries {
+        if let LoadEntry::Put { entry, ttl_ms } = entry {
+            unleased += u64::from(ttl_ms.take().is_some());
+            entry.lease = None;
+        }
+    }
+    target.load(vec![LoadStep::Add { load, leases: Vec::new(), entries }]).await?;
+    Ok(unleased)
 }
 
 /// Reads the first keys of `rest` at the newest revision, and removes them from it.

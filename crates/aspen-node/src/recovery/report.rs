@@ -1,6 +1,6 @@
 //! Report on a node that is to be recovered.
 
-use aspen_core::{ClusterId, GroupId, LogIndex, NodeId, Term};
+use aspen_core::{ClusterId, GroupId, LogIndex, NodeId, Revision, Term};
 
 /// What a node holds of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,4 +46,25 @@ pub struct FillReport {
     pub sources: Vec<GroupId>,
     /// Whether the sources cover every key of the shard. Otherwise keys may be lost.
     pub has_all_keys: bool,
+}
+
+/// The result of a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryOutcome {
+    /// The new cluster.
+    pub cluster: ClusterId,
+    /// The revision at which every shard continues.
+    pub revision: Revision,
+    /// How many filled keys lost their lease or TTL, because their shard would have had too many
+    /// leases, or a lease too many keys.
+    pub keys_without_lease: u64,
+    /// Whether an unfinished restore still keeps shards closed to writes.
+    pub is_being_restored: bool,
+}
+
+impl RecoveryOutcome {
+    pub(super) fn new(cluster: ClusterId) -> Self {
+        Self { cluster, revision: Revision::ZERO, keys_without_lease: 0, is_being_restored: false }
+    }
 }

@@ -110,7 +110,7 @@ async fn process_a_recovery_may_be_interrupted_after_every_step() {
         for step in &steps[..done] {
             recovery.take(*step).await.unwrap();
         }
-        let next = recovery.next;
+        let next = recovery.outcome.cluster;
         drop(recovery);
         if done == steps.len() {
             break;
@@ -118,7 +118,7 @@ async fn process_a_recovery_may_be_interrupted_after_every_step() {
         let recovery = prepare(&dir).await;
         assert_eq!(recovery.report.is_begun, done > 0);
         if done > 0 {
-            assert_eq!(recovery.next, next, "the new cluster stays the same");
+            assert_eq!(recovery.outcome.cluster, next, "the new cluster stays the same");
         }
         recovery.close().await;
         if done > 0 {

@@ -106,7 +106,6 @@ pub(crate) fn registration(record: &NodeRecord) -> Vec<Operation> {
 }
 
 /// Registers a node that may have been removed, and lets it hold shards.
-#[cfg(not(madsim))]
 pub(crate) fn readmission(record: &NodeRecord) -> Vec<Operation> {
     let mut operations = registration(record);
     operations.push(Operation::Delete { key: node_key(REMOVED, record.id) });

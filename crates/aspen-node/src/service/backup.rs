@@ -5,10 +5,13 @@ use std::sync::Weak;
 
 use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
-use aspen_core::request::backup::{GetConsistentRevisions, GetRestoringGroups};
-use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
+use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::{
+    Caller, ErrorKind, GroupId, NodeId, ReadError, Revision, ShardId, ShardMap, Shards,
+};
 use futures_util::future::join_all;
 
+use super::data::not_here;
 use crate::core::Core;
 use crate::remote;
 
@@ -25,6 +28,28 @@ pub(super) async fn consistent_revisions(
     }
     let shards = CrossShardStore::over(&client.sharded_at(&ShardMap::from(&*topology))?);
     Ok(Some(shards.snapshot(&request.range).await?.into_iter().collect()))
+}
+
+pub(super) async fn granted_ttls(
+    core: &Core,
+    caller: Caller,
+    request: GetGrantedTtls,
+) -> Result<Vec<Option<u64>>, RequestError> {
+    let group = core.host.group(request.group).ok_or_else(|| not_here(core, request.group))?;
+    if group.state().revision() < request.revision {
+        return Err(RequestError::new(ErrorKind::Refresh, "the replica is behind"));
+    }
+    let ttls = group.state().granted_ttls(request.leases.clone()).await;
+    let mut ttls = ttls.map_err(ReadError::from)?;
+    // A replica that was built from a snapshot lacks the leases that had ended by then.
+    if ttls.contains(&None) {
+        let others = core.nodes_to_ask(caller).into_iter();
+        let asking = others.map(|node| remote::request(core, node, &request));
+        for theirs in join_all(asking).await.into_iter().flatten().flatten() {
+            ttls.iter_mut().zip(theirs).for_each(|(own, theirs)| *own = own.or(theirs));
+        }
+    }
+    Ok(ttls)
 }
 
 pub(super) async fn restoring_groups(

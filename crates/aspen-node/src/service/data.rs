@@ -252,10 +252,8 @@ async fn lease(
     let is_copier = core.directory.is_node(caller.endpoint)
         && !matches!(request, LeaseRequest::KeepAlive { .. })
         && !closed_shard::is_past(core, &group);
-    // A backup of a past state needs the TTLs that its keys had.
-    let is_about_the_past = matches!(request, LeaseRequest::Ttls { .. });
     let answer = group.lease(request).await;
-    match is_copier || is_about_the_past {
+    match is_copier {
         true => answer,
         false => closed_shard::check_read(core, &group, Consistency::Linearizable, answer),
     }
@@ -284,7 +282,7 @@ async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlRep
 }
 
 /// The error that names a node with a group that is not here.
-fn not_here(core: &Core, id: GroupId) -> ReadError {
+pub(super) fn not_here(core: &Core, id: GroupId) -> ReadError {
     core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader)
 }
 

@@ -1,7 +1,7 @@
 //! Dispatch of the open set of requests: rights, capabilities and metrics follow from each
 //! request's declaration.
 
-use aspen_core::request::backup::{GetConsistentRevisions, GetRestoringGroups};
+use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
@@ -43,6 +43,7 @@ handlers! {
     GetReplication => replication::status,
     GetConsistentRevisions => backup::consistent_revisions,
     GetRestoringGroups => backup::restoring_groups,
+    GetGrantedTtls => backup::granted_ttls,
 }
 
 async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(

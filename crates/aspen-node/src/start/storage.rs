@@ -6,21 +6,14 @@ use std::sync::Arc;
 
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
-use aspen_storage::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
+use aspen_storage::state::SqliteStateMachine;
 use aspen_storage::{LogOptions, RedbLogStore, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use crate::StartError;
 use crate::compose::{GroupParts, GroupSource};
-use crate::data_dir::{DataDir, RemovedGroups};
-
-/// How many bytes of recent changes the meta group holds in memory: it is small and changes rarely.
-const META_HEAD_BYTES: usize = 1024 * 1024;
-
-/// How many shards get the full memory, readers and flushes each; more shards share as much as
-/// these have.
-const FULL_SHARDS: usize = 4;
+use crate::data_dir::{DataDir, RemovedGroups, state_options};
 
 /// The log and the state machines, open.
 pub(crate) struct Storage {
@@ -105,7 +98,7 @@ impl Storage {
         group: GroupId,
         shards: usize,
     ) -> std::io::Result<Result<Arc<dyn StateMachine>, aspen_storage::StateError>> {
-        let options = options(group, self.head_bytes_max, shards);
+        let options = state_options(group, self.head_bytes_max, shards);
         let dir = self.path.join(group.to_string());
         let open = move || SqliteStateMachine::open(&dir, group, options);
         let opened = runtime::spawn_blocking(open).await?;
@@ -152,27 +145,6 @@ impl GroupSource for Storage {
 async fn close_state(group: GroupId, state: &dyn StateMachine) {
     if let Err(error) = state.close().await {
         tracing::warn!(%group, %error, "state was not closed in order");
-    }
-}
-
-pub(crate) fn options(group: GroupId, head_bytes_max: usize, shards: usize) -> StateOptions {
-    let default = StateOptions::default();
-    if group == GroupId::META {
-        let head_bytes_max = head_bytes_max.min(META_HEAD_BYTES);
-        return StateOptions { head_bytes_max, readers: 1, ..default };
-    }
-    let share = |whole: usize| whole * FULL_SHARDS / shards.max(FULL_SHARDS);
-    StateOptions {
-        head_bytes_max: share(head_bytes_max).max(HEAD_BYTES_MIN.min(head_bytes_max)),
-        readers: share(default.readers).max(1),
-        warm_bytes_max: share(default.warm_bytes_max),
-        summary_bytes_max: share(default.summary_bytes_max),
-        writer_cache_bytes: share(default.writer_cache_bytes),
-        reader_cache_bytes: share(default.reader_cache_bytes),
-        // A flush costs its syncs, however little it writes.
-        flush_interval_ms: default.flush_interval_ms * shards.max(FULL_SHARDS) as u64
-            / FULL_SHARDS as u64,
-        ..default
     }
 }
 
@@ -248,10 +220,10 @@ mod tests {
         let shard = GroupId::shard(ShardId::new(9));
         let (head, readers) = (16 << 20, StateOptions::default().readers);
         for shards in [1, 4] {
-            let options = options(shard, head, shards);
+            let options = state_options(shard, head, shards);
             assert_eq!((options.head_bytes_max, options.readers), (head, readers));
         }
-        let (many, few) = (options(shard, head, 64), StateOptions::default());
+        let (many, few) = (state_options(shard, head, 64), StateOptions::default());
         assert_eq!((many.head_bytes_max, many.readers), (1 << 20, 1));
         assert_eq!(many.warm_bytes_max, few.warm_bytes_max / 16);
         assert_eq!(many.summary_bytes_max, few.summary_bytes_max / 16);

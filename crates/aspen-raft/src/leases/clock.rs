@@ -67,6 +67,7 @@ impl LeaseKeeper {
             true => deadlines.load(without_time(leases), runtime::now()),
             false => deadlines.load(leases, runtime::now() + grace),
         }
+        deadlines.inherit();
         *self.term.lock() = Some(LeaderTerm { leader, deadlines, stale: false });
         self.moved.send_replace(());
     }

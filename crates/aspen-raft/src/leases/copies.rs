@@ -9,6 +9,7 @@ use aspen_core::{LeaseId, runtime};
 use futures_util::future::join_all;
 
 use super::clock::LeaseKeeper;
+use super::deadlines::HomeCheck;
 use super::expiry::{HOME_ASKED_AGAIN_AFTER, HOMES_ASKED_MAX};
 
 /// Compares newly granted leases with their homes, until it is dropped.
@@ -20,7 +21,7 @@ pub(super) async fn follow_homes(keeper: &LeaseKeeper) {
             keeper.unchecked.notified().await;
             continue;
         }
-        let answered = join_all(leases.into_iter().map(|lease| follow(keeper, lease))).await;
+        let answered = join_all(leases.into_iter().map(|it| follow(keeper, it))).await;
         if answered.contains(&false) {
             runtime::sleep(HOME_ASKED_AGAIN_AFTER).await;
         }
@@ -28,8 +29,8 @@ pub(super) async fn follow_homes(keeper: &LeaseKeeper) {
 }
 
 /// Returns whether the home answered.
-async fn follow(keeper: &LeaseKeeper, lease: LeaseId) -> bool {
-    match remaining_elsewhere(keeper, lease).await {
+async fn follow(keeper: &LeaseKeeper, (lease, check): (LeaseId, HomeCheck)) -> bool {
+    match remaining_elsewhere(keeper, lease, check).await {
         Ok(Some(remaining)) => {
             keeper.with_deadlines(|it| it.follow_home(lease, runtime::now() + remaining));
             keeper.shortened.notify_one();
@@ -48,11 +49,18 @@ async fn follow(keeper: &LeaseKeeper, lease: LeaseId) -> bool {
 async fn remaining_elsewhere(
     keeper: &LeaseKeeper,
     lease: LeaseId,
+    check: HomeCheck,
 ) -> Result<Option<Duration>, String> {
     let Some(homes) = keeper.replica.lease_homes.get() else { return Ok(None) };
     let homes = homes.upgrade().ok_or("the node is stopping")?;
-    match homes.is_home(keeper.replica.group, lease).ok_or("the shards are not known yet")? {
-        true => Ok(None),
-        false => homes.remaining(lease).await,
+    if homes.is_home(keeper.replica.group, lease).ok_or("the shards are not known yet")? {
+        return Ok(None);
     }
+    let remaining = homes.remaining(lease).await?;
+    if remaining.is_some() || check == HomeCheck::Prompt {
+        return Ok(remaining);
+    }
+    // Nothing else tells a copy from a lease of this shard alone.
+    let ttl_ms = keeper.with_deadlines(|it| it.ttl_ms(lease)).flatten();
+    Ok((ttl_ms.is_some() && homes.last_ttl_ms(lease).await? == ttl_ms).then_some(Duration::ZERO))
 }

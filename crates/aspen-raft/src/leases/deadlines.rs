@@ -7,8 +7,6 @@ use aspen_core::runtime::Instant;
 use aspen_core::{ExpiringLease, LeaseId, LoadId};
 use aspen_storage::{LeaseChange, LeaseTerms};
 
-use super::ended_ttls::EndedTtls;
-
 /// Every lease with its deadline. The mark of a load is none: it ends with the load.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseDeadlines {
@@ -19,11 +17,10 @@ pub(crate) struct LeaseDeadlines {
     /// proposal may take effect.
     ending: BTreeSet<LeaseId>,
     /// Shared leases whose deadline has not been compared with their home's since the grant.
-    unchecked: BTreeSet<LeaseId>,
+    unchecked: BTreeMap<LeaseId, HomeCheck>,
     /// The mark of the load that has closed the shard.
     mark: Option<(LeaseId, LeaseTerms)>,
     cutover: Option<Cutover>,
-    ended_ttls: EndedTtls,
 }
 
 /// A resize has closed a shard that was serving. If it reopens, the state machine grants every
@@ -49,6 +46,15 @@ impl HeldLease {
     }
 }
 
+/// When a lease is compared with its home.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HomeCheck {
+    /// Right after its grant.
+    Prompt,
+    /// After a failover or an outage, during which it may have ended there.
+    Late,
+}
+
 /// The outcome of a request to keep a lease alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeepAliveOutcome {
@@ -70,7 +76,7 @@ impl LeaseDeadlines {
                 Some(terms) if LoadId::is_mark(lease) => self.mark = Some((lease, terms)),
                 Some(terms) => self.granted(lease, terms, now),
                 None if LoadId::is_mark(lease) => drop(self.mark.take_if(|it| it.0 == lease)),
-                None => self.ended(lease),
+                None => drop(self.remove(lease)),
             }
         }
         if self.mark != mark_before {
@@ -108,13 +114,7 @@ impl LeaseDeadlines {
         self.leases.insert(lease, held);
         self.by_deadline.insert((held.deadline, lease));
         if !lease.is_private() {
-            self.unchecked.insert(lease);
-        }
-    }
-
-    fn ended(&mut self, lease: LeaseId) {
-        if let Some(held) = self.remove(lease).filter(|_| lease.is_private()) {
-            self.ended_ttls.add(lease, held.terms.ttl_ms);
+            self.unchecked.entry(lease).or_insert(HomeCheck::Prompt);
         }
     }
 
@@ -137,7 +137,7 @@ impl LeaseDeadlines {
     }
 
     /// Takes up to `count_max` leases to compare with their homes.
-    pub(crate) fn take_unchecked(&mut self, count_max: usize) -> Vec<LeaseId> {
+    pub(crate) fn take_unchecked(&mut self, count_max: usize) -> Vec<(LeaseId, HomeCheck)> {
         let count = if self.has_unchecked() { count_max } else { 0 };
         std::iter::from_fn(|| self.unchecked.pop_first()).take(count).collect()
     }
@@ -145,8 +145,13 @@ impl LeaseDeadlines {
     /// Puts a lease back whose home did not answer.
     pub(crate) fn check_again(&mut self, lease: LeaseId) {
         if self.leases.contains_key(&lease) {
-            self.unchecked.insert(lease);
+            self.unchecked.insert(lease, HomeCheck::Late);
         }
+    }
+
+    /// Notes that the leases were granted under an earlier leader.
+    pub(crate) fn inherit(&mut self) {
+        self.unchecked.values_mut().for_each(|check| *check = HomeCheck::Late);
     }
 
     /// Makes the copy of a lease due when it is due at its home, unless more was promised here.
@@ -222,9 +227,9 @@ impl LeaseDeadlines {
         Some((held.terms.ttl_ms, left))
     }
 
-    /// A lease's TTL, in milliseconds; also of a private lease that has ended in this term.
+    /// A lease's TTL, in milliseconds.
     pub(crate) fn ttl_ms(&self, lease: LeaseId) -> Option<u64> {
-        self.leases.get(&lease).map(|held| held.terms.ttl_ms).or(self.ended_ttls.get(lease))
+        self.leases.get(&lease).map(|held| held.terms.ttl_ms)
     }
 
     /// How many leases there are, those that are ending included.

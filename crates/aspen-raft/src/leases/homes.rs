@@ -20,6 +20,14 @@ pub trait LeaseHomes: Send + Sync {
     /// # Errors
     /// When the home cannot be asked.
     async fn remaining(&self, lease: LeaseId) -> Result<Option<Duration>, String>;
+
+    /// Returns the TTL that a lease had at its home, if that still knows it after its end.
+    ///
+    /// # Errors
+    /// When the home cannot be asked.
+    async fn last_ttl_ms(&self, _lease: LeaseId) -> Result<Option<u64>, String> {
+        Ok(None)
+    }
 }
 
 /// The homes, once the node has set them; without any, each group is the home of its leases. Who

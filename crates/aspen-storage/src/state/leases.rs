@@ -34,6 +34,8 @@ pub struct LeaseTable {
     grants: u64,
     /// Leases that were granted or have ended since the last [`LeaseTable::take_changes`].
     changed: BTreeSet<LeaseId>,
+    /// The TTLs of those that have ended since the last [`LeaseTable::take_ended`].
+    ended: Vec<(LeaseId, u64)>,
 }
 
 /// Changes that were not taken yet are no part of the state.
@@ -57,7 +59,7 @@ impl LeaseTable {
     /// The table of a group after `grants` grants, before its keys are counted.
     pub fn load(grants: u64, leases: impl IntoIterator<Item = (LeaseId, LeaseTerms)>) -> Self {
         let granted = leases.into_iter().map(|(lease, terms)| (lease, Lease { terms, keys: 0 }));
-        Self { granted: granted.collect(), grants, changed: BTreeSet::new() }
+        Self { granted: granted.collect(), grants, ..Self::default() }
     }
 
     /// How many leases the group has ever granted.
@@ -92,8 +94,9 @@ impl LeaseTable {
 
     /// Ends a lease.
     pub(super) fn end(&mut self, lease: LeaseId) {
-        if self.granted.remove(&lease).is_some() {
+        if let Some(ended) = self.granted.remove(&lease) {
             self.changed.insert(lease);
+            self.ended.push((lease, ended.terms.ttl_ms));
         }
     }
 
@@ -121,6 +124,11 @@ impl LeaseTable {
         if let Some(lease) = self.granted.get_mut(&lease) {
             lease.keys = keys;
         }
+    }
+
+    /// Returns the leases that have ended since the last call, with their TTLs.
+    pub(super) fn take_ended(&mut self) -> Vec<(LeaseId, u64)> {
+        std::mem::take(&mut self.ended)
     }
 
     /// The leases that were granted or have ended since the last call, each in its current state.

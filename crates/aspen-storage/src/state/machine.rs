@@ -1,5 +1,6 @@
 //! The [`StateMachine`] interface, by which consensus and readers use a group's state.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use aspen_core::runtime::watch;
@@ -184,6 +185,13 @@ pub trait StateMachine: Send + Sync + 'static {
         lease: LeaseId,
         keys_max: usize,
     ) -> Result<Option<LeasedKeys>, StateError>;
+
+    /// Returns the TTLs of leases in milliseconds, also of ended ones that a readable revision may
+    /// name. `None` means unknown: a snapshot does not contain ended leases.
+    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
+        let in_force: BTreeMap<_, _> = self.leases().await?.into_iter().collect();
+        Ok(leases.iter().map(|lease| Some(in_force.get(lease)?.ttl_ms)).collect())
+    }
 
     /// Makes everything applied durable in the state machine's own files, and returns how far that
     /// is. The log may be purged up to there.

@@ -93,6 +93,8 @@ impl StateMachine for MemoryStateMachine {
         let mut state = self.handle.state_mut()?;
         let replies = entries.into_iter().map(|entry| apply_entry(&mut state, entry)).collect();
         self.handle.announce(&state);
+        let ended = state.tables.group_mut().leases.take_ended();
+        state.ended_ttls.extend(ended);
         let group = state.tables.group_mut();
         self.leases.feed(&group.leases.take_changes());
         // Not needed: readers look at the table itself.
@@ -177,6 +179,12 @@ impl StateMachine for MemoryStateMachine {
     async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
         let state = self.handle.state()?;
         Ok(state.tables.group().leases.iter().map(|(lease, it)| (*lease, it.terms)).collect())
+    }
+
+    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
+        let state = self.handle.state()?;
+        let in_force = |lease| Some(state.tables.group().leases.get(lease)?.terms.ttl_ms);
+        Ok(leases.iter().map(|it| in_force(it).or(state.ended_ttls.get(it).copied())).collect())
     }
 
     async fn leased(

@@ -318,6 +318,10 @@ impl StateMachine for SqliteStateMachine {
         self.between_entries(|_, applier| applier.leases()).await
     }
 
+    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
+        self.between_entries(move |core, applier| applier.granted_ttls(core, &leases)).await
+    }
+
     async fn leased(
         &self,
         lease: LeaseId,

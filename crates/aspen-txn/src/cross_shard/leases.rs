@@ -7,6 +7,7 @@
 //! after.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use aspen_core::{
     InvalidRequest, Key, LeaseGrant, LeaseId, LeaseRevocation, LeaseStatus, Leases, Operation,
@@ -27,6 +28,11 @@ use crate::pin::is_already_ended;
 /// How many leases a client remembers. One that it has forgotten costs a request to every shard
 /// when it is revoked.
 const REMEMBERED_LEASES_MAX: usize = 100_000;
+
+/// How long a grant waits for the copies of an earlier lease with its id, which end within 2 s.
+/// What is left then belongs to one shard alone, or cannot be reached.
+const OLD_COPIES_WAIT: Duration = Duration::from_secs(3);
+const OLD_COPIES_POLL: Duration = Duration::from_millis(50);
 
 /// The shards that have keys of each lease that this store has used.
 #[derive(Debug, Default)]
@@ -148,13 +154,47 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let grants: Vec<_> = elsewhere
             .map(|shard| async move {
                 match self.pins_of(shard)?.grant(Some(lease), status.ttl_ms).await {
-                    Err(error) if !is_granted_already(&error) => Err(error),
-                    _ => Ok(()),
+                    Err(error) if is_granted_already(&error) => Ok(None),
+                    granted => granted.map(|_| Some(shard)),
                 }
             })
             .collect();
-        stream::iter(grants).buffer_unordered(SHARDS_ASKED_MAX).try_collect::<()>().await?;
-        Ok(true)
+        let granted: Vec<Option<ShardId>> =
+            stream::iter(grants).buffer_unordered(SHARDS_ASKED_MAX).try_collect().await?;
+        let granted: Vec<ShardId> = granted.into_iter().flatten().collect();
+        // A copy that is granted after the end of its lease would live for a whole TTL.
+        if granted.is_empty() || self.is_in_force(lease).await? {
+            return Ok(true);
+        }
+        self.revoke_copies(lease, granted).await;
+        Ok(false)
+    }
+
+    async fn is_in_force(&self, lease: LeaseId) -> Result<bool, WriteError> {
+        let status = self.pins_of(self.home_of(lease))?.time_to_live(lease, false).await;
+        Ok(status.map_err(to_write_error)?.is_some())
+    }
+
+    /// Returns how many keys were deleted. A copy that cannot be reached expires later.
+    async fn revoke_copies(&self, lease: LeaseId, shards: Vec<ShardId>) -> u64 {
+        let revoking = shards.into_iter().map(|shard| async move {
+            Some(self.leased_shard(shard).ok()?.revoke(lease).await.ok()?.keys)
+        });
+        let revoking: Vec<_> = revoking.collect();
+        let keys: Vec<Option<u64>> =
+            stream::iter(revoking).buffer_unordered(SHARDS_ASKED_MAX).collect().await;
+        keys.into_iter().flatten().sum()
+    }
+
+    /// Waits until an id can be granted again without inheriting the keys of its previous lease.
+    async fn wait_for_old_copies(&self, lease: LeaseId) -> Result<(), WriteError> {
+        while self.statuses_elsewhere(lease, false).await.is_ok_and(|it| !it.is_empty()) {
+            if self.is_in_force(lease).await? {
+                return Err(WriteError::not_applied(Rejection::LeaseExists { lease }));
+            }
+            runtime::sleep(OLD_COPIES_POLL).await;
+        }
+        Ok(())
     }
 
     /// Every shard but the home of a lease.
@@ -200,6 +240,11 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
     async fn grant(&self, lease: Option<LeaseId>, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
         let chosen = lease.filter(|lease| *lease != LeaseId::UNCHOSEN);
+        if let Some(lease) = chosen.filter(|lease| !lease.is_private()) {
+            runtime::timeout(OLD_COPIES_WAIT, self.wait_for_old_copies(lease))
+                .await
+                .unwrap_or(Ok(()))?;
+        }
         let lease = chosen.unwrap_or_else(|| LeaseId::drawn(runtime::random_u64()));
         self.pins_of(self.home_of(lease))?.grant(Some(lease), ttl_ms).await
     }
@@ -251,17 +296,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         if !is_decided {
             return revoked;
         }
-        let shards = self.shards_to_revoke_in(lease).await;
-        let revoking = shards.into_iter().map(|shard| async move {
-            match self.leased_shard(shard).ok()?.revoke(lease).await {
-                Ok(revoked) => Some(revoked.keys),
-                Err(_) => None,
-            }
-        });
-        let revoking: Vec<_> = revoking.collect();
-        let keys: Vec<Option<u64>> =
-            stream::iter(revoking).buffer_unordered(SHARDS_ASKED_MAX).collect().await;
-        let keys: u64 = keys.into_iter().flatten().sum();
+        let keys = self.revoke_copies(lease, self.shards_to_revoke_in(lease).await).await;
         let LeaseRevocation { revision, keys: at_home } = revoked?;
         let revision = if keys == 0 { revision } else { Revision::OF_SEVERAL_SHARDS };
         Ok(LeaseRevocation { revision, keys: at_home + keys })

@@ -27,12 +27,18 @@ pub(super) struct HeldLease {
     ends_later: bool,
     /// Its keys are in several shards.
     is_spread: bool,
+    /// How many shards there were before the grant.
+    shards: usize,
 }
 
 /// How long a lease is certainly held. Clocks of nodes run up to 30 % too fast in simulation
 /// (`sim/nemesis/draw.rs`), and 1 / 1.3 > 3 / 4.
 fn hold(ttl_ms: u64) -> Duration {
     Duration::from_millis(ttl_ms) * 3 / 4
+}
+
+fn shard_count(context: &Context) -> usize {
+    context.store.shards().map_or(1, |shards| shards.owners(&KeyRange::all()).len())
 }
 
 fn is_spread(context: &Context, keys: &[Key]) -> bool {
@@ -47,7 +53,7 @@ impl HeldLease {
         keys: Vec<Key>,
         ttl_ms: u64,
     ) -> Result<Option<Self>, Violation> {
-        let sent = runtime::now();
+        let (sent, shards) = (runtime::now(), shard_count(context));
         let near_keys = context.random.one_in(2);
         let granting = match near_keys {
             true => context.leases.grant_for(&keys[0], ttl_ms),
@@ -65,7 +71,17 @@ impl HeldLease {
         let has_shards = context.store.sole_shard(&KeyRange::all()).is_none();
         let ends_later = is_spread || !near_keys && has_shards;
         let (attached, ended) = (false, false);
-        Ok(Some(Self { keys, lease, hold, held_until, attached, ended, ends_later, is_spread }))
+        Ok(Some(Self {
+            keys,
+            lease,
+            hold,
+            held_until,
+            attached,
+            ended,
+            ends_later,
+            is_spread,
+            shards,
+        }))
     }
 
     /// Sets a key with a TTL; `None` if that is not known to have happened.
@@ -81,8 +97,9 @@ impl HeldLease {
         let hold = hold(ttl_ms);
         let (keys, held_until) = (vec![key], sent + hold);
         let (ended, ends_later, is_spread) = (false, false, false);
-        let lease = None;
-        let held = Self { keys, lease, hold, held_until, attached, ended, ends_later, is_spread };
+        let (lease, shards) = (None, shard_count(context));
+        let held =
+            Self { keys, lease, hold, held_until, attached, ended, ends_later, is_spread, shards };
         Ok(Some(held).filter(|_| attached))
     }
 
@@ -101,7 +118,7 @@ impl HeldLease {
         let written = context.write(WriteCommand::Batch { operations }).await?;
         if matches!(written.outcome(), WriteOutcome::Applied(_)) {
             self.attached = true;
-            if self.ended && !self.ends_later {
+            if self.ended && !self.ends_later(context) {
                 return Err(violation("nothing is attached to a lease that has ended", self));
             }
         }
@@ -142,7 +159,7 @@ impl HeldLease {
         if present < self.keys.len() && self.attached {
             self.must_have_passed()?;
         }
-        match present > 0 && self.ended && !self.ends_later {
+        match present > 0 && self.ended && !self.ends_later(context) {
             true => Err(violation("a lease that has ended has no keys", self)),
             false => Ok(()),
         }
@@ -163,6 +180,12 @@ impl HeldLease {
             None => self.attached = false,
         }
         Ok(())
+    }
+
+    /// A resize may have moved the home away from the keys since the grant.
+    fn ends_later(&self, context: &Context) -> bool {
+        let shards = shard_count(context);
+        self.ends_later || (shards > 1 && shards != self.shards)
     }
 
     /// Checks that a lease that was seen to have ended could have expired.

@@ -142,18 +142,9 @@ fn a_copy_follows_its_home_but_keeps_its_own_promises() {
     let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
     deadlines.apply(vec![granted(1, 0), granted(2, 1)], start);
     deadlines.keep_alive(LeaseId::new(2), start);
-    for lease in deadlines.take_unchecked(10) {
+    for (lease, _) in deadlines.take_unchecked(10) {
         deadlines.follow_home(lease, start + ms(500));
     }
     assert_eq!([1, 2].map(|id| left_ms(&deadlines, id, start)), [500, 10_000]);
     assert_eq!(due(&mut deadlines, start + ms(500)), [1]);
-}
-
-#[test]
-fn only_the_ttl_of_a_private_lease_outlives_it() {
-    let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
-    let leases = [LeaseId::new(1), LeaseId::PRIVATE_FIRST];
-    deadlines.apply(leases.map(|lease| granted(lease.get(), 0)).to_vec(), start);
-    deadlines.apply(leases.map(|lease| (lease, None)).to_vec(), start);
-    assert_eq!(leases.map(|lease| deadlines.ttl_ms(lease)), [None, Some(10_000)]);
 }

@@ -1,11 +1,12 @@
 //! The durable half of a memory state machine, which survives its restarts.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::runtime::watch;
-use aspen_core::{GroupId, Revision};
+use aspen_core::{GroupId, LeaseId, Revision};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::state::{AppliedState, MemoryTables, SnapshotFile, StateError, Tables};
@@ -28,6 +29,8 @@ struct Shared {
 pub(super) struct DiskState {
     pub(super) tables: MemoryTables,
     pub(super) applied: AppliedState,
+    /// The TTLs of all leases that have ended.
+    pub(super) ended_ttls: BTreeMap<LeaseId, u64>,
     /// The newest snapshot, and the one before it, which a transfer may still be reading.
     pub(super) snapshots: Vec<SnapshotFile>,
     /// How many file names were given out, so that none is used twice.

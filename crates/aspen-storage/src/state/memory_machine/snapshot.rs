@@ -59,6 +59,7 @@ pub(super) fn install(handle: &DiskHandle, path: &Path) -> Result<AppliedState, 
     let mut state = handle.state_mut()?;
     std::fs::rename(path, &kept).map_err(|error| from_io(path, &error))?;
     state.tables = tables;
+    state.ended_ttls.clear();
     state.applied = applied.clone();
     state.keep_snapshot(SnapshotFile { path: kept, len_bytes, applied: applied.clone() });
     handle.announce(&state);

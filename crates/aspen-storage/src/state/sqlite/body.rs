@@ -1,5 +1,6 @@
 //! The body: the SQLite file below the head, its tables and their rows.
 
+pub(crate) mod ended_leases;
 pub(crate) mod integrity;
 pub(crate) mod key_state;
 pub(crate) mod lease_rows;

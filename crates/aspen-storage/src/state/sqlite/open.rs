@@ -11,6 +11,7 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use super::apply::applier::{self, Applier};
+use super::body::ended_leases;
 use super::body::registers::Registers;
 use super::body::schema::{self, Role, foreign};
 use super::body::upgrade::upgrade;
@@ -107,6 +108,7 @@ fn open_database(
     let writer = schema::open(path, Role::Writer, options).map_err(explain)?;
     let format = schema::check_identity(&writer, path, Some(group))?;
     upgrade(&writer, format)?;
+    ended_leases::ensure_table(&writer).map_err(explain)?;
     let registers = Registers::load(&writer).map_err(explain)?;
     Ok((writer, registers))
 }

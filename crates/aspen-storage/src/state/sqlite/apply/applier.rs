@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::tables::HeadTables;
 use crate::state::apply::{self, LogBatch, apply_log_batch};
+use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::core::StateCore;
@@ -40,6 +41,8 @@ pub(crate) struct Applier {
     stored: BTreeSet<ClientId>,
     /// Leases that may differ between the body and `group`.
     leases: BTreeMap<LeaseId, Option<LeaseTerms>>,
+    /// The TTLs of leases that have ended since the last freeze.
+    ended: BTreeMap<LeaseId, u64>,
     /// Transactions over several shards that may differ between the body and `group`.
     transactions: BTreeMap<TransactionId, Option<TransactionState>>,
     /// Parts of such transactions that the body lacks.
@@ -59,6 +62,7 @@ impl Applier {
             touched: BTreeSet::new(),
             stored,
             leases: BTreeMap::new(),
+            ended: BTreeMap::new(),
             transactions: BTreeMap::new(),
             parts: Vec::new(),
             failed: None,
@@ -130,6 +134,7 @@ impl Applier {
         head.registers = Registers::new(&self.group, &self.applied);
         core.leases.feed(&leases);
         self.leases.extend(leases);
+        self.ended.extend(self.group.leases.take_ended());
         let transactions = self.group.transactions.take_changes();
         if !transactions.is_empty() {
             head.locks.follow(&transactions);
@@ -151,6 +156,7 @@ impl Applier {
             registers: head.registers.clone(),
             sessions: self.changed_sessions(),
             leases: std::mem::take(&mut self.leases),
+            ended: std::mem::take(&mut self.ended),
             transactions: std::mem::take(&mut self.transactions),
             parts: std::mem::take(&mut self.parts),
         });
@@ -176,6 +182,25 @@ impl Applier {
     /// Every lease in force, by id.
     pub(crate) fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
         Ok(self.group.leases.iter().map(|(lease, granted)| (*lease, granted.terms)).collect())
+    }
+
+    /// Returns the TTLs of leases that are in force or have ended.
+    pub(crate) fn granted_ttls(
+        &self,
+        core: &StateCore,
+        leases: &[LeaseId],
+    ) -> Result<Vec<Option<u64>>, StateError> {
+        // Taken before the body is read, which has the layer once the head has dropped it.
+        let frozen = core.frozen();
+        let ttl_of = |lease: &LeaseId| {
+            let in_force = self.group.leases.get(lease).map(|granted| &granted.terms.ttl_ms);
+            let ended = || self.ended.get(lease).or_else(|| frozen.as_ref()?.ended.get(lease));
+            match in_force.or_else(ended) {
+                Some(ttl_ms) => Ok(Some(*ttl_ms)),
+                None => ended_leases::ttl(&self.connection, *lease),
+            }
+        };
+        leases.iter().map(ttl_of).collect()
     }
 
     /// The keys of a lease.

@@ -7,6 +7,7 @@
 //! | `session` | client → encoded session |
 //! | `lease` | id → which grant made it, and its TTL |
 //! | `leased` | (lease, key) of every key that is attached to a lease |
+//! | `ended_lease` | id → TTL of a lease that has ended, and a revision at which it had |
 //! | `current` | key → its newest version, a deletion (`version` 0) included |
 //! | `undo` | (revision, key) → what the key was before that revision changed it |
 //! | `pin` | (revision, lease) of every pin |
@@ -118,6 +119,7 @@ pub(crate) fn create(path: &Path, group: GroupId) -> Result<Connection, StateErr
         .map_err(from_sql)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
     connection.execute_batch(&format!("BEGIN; {SCHEMA}")).map_err(from_sql)?;
+    super::ended_leases::ensure_table(&connection)?;
     connection.pragma_update(None, "application_id", APPLICATION_ID).map_err(from_sql)?;
     let meta = "INSERT INTO meta VALUES (?, ?)";
     connection.execute(meta, ("aspen_version", VERSION)).map_err(from_sql)?;

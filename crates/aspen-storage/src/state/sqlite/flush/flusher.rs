@@ -12,6 +12,7 @@ use super::checkpoint::{CHECKPOINT_PAGES, checkpoint, pages_written};
 use super::write::write_frozen;
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
@@ -174,7 +175,8 @@ impl Flusher {
     fn maintain(&mut self, core: &StateCore) -> Result<bool, StateError> {
         let Some(writer) = &self.writer else { return Ok(false) };
         let Registers { horizon, pins, .. } = Registers::load(writer)?;
-        let compacted = in_chunks(core, || compact_chunk(writer, horizon, &pins))?;
+        let compacted = in_chunks(core, || compact_chunk(writer, horizon, &pins))?
+            | in_chunks(core, || ended_leases::compact_chunk(writer, horizon, &pins))?;
         let cleaned = in_chunks(core, || self.pin_cleanup.chunk(writer, &pins))?;
         let mut freed = 0;
         in_chunks(core, || {

@@ -4,6 +4,7 @@ use aspen_core::{Key, Revision};
 use rusqlite::Connection;
 
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::key_state::{COLUMNS, RowWriter, StoredVersion};
 use crate::state::sqlite::body::lease_rows::store_leases;
 use crate::state::sqlite::body::part_rows::store_parts;
@@ -31,6 +32,7 @@ pub(crate) fn write_frozen(
         write_layer(connection, frozen, known)?;
         store_sessions(connection, &frozen.sessions)?;
         store_leases(connection, &frozen.leases)?;
+        ended_leases::store(connection, &frozen.ended, frozen.registers.revision)?;
         store_transactions(connection, &frozen.transactions)?;
         store_parts(connection, &frozen.parts, frozen.registers.parts_floor)?;
         frozen.registers.store(connection)?;

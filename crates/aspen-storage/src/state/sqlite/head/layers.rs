@@ -184,6 +184,8 @@ pub(crate) struct FrozenLayer {
     pub(crate) sessions: BTreeMap<ClientId, Option<Session>>,
     /// Leases that were granted, `None` for those that have ended.
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseTerms>>,
+    /// The TTLs of the leases that have ended.
+    pub(crate) ended: BTreeMap<LeaseId, u64>,
     /// Transactions over several shards that changed, `None` for those of which nothing is held.
     pub(crate) transactions: BTreeMap<TransactionId, Option<TransactionState>>,
     /// Parts that were applied of such transactions.

@@ -27,7 +27,8 @@ fn frozen(keys: u32) -> FrozenLayer {
     let applied = AppliedState { position: Some(position(1)), membership: None };
     let registers = Registers { revision: Revision::new(1), applied, ..Registers::default() };
     let (sessions, leases, transactions) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-    FrozenLayer { layer, registers, sessions, leases, transactions, parts: Vec::new() }
+    let (ended, parts) = Default::default();
+    FrozenLayer { layer, registers, sessions, leases, ended, transactions, parts }
 }
 
 fn database(dir: &std::path::Path) -> Connection {

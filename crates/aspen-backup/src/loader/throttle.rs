@@ -11,29 +11,29 @@ use parking_lot::Mutex;
 const STEP_US: usize = 20_000;
 
 /// Spaces the steps of all readers.
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     mb_per_s: Mutex<Option<NonZeroU32>>,
     /// When the next step may begin.
     next: Mutex<Instant>,
 }
 
 impl Throttle {
-    pub(super) fn unlimited() -> Self {
+    pub(crate) fn unlimited() -> Self {
         Self { mb_per_s: Mutex::new(None), next: Mutex::new(runtime::now()) }
     }
 
     /// Sets the millions of bytes of keys and values in a second; `None` lifts the limit.
-    pub(super) fn set(&self, mb_per_s: Option<NonZeroU32>) {
+    pub(crate) fn set(&self, mb_per_s: Option<NonZeroU32>) {
         *self.mb_per_s.lock() = mb_per_s;
     }
 
     /// The bytes with which a step is long enough.
-    pub(super) fn step_bytes(&self) -> usize {
+    pub(crate) fn step_bytes(&self) -> usize {
         self.mb_per_s.lock().map_or(usize::MAX, |rate| STEP_US.saturating_mul(rate.get() as usize))
     }
 
     /// Waits for the turn of a step. Time that went unused is not made up for.
-    pub(super) async fn wait(&self, bytes: usize) {
+    pub(crate) async fn wait(&self, bytes: usize) {
         let Some(mb_per_s) = *self.mb_per_s.lock() else { return };
         let turn = self.reserve(Duration::from_micros(bytes as u64) / mb_per_s.get());
         runtime::sleep_until(turn).await;

@@ -1,11 +1,11 @@
-//! Keys that are gathered into steps, one for each new shard.
+//! Keys that are gathered into steps, one for each shard.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{LOAD_ENTRIES_MAX, LoadEntry, ShardId};
 
-use super::new_shards::NewShards;
+use super::Loader;
 use super::throttle::Throttle;
 use crate::BackupError;
 
@@ -22,9 +22,9 @@ struct WaitingStep {
     bytes: usize,
 }
 
-/// Sends each key to the new shard that owns it. The keys must come in ascending order.
-pub(super) struct Outbox {
-    new: Arc<NewShards>,
+/// Sends each key to the shard that owns it. The keys must come in ascending order.
+pub(crate) struct Outbox {
+    new: Arc<Loader>,
     steps: BTreeMap<ShardId, WaitingStep>,
     bytes: usize,
     /// Whether to leave out what is there already.
@@ -33,17 +33,17 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new(new: &Arc<NewShards>) -> Self {
+    pub(super) fn new(new: &Arc<Loader>) -> Self {
         let throttle = Arc::new(Throttle::unlimited());
         Self { new: new.clone(), steps: BTreeMap::new(), bytes: 0, is_sparing: false, throttle }
     }
 
     /// The same for keys that an earlier load may have copied, at a limited rate.
-    pub(super) fn sparing(new: &Arc<NewShards>, throttle: &Arc<Throttle>) -> Self {
+    pub(crate) fn sparing(new: &Arc<Loader>, throttle: &Arc<Throttle>) -> Self {
         Self { is_sparing: new.is_continued, throttle: throttle.clone(), ..Self::new(new) }
     }
 
-    pub(super) async fn add(&mut self, entry: LoadEntry) -> Result<(), BackupError> {
+    pub(crate) async fn add(&mut self, entry: LoadEntry) -> Result<(), BackupError> {
         let shard = self.new.store.router().shard_for_key(entry.key().as_bytes());
         let step = self.steps.entry(shard).or_default();
         let bytes = entry.len_bytes();
@@ -64,7 +64,7 @@ impl Outbox {
     }
 
     /// Sends what waits.
-    pub(super) async fn send_all(&mut self) -> Result<(), BackupError> {
+    pub(crate) async fn send_all(&mut self) -> Result<(), BackupError> {
         while let Some(shard) = self.steps.keys().next().copied() {
             self.send(shard).await?;
         }

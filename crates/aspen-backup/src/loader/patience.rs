@@ -13,7 +13,7 @@ const REQUEST_PAUSE_MS_MAX: u64 = 1_000;
 
 /// Repeats a request while it fails for reasons that pass, and tells meanwhile what they are. It is
 /// for requests that do no harm when they are carried out twice.
-pub(super) async fn patiently<T, F>(
+pub(crate) async fn patiently<T, F>(
     progress: &Progress,
     mut request: impl FnMut() -> F,
 ) -> Result<T, BackupError>
@@ -35,7 +35,7 @@ where
 }
 
 /// Whether the same request may succeed later, without anybody changing it.
-pub(super) fn is_passing(error: &BackupError) -> bool {
+pub(crate) fn is_passing(error: &BackupError) -> bool {
     let is_lost_reply = |error: &WriteError| {
         matches!(
             error.failure,

@@ -1,0 +1,32 @@
+//! The share of a node's memory and threads that each state machine gets.
+
+use aspen_core::GroupId;
+use aspen_storage::state::{HEAD_BYTES_MIN, StateOptions};
+
+/// How many bytes of recent changes the meta group holds in memory: it is small and changes rarely.
+const META_HEAD_BYTES: usize = 1024 * 1024;
+
+/// How many shards get the full memory, readers and flushes each; more shards share as much as
+/// these have.
+const FULL_SHARDS: usize = 4;
+
+pub(crate) fn state_options(group: GroupId, head_bytes_max: usize, shards: usize) -> StateOptions {
+    let default = StateOptions::default();
+    if group == GroupId::META {
+        let head_bytes_max = head_bytes_max.min(META_HEAD_BYTES);
+        return StateOptions { head_bytes_max, readers: 1, ..default };
+    }
+    let share = |whole: usize| whole * FULL_SHARDS / shards.max(FULL_SHARDS);
+    StateOptions {
+        head_bytes_max: share(head_bytes_max).max(HEAD_BYTES_MIN.min(head_bytes_max)),
+        readers: share(default.readers).max(1),
+        warm_bytes_max: share(default.warm_bytes_max),
+        summary_bytes_max: share(default.summary_bytes_max),
+        writer_cache_bytes: share(default.writer_cache_bytes),
+        reader_cache_bytes: share(default.reader_cache_bytes),
+        // A flush costs its syncs, however little it writes.
+        flush_interval_ms: default.flush_interval_ms * shards.max(FULL_SHARDS) as u64
+            / FULL_SHARDS as u64,
+        ..default
+    }
+}

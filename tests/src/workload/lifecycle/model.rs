@@ -1,0 +1,146 @@
+//! Keys with one writer each, and every state that they may have had at a revision.
+
+use std::collections::BTreeMap;
+
+use aspen_core::{
+    Key, KeyRange, LeaseGrant, LoadEntry, Operation, Revision, ShardId, Value, WriteCommand,
+};
+use aspen_sharding::{Router, ShardCount};
+use parking_lot::Mutex;
+
+use super::BEFORE;
+use super::backups::Contents;
+use crate::check::Violation;
+use crate::workload::Context;
+use crate::workload::key_space::{KeySpace, text};
+use crate::workload::write_outcome::WriteOutcome;
+
+/// How many keys each client has, each in a partition of its own.
+const KEYS: u64 = 6;
+
+/// Nothing with this TTL expires during a run.
+pub(super) const LONG_TTL_MS: u64 = 30 * 24 * 3_600_000;
+
+/// The value of a key and its TTL; `None` when it is deleted.
+type State = Option<(Value, Option<u64>)>;
+
+/// A complete replica: a recovery keeps what it has applied.
+#[derive(Clone, Debug)]
+pub(crate) struct Floor {
+    pub(crate) router: Router,
+    pub(crate) shard: ShardId,
+    pub(crate) revision: Revision,
+}
+
+/// The writes to each key, in the order in which they were sent.
+#[derive(Default)]
+pub(crate) struct Model(Mutex<BTreeMap<Key, Vec<(State, WriteOutcome)>>>);
+
+impl Model {
+    pub(super) fn range() -> KeyRange {
+        KeyRange::prefix(format!("{BEFORE}model-"))
+    }
+
+    /// Sets, deletes and rewrites the client's keys until the run stops.
+    pub(super) async fn write(&self, context: Context) -> Result<(), Violation> {
+        let mut lease = None;
+        for serial in (0..).take_while(|_| !context.stop.is_set()) {
+            context.think().await;
+            let (client, number) = (context.client.0, context.random.below(KEYS));
+            let key = KeySpace::new(format!("{BEFORE}model-{client}-{number}")).key("key");
+            let (value, ttl_ms) = (text(serial), LONG_TTL_MS + serial);
+            let with = |ttl_ms| Some((value.clone(), ttl_ms));
+            let (value, written) = (value.clone(), key.clone());
+            let (state, operation) = match (context.random.below(6), lease) {
+                (0, _) => (None, Operation::Delete { key }),
+                (1 | 2, _) => (with(Some(ttl_ms)), Operation::PutTtl { key, value, ttl_ms }),
+                (3, Some(LeaseGrant { lease, ttl_ms })) => {
+                    (with(Some(ttl_ms)), Operation::Put { key, value, lease: Some(lease) })
+                }
+                (3, None) => {
+                    let granted = context.with_timeout(context.leases.grant(None, ttl_ms)).await;
+                    lease = granted.and_then(Result::ok);
+                    continue;
+                }
+                _ => (with(None), Operation::put(key, value)),
+            };
+            let pending = (state, WriteOutcome::Unknown);
+            self.0.lock().entry(written.clone()).or_default().push(pending);
+            let answer = context.write(WriteCommand::Batch { operations: vec![operation] }).await?;
+            if let Some(last) = self.0.lock().get_mut(&written).and_then(|it| it.last_mut()) {
+                last.1 = answer.outcome();
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a backup has each key as it was at the revision of its shard.
+    pub(super) fn judge_backup(
+        &self,
+        contents: &Contents,
+        revisions: &BTreeMap<ShardId, Revision>,
+    ) -> Result<(), Violation> {
+        let router = Router::new(ShardCount::new(revisions.len() as u16).expect("a shard count"));
+        self.judge("a backup holds what the store held", contents, |key| {
+            let revision = revisions[&router.shard_for_key(key.as_bytes())];
+            (revision, revision)
+        })
+    }
+
+    /// Checks that no key of a recovered node is older than its newest complete copy.
+    pub(super) fn judge_recovery(
+        &self,
+        contents: &Contents,
+        floors: &[Floor],
+    ) -> Result<(), Violation> {
+        self.judge("a recovery keeps what the node held", contents, |key| {
+            let owners =
+                floors.iter().filter(|it| it.router.shard_for_key(key.as_bytes()) == it.shard);
+            (owners.map(|it| it.revision).max().unwrap_or_default(), Revision::new(u64::MAX))
+        })
+    }
+
+    /// Returns the highest revision of an acknowledged write.
+    pub(super) fn highest_revision(&self) -> Revision {
+        let writes = self.0.lock();
+        let applied = writes.values().flatten().filter_map(|(_, outcome)| applied_at(*outcome));
+        applied.max().unwrap_or_default()
+    }
+
+    /// Checks that each key is as it was at some revision of its span.
+    fn judge(
+        &self,
+        rule: &'static str,
+        contents: &Contents,
+        span: impl Fn(&Key) -> (Revision, Revision),
+    ) -> Result<(), Violation> {
+        for (key, writes) in self.0.lock().iter() {
+            let (from, to) = span(key);
+            let found = contents.get(key).and_then(|entry| match entry {
+                LoadEntry::Put { entry, ttl_ms } => Some((entry.value.clone(), *ttl_ms)),
+                LoadEntry::Delete { .. } => None,
+            });
+            let at_first = writes.iter().rfind(|it| applied_at(it.1).is_some_and(|at| at <= from));
+            let first = at_first.and_then(|(state, _)| state.clone());
+            let first_revision = at_first.and_then(|it| applied_at(it.1)).unwrap_or_default();
+            let is_later = contents.get(key).is_none_or(|it| it.revision() >= first_revision);
+            let may_follow = |outcome: &WriteOutcome| match outcome {
+                WriteOutcome::Applied(at) => from < *at && *at <= to,
+                WriteOutcome::Unknown => is_later,
+                WriteOutcome::NotApplied => false,
+            };
+            if found != first && !writes.iter().any(|it| it.0 == found && may_follow(&it.1)) {
+                let detail = format!("{key} is {found:?}, and was {first:?} at revision {from}");
+                return Err(Violation::new(rule, detail));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn applied_at(outcome: WriteOutcome) -> Option<Revision> {
+    match outcome {
+        WriteOutcome::Applied(revision) => Some(revision),
+        WriteOutcome::NotApplied | WriteOutcome::Unknown => None,
+    }
+}
