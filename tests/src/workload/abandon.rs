@@ -6,7 +6,7 @@ use aspen_core::runtime;
 use aspen_txn::{Database, RunOptions, TransactionError};
 
 use super::Context;
-use super::write_outcome::WriteOutcome;
+use super::write_outcome::{BEING_RESTORED, WriteOutcome};
 use crate::check::Violation;
 
 /// How long one transaction with its retries may take, in milliseconds.
@@ -47,6 +47,7 @@ impl WriteOutcome {
             return Ok(Self::Unknown);
         }
         match error.kind() {
+            _ if error.to_string().contains(BEING_RESTORED) => Ok(Self::NotApplied),
             aspen_core::ErrorKind::Invalid | aspen_core::ErrorKind::Bug => {
                 Err(Violation::new("well-formed transactions run", error.to_string()))
             }

@@ -260,6 +260,7 @@ pub(super) fn served<T>(result: Result<T, CoordinationError>) -> Result<Option<T
             | CoordinationError::Full { .. }
             | CoordinationError::Transaction(TransactionError::Invalid(_))
     );
+    let is_wrong = is_wrong && !error.to_string().contains(BEING_RESTORED);
     if is_wrong || error.kind() == ErrorKind::Bug {
         return Err(Violation::new("well-formed requests are served", error.to_string()));
     }

@@ -156,16 +156,46 @@ async fn a_backup_that_spans_a_resize_keeps_ttls() {
     let moment = Moment::newest(&store).await.unwrap();
     crate::released::resize(&node, 2).await;
 
-    let (file, _) = back_up(&store, &moment, Vec::new(), &Arc::default()).await.unwrap();
+    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(3_600_000)]);
+    node.shutdown().await;
+}
+
+async fn backed_up_ttls(store: &StoreShards, moment: &Moment) -> Vec<Option<u64>> {
+    let (file, _) = back_up(store, moment, Vec::new(), &Arc::default()).await.unwrap();
     let mut reader = BackupReader::open(std::io::Cursor::new(file)).unwrap();
     let mut found = Vec::new();
     while let Some(block) = reader.next_block().unwrap() {
         if let FileBlock::Keys { entries, .. } = block {
-            found.extend(entries);
+            found.extend(entries.into_iter().map(|entry| match entry {
+                LoadEntry::Put { ttl_ms, .. } => ttl_ms,
+                LoadEntry::Delete { .. } => None,
+            }));
         }
     }
-    assert!(matches!(found[..], [LoadEntry::Put { ttl_ms: Some(3_600_000), .. }]), "{found:?}");
-    node.shutdown().await;
+    found
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_backup_keeps_ttls_across_a_restart_and_without_a_majority() {
+    let mut cluster = ProcessCluster::start(3).await;
+    let client = cluster.client().await;
+    let set = |ttl_ms| {
+        let put = Operation::PutTtl { key: account(1), value: money(1), ttl_ms };
+        client.write(WriteCommand::Batch { operations: vec![put] })
+    };
+    set(3_600_000).await.unwrap();
+    let store = StoreShards::new(client.sharded().await.unwrap());
+    let moment = Moment::newest(&store).await.unwrap();
+    set(7_200_000).await.unwrap();
+    cluster.kill_all();
+    cluster.restart_all();
+    cluster.wait_converged().await;
+    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(3_600_000)]);
+
+    cluster.kill(1);
+    cluster.kill(2);
+    let moment = Moment::stale(&store).await.unwrap();
+    assert_eq!(backed_up_ttls(&store, &moment).await, [Some(7_200_000)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -136,7 +136,7 @@ fn owner_of(topology: &Topology, key: &Key) -> Option<GroupId> {
 
 /// Loads leases and keys. A recovery cannot go back, so keys whose leases exceed a limit are loaded
 /// without them. Returns how many those are.
-async fn add(
+pub(super) async fn add(
     target: &OfflineShard,
     leases: Vec<LeaseGrant>,
     mut entries: Vec<LoadEntry>,

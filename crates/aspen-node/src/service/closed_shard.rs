@@ -72,3 +72,15 @@ pub(super) fn has_told_all(group: &Group, reply: &WatchReply) -> bool {
         && reply.through >= WatchPosition::through(group.state().revision());
     has_nothing || runtime::planted("watch-leaves-early")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The client sends a write elsewhere after `Moved`, where its session is unknown.
+    #[test]
+    fn a_refusal_from_before_the_switch_is_retried_in_the_same_shard() {
+        let refused = check_write(None, Ok(Reply::Rejected(Rejection::Moving)));
+        assert!(matches!(refused, Err(WriteError { failure: WriteFailure::Unavailable(_), .. })));
+    }
+}

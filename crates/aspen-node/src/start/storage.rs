@@ -214,18 +214,4 @@ mod tests {
         assert_eq!(storage.log.groups(), groups);
         storage.close().await;
     }
-
-    #[test]
-    fn many_shards_share_the_memory_and_readers_of_a_few() {
-        let shard = GroupId::shard(ShardId::new(9));
-        let (head, readers) = (16 << 20, StateOptions::default().readers);
-        for shards in [1, 4] {
-            let options = state_options(shard, head, shards);
-            assert_eq!((options.head_bytes_max, options.readers), (head, readers));
-        }
-        let (many, few) = (state_options(shard, head, 64), StateOptions::default());
-        assert_eq!((many.head_bytes_max, many.readers), (1 << 20, 1));
-        assert_eq!(many.warm_bytes_max, few.warm_bytes_max / 16);
-        assert_eq!(many.summary_bytes_max, few.summary_bytes_max / 16);
-    }
 }

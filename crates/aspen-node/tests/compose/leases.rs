@@ -7,15 +7,18 @@ use aspen_client::Client;
 use aspen_client::txn::Database;
 use aspen_core::{
     KeyRange, KeyValueStore, LeaseGuard, LeaseId, Leases, Operation, Projection, Rejection,
-    Revision, ScanRequest, ShardId, Value, WriteCommand, WriteFailure, runtime,
+    ResizePhase, ResizeRequest, Revision, ScanRequest, ShardId, Value, WriteCommand, WriteFailure,
+    runtime,
 };
 use aspen_layers::coordination::Coordinator;
 use futures_util::TryStreamExt;
 
 use crate::cluster::PATIENCE;
+use crate::resizing::{resize, wait_for};
 use crate::sharding::{SHARDS, fill, key, machines, start, stop};
 
 const TTL_MS: u64 = 1_500;
+const HOUR_MS: u64 = 3_600_000;
 
 fn put(number: u32, lease: LeaseId) -> Operation {
     let (key, value) = (key(number), Value::try_from("leased").unwrap());
@@ -146,7 +149,6 @@ async fn lock_and_pin(shards: u16) {
 #[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
 #[cfg_attr(madsim, madsim::test)]
 async fn a_copy_of_a_lease_is_due_when_its_home_is() {
-    const HOUR_MS: u64 = 3_600_000;
     let dir = tempfile::tempdir().unwrap();
     let running = start(&machines::<1>(&dir), 2).await;
     let client = running[0].node.client();
@@ -163,5 +165,62 @@ async fn a_copy_of_a_lease_is_due_when_its_home_is() {
     until_gone(&client).await;
     assert_eq!(home.time_to_live(lease, false).await.unwrap(), None);
     client.write(WriteCommand::Batch { operations: vec![put(number, lease)] }).await.unwrap_err();
+    stop(running).await;
+}
+
+/// Ends a lease at its home only, and leaves a key of it in another shard.
+async fn orphan(client: &Client, ttl_ms: u64) -> LeaseId {
+    let router = client.sharded().await.unwrap().router();
+    let shard_of = |number| router.shard_for_key(key(number).as_bytes());
+    let lease = client.grant_for(&key(0), ttl_ms).await.unwrap().lease;
+    let number = (1..).find(|number| shard_of(*number) != shard_of(0)).unwrap();
+    client.write(WriteCommand::Batch { operations: vec![put(number, lease)] }).await.unwrap();
+    client.shard(shard_of(0)).await.unwrap().revoke(lease).await.unwrap();
+    lease
+}
+
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_lease_that_is_granted_again_inherits_no_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<1>(&dir), 2).await;
+    let client = running[0].node.client();
+    let lease = orphan(&client, TTL_MS).await;
+    client.grant(Some(lease), HOUR_MS).await.unwrap();
+    assert_eq!(count(&client).await, 0);
+    stop(running).await;
+}
+
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_new_leader_ends_the_copy_of_an_ended_lease_but_no_lease_of_its_shard_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let machines = machines::<1>(&dir);
+    let running = start(&machines, 2).await;
+    let client = running[0].node.client();
+    let (router, own) = (client.sharded().await.unwrap().router(), LeaseId::new(7));
+    let foreign = ShardId::new(1 - router.shard_for_lease(own).get());
+    client.shard(foreign).await.unwrap().grant(Some(own), HOUR_MS).await.unwrap();
+    orphan(&client, HOUR_MS).await;
+    stop(running).await;
+
+    let restarted = machines[0].restart(Vec::new()).await;
+    let client = restarted.node.client();
+    until_gone(&client).await;
+    let status = client.shard(foreign).await.unwrap().time_to_live(own, false).await.unwrap();
+    assert!(status.unwrap().remaining_ms > HOUR_MS / 2);
+    restarted.stop().await;
+}
+
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_resize_does_not_renew_the_copy_of_an_ended_lease() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<1>(&dir), 2).await;
+    let client = running[0].node.client();
+    orphan(&client, HOUR_MS).await;
+    resize(&client, ResizeRequest::Start { shards: 1, mb_per_s: None }).await;
+    wait_for(&client, |phase| phase == ResizePhase::Done).await;
+    until_gone(&client).await;
     stop(running).await;
 }

@@ -117,3 +117,22 @@ fn process_mistakes_are_named_and_end_the_program() {
     let output = program().env("ASPEN_COKIE", "x").output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("ASPEN_COKIE"));
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn process_the_program_raises_its_limit_of_open_files() {
+    let dirs = Dirs::new();
+    let dir = dirs.dir(1);
+    // Each shard takes more than four files.
+    let script = r#"ulimit -Sn 64 && exec "$0" --id 1 --bootstrap --shards 16 --dir "$1""#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_aspen-node")]).arg(&dir);
+    let mut node = shell.env("ASPEN_COOKIE", COOKIE).stderr(Stdio::null()).spawn().unwrap();
+    let client = client(&dir).await;
+    for i in 0..50 {
+        client.set(key(&format!("k{i}")), value("v")).await.unwrap();
+    }
+    client.close().await;
+    signal(&node, Signal::KILL);
+    node.wait().unwrap();
+}

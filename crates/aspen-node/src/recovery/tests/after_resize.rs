@@ -1,10 +1,13 @@
 //! Recovery of a node that has the old shard, but only one of the two new ones.
 
 use aspen_core::{
-    ControlRequest, ControlResponse, GroupId, KeyRange, KeyValueStore, Leases, Operation,
-    ResizePhase, ResizeRequest, Revision, ScanRequest, ShardId, WriteCommand,
+    ControlRequest, ControlResponse, GroupId, KeyRange, KeyValue, KeyValueStore, LEASE_KEYS_MAX,
+    LOAD_ENTRIES_MAX, LeaseId, Leases, LoadEntry, LoadStep, Operation, ResizePhase, ResizeRequest,
+    Revision, ScanRequest, ShardId, WriteCommand,
 };
 
+use super::super::generations::RECOVERY_LOAD;
+use super::super::{OfflineShard, Step, fill};
 use super::*;
 
 const TTL_MS: u64 = 3_600_000;
@@ -79,8 +82,7 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
         assert!(recovery.set_above(Revision::new(u64::MAX)).is_err());
         recovery.set_above(Revision::new(highest.get() + 5_000)).unwrap();
         let steps = recovery.steps().into_iter();
-        for step in steps.take_while(|step| is_last || !matches!(step, super::super::Step::Jump(_)))
-        {
+        for step in steps.take_while(|step| is_last || !matches!(step, Step::Jump(_))) {
             recovery.take(step).await.unwrap();
         }
         recovery.close().await;
@@ -106,4 +108,39 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
         assert!((5_000..6_000).contains(&(written - highest.get())), "{written}");
     }
     node.shutdown().await;
+}
+
+/// A recovery that has begun cannot go back, so a limit must not stop it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fill_keeps_the_keys_that_exceed_the_limit_of_their_lease() {
+    let root = tempfile::tempdir().unwrap();
+    lose_first_of_two(root.path()).await;
+    let mut recovery = prepare(&root.path().join("2")).await;
+    let group = GroupId::shard(ShardId::new(0));
+    recovery.take(Step::Begin).await.unwrap();
+    recovery.take(Step::Separate(group)).await.unwrap();
+    let shard = OfflineShard::open(recovery.files(), group, 1).await.unwrap();
+    shard.load(vec![LoadStep::Close { load: RECOVERY_LOAD }]).await.unwrap();
+    let leased = |number: usize| {
+        let (key, first) = (Key::new(format!("leased-{number:06}").into_bytes()), Revision::new(1));
+        let entry = KeyValue {
+            key: key.unwrap(),
+            value: value(""),
+            version: 1,
+            create_revision: first,
+            mod_revision: first,
+            lease: Some(LeaseId::new(7)),
+        };
+        LoadEntry::of_key(entry, |_| TTL_MS)
+    };
+    let entries: Vec<LoadEntry> = (0..LEASE_KEYS_MAX).map(leased).collect();
+    for step in entries.chunks(LOAD_ENTRIES_MAX) {
+        assert_eq!(fill::add(&shard, Vec::new(), step.to_vec()).await.unwrap(), 0);
+    }
+    let last = leased(LEASE_KEYS_MAX);
+    assert_eq!(fill::add(&shard, Vec::new(), vec![last.clone()]).await.unwrap(), 1);
+    let found = shard.state.read(vec![(vec![last.key().clone()], None)]).await.remove(0).unwrap();
+    assert!(matches!(&found.values[..], [Some(KeyValue { lease: None, .. })]), "{found:?}");
+    shard.close().await.unwrap();
+    recovery.close().await;
 }

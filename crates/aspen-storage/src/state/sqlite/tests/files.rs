@@ -190,6 +190,7 @@ async fn the_schema_is_pinned() {
                    large integer, value blob";
     let expected = [
         format!("current: key blob*, {version}"),
+        "ended_lease: lease integer*, ttl_ms integer, revision integer".to_owned(),
         "large_value: id integer*, value blob".to_owned(),
         "lease: lease integer*, grant_number integer, ttl_ms integer".to_owned(),
         "leased: lease integer*, key blob*".to_owned(),

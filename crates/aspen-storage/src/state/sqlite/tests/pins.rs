@@ -138,3 +138,32 @@ fn read_at(connection: &Connection, at: Revision, order: ScanOrder) -> u32 {
     }
     u32::try_from(keys.len()).unwrap()
 }
+
+#[tokio::test]
+async fn the_ttl_of_an_ended_lease_is_kept_while_a_readable_revision_names_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(dir.path());
+    let set = |ttl_ms| transaction(vec![Operation::PutTtl { key: key(0), value: long(0), ttl_ms }]);
+    let leases = [1, 2, 3].map(|revision| LeaseId::private(Revision::new(revision), 0));
+    let mut proposals = vec![set(1_001)];
+    proposals.extend(grant_and_pin());
+    proposals.extend([set(1_002), set(1_003)]);
+    machine.apply(vec![entry(1, proposals)]).await.unwrap();
+    let all = [Some(1_001), Some(1_002), Some(1_003)];
+    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), all);
+    machine.close().await.unwrap();
+    drop(machine);
+
+    let machine = open(dir.path());
+    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), all);
+    let later = vec![transaction(vec![put(1, "")]), compact(Revision::new(4))];
+    machine.apply(vec![entry(2, later)]).await.unwrap();
+    flush_and_maintain(&*machine).await;
+    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), [all[0], None, all[2]]);
+    machine
+        .apply(vec![entry(3, vec![plain(Command::RevokeLease { lease: LEASE })])])
+        .await
+        .unwrap();
+    flush_and_maintain(&*machine).await;
+    assert_eq!(machine.granted_ttls(leases.into()).await.unwrap(), [None, None, all[2]]);
+}
