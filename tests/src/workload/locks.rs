@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use self::pausing::PausingLeases;
 use super::guard::Guard as Condition;
 use super::key_space::{KeySpace, number, text};
+use super::write_outcome::BEING_RESTORED;
 use super::write_outcome::{WriteAnswer, WriteOutcome};
 use super::{Context, Workload};
 use crate::check::Violation;
