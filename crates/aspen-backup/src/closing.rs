@@ -1,21 +1,22 @@
-//! The beginning of a restore, which closes every shard or none.
+//! The beginning of a restore, which closes every shard or none, and its end, which opens them.
 
 use std::time::Duration;
 
 use aspen_core::runtime::Backoff;
 use aspen_core::{
-    KeyRange, KeyValueStore, LoadId, LoadStep, Projection, Rejection, Revision, ScanRequest,
-    WriteError, WriteFailure, runtime,
+    Consistency, KeyRange, KeyValueStore, LEASE_TTL_MS_MIN, LeaseGrant, LeaseId, LoadId, LoadStep,
+    Projection, Rejection, Revision, ScanRequest, WriteError, WriteFailure, runtime,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 
+use crate::lease_ttls::ttl_of;
 use crate::{BackupError, StoreShard, StoreShards};
 
 /// How long to wait for transactions that hold locks.
 const WAIT: Duration = Duration::from_secs(20);
 
 /// Closes all shards to others, none of which may hold a key of the range; answers whether the same
-/// load had closed some before. If a shard refuses, all others are as they were.
+/// load had closed some before. If a shard refuses, all others are open.
 pub(crate) async fn close(
     store: &StoreShards,
     load: LoadId,
@@ -50,28 +51,87 @@ async fn try_close(
     let begin = || LoadStep::Begin { load, range: range.clone(), revision };
     // A shard that holds keys refuses, unless they are of an earlier attempt. So it is asked before
     // any other is closed.
-    let (mut is_continued, mut empty) = (false, Vec::new());
+    let (mut filled, mut empty) = (Vec::new(), Vec::new());
     for (_, shard) in store.iter() {
-        match is_empty(&**shard, range).await? {
+        match is_empty(&**shard, range, Consistency::Stale).await? {
             true => empty.push(shard),
-            false => is_continued |= shard.load(begin()).await?,
+            false => filled.push(shard),
         }
     }
-    let closed = join_all(empty.iter().map(|shard| shard.load(begin()))).await;
+    let mut closed = join_all(filled.iter().map(|shard| shard.load(begin()))).await;
+    if closed.iter().all(Result::is_ok) {
+        closed.extend(join_all(empty.iter().map(|shard| shard.load(begin()))).await);
+    }
     let Some(refused) = closed.iter().find_map(|closed| closed.as_ref().err()) else {
-        return Ok(is_continued || closed.iter().flatten().any(|is_repeated| *is_repeated));
+        return Ok(closed.iter().flatten().any(|is_repeated| *is_repeated));
     };
-    for (shard, closed) in empty.iter().zip(&closed) {
-        if matches!(closed, Ok(false)) {
-            shard.load(LoadStep::End { load: Some(load) }).await?;
-        }
+    // Earlier attempts may have closed shards too. No lease ends there, so a pin in another shard
+    // would refuse every further attempt. What has been loaded stays closed.
+    let may_be_loaded = closed[..filled.len()].iter().any(|it| !it.as_ref().is_err_and(is_refused));
+    if !may_be_loaded {
+        let ends = empty.iter().map(|shard| end_if_empty(&***shard, load, range));
+        try_join_all(ends).await?;
     }
     Err(refused.clone().into())
 }
 
-async fn is_empty(shard: &dyn StoreShard, range: &KeyRange) -> Result<bool, BackupError> {
+async fn end_if_empty(
+    shard: &dyn StoreShard,
+    load: LoadId,
+    range: &KeyRange,
+) -> Result<(), BackupError> {
+    if !is_empty(shard, range, Consistency::Linearizable).await.unwrap_or(false) {
+        return Ok(());
+    }
+    match shard.load(LoadStep::End { load: Some(load) }).await {
+        Err(error) if !is_refused(&error) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Opens all shards once everything is loaded. An open shard refuses a rerun, so the others first
+/// get a lease by which [`is_loaded`] recognises this stage.
+pub(crate) async fn open(store: &StoreShards, load: LoadId) -> Result<(), BackupError> {
+    let lease = loaded_mark(load);
+    let shards = || store.iter().map(|(_, shard)| shard);
+    let leases = vec![LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }];
+    let mark = LoadStep::Add { load, leases, entries: Vec::new() };
+    let marked = || shards().filter(|_| store.router().count().get() > 1);
+    for granted in join_all(marked().map(|shard| shard.load(mark.clone()))).await {
+        granted.or_else(|error| if is_refused(&error) { Ok(false) } else { Err(error) })?;
+    }
+    try_join_all(shards().map(|shard| shard.load(LoadStep::End { load: Some(load) }))).await?;
+    // If this fails, the lease expires.
+    join_all(marked().filter_map(|shard| Some(shard.pins()?.revoke(lease)))).await;
+    Ok(())
+}
+
+/// Returns whether an earlier attempt was interrupted while it opened the shards.
+pub(crate) async fn is_loaded(store: &StoreShards, load: LoadId) -> Result<bool, BackupError> {
+    let asked = store.iter().map(|(_, shard)| async move {
+        Ok::<_, BackupError>(
+            ttl_of(&**shard, loaded_mark(load)).await?.is_some()
+                && !shard.load(LoadStep::Seal { load }).await.as_ref().is_err_and(is_refused),
+        )
+    });
+    Ok(try_join_all(asked).await?.contains(&true))
+}
+
+fn loaded_mark(load: LoadId) -> LeaseId {
+    LeaseId::drawn(load.mark().get())
+}
+
+/// Whether a shard is not being loaded by this restore.
+fn is_refused(error: &WriteError) -> bool {
+    matches!(error.failure, WriteFailure::Rejected(Rejection::Invalid(_) | Rejection::LockHeld(_)))
+}
+
+async fn is_empty(
+    shard: &dyn StoreShard,
+    range: &KeyRange,
+    consistency: Consistency,
+) -> Result<bool, BackupError> {
     let projection = Projection::KeysOnly;
-    let consistency = aspen_core::Consistency::Stale;
     let first =
         ScanRequest { limit: 1, projection, consistency, ..ScanRequest::new(range.clone()) };
     Ok(shard.scan(first).await?.entries.is_empty())

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 
-use aspen_core::{KeyRange, LOAD_REVISION_MAX, LoadId, LoadStep, Revision, ShardId, runtime};
+use aspen_core::{
+    KeyRange, KeyValueStore, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, Revision,
+    ScanRequest, ShardId, runtime,
+};
 
 use crate::loader::Loader;
-use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards};
+use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards, closing};
 pub(crate) use writer::RestoreWriter;
 
 /// How far the revisions of a restored store are above the highest of the backup: more than a
@@ -96,12 +99,35 @@ pub async fn restore<R: Read + Send + 'static>(
     let header = reader.header();
     let revision = options.revision(&header.revisions)?;
     let load = options.load_id(header, &header.revisions);
+    if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
+        return Ok(finished);
+    }
     let before = progress.keys();
     let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
     let mut writer = RestoreWriter::new(loader);
     load_blocks(&mut writer, reader, &options.range, progress).await?;
     let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
+}
+
+/// Finishes a restore that was interrupted after it had loaded everything.
+pub(crate) async fn finish_if_loaded(
+    store: &StoreShards,
+    load: LoadId,
+    options: &RestoreOptions,
+    revision: Revision,
+) -> Result<Option<RestoreSummary>, BackupError> {
+    if !closing::is_loaded(store, load).await? {
+        return Ok(None);
+    }
+    closing::open(store, load).await?;
+    let keys = count_keys(store, &options.range).await?;
+    Ok(Some(RestoreSummary { keys, revision, is_continued: true }))
+}
+
+pub(crate) async fn count_keys(store: &StoreShards, range: &KeyRange) -> Result<u64, BackupError> {
+    let projection = Projection::CountOnly;
+    Ok(store.whole.scan(ScanRequest { projection, ..ScanRequest::new(range.clone()) }).await?.count)
 }
 
 /// Loads what a backup holds of a range.

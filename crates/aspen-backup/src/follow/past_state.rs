@@ -3,16 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aspen_core::{
-    InvalidRequest, KeyValueStore, LoadEntry, Projection, ScanRequest, ShardId, runtime,
-};
+use aspen_core::{InvalidRequest, LoadEntry, ShardId, runtime};
 
 use super::catalog::Catalog;
 use super::directory::BaseFile;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
 use super::utc;
 use crate::loader::Loader;
-use crate::restore::{RestoreWriter, load_blocks};
+use crate::restore::{RestoreWriter, count_keys, finish_if_loaded, load_blocks};
 use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
 
 /// A moment to go back to.
@@ -153,6 +151,9 @@ pub async fn restore_past(
     let reader = state.base.open()?;
     let revision = options.revision(&state.revisions)?;
     let load = options.load_id(&state.base.header, &state.revisions);
+    if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
+        return Ok(finished);
+    }
     let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
     let mut writer = RestoreWriter::new(loader);
     load_blocks(&mut writer, reader, &options.range, progress).await?;
@@ -161,9 +162,7 @@ pub async fn restore_past(
     }
     writer.flush().await?;
     // Changes overwrite and delete keys, so only the store knows how many there are.
-    let range = ScanRequest::new(options.range.clone());
-    let keys =
-        store.whole.scan(ScanRequest { projection: Projection::CountOnly, ..range }).await?.count;
+    let keys = count_keys(store, &options.range).await?;
     let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys, revision, is_continued })
 }

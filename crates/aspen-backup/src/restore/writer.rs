@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aspen_core::{Key, LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadEntry, LoadStep, ShardId};
+use aspen_core::{Key, LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadEntry, ShardId};
 use futures_util::future::try_join_all;
 
-use crate::BackupError;
 use crate::loader::Loader;
+use crate::{BackupError, closing};
 
 /// How many bytes of changes are gathered while the previous ones are written.
 const ROUND_BYTES: usize = 4 * 1024 * 1024;
@@ -76,10 +76,8 @@ impl RestoreWriter {
     /// Flushes and opens the shards. Returns whether this has continued an earlier attempt.
     pub(crate) async fn end(mut self) -> Result<bool, BackupError> {
         self.flush().await?;
-        let loader = &self.loader;
-        let end = |(shard, _)| loader.step(shard, LoadStep::End { load: Some(loader.load) });
-        try_join_all(loader.store.iter().map(end)).await?;
-        Ok(loader.is_continued)
+        closing::open(&self.loader.store, self.loader.load).await?;
+        Ok(self.loader.is_continued)
     }
 }
 

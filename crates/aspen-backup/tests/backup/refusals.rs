@@ -4,9 +4,12 @@ use aspen_backup::{
     BackupError, BackupReader, FollowOptions, FollowStatus, RestoreOptions, follow,
     give_up_restore, restore,
 };
-use aspen_core::{ErrorKind, KeyRange, KeyValueStore, Revision};
+use aspen_core::{
+    ErrorKind, KeyRange, KeyValueStore, Leases, LoadStep, Participant, Pins, Revision,
+};
 
 use crate::round_trip::{Step, run};
+use crate::shaky_shard::shaky;
 use crate::support::{Shards, key, value};
 
 async fn filled(shards: usize) -> Shards {
@@ -136,4 +139,45 @@ async fn a_restore_that_is_given_up_leaves_the_store_open() {
     assert!(matches!(failed, Err(BackupError::Damaged(_))), "{failed:?}");
     give_up_restore(&to.shards).await.unwrap();
     to.whole.set(key("new"), value("1")).await.unwrap();
+}
+
+/// Lost messages interrupt it at every step, also between the opening of two shards.
+#[tokio::test(start_paused = true)]
+async fn a_restore_that_is_run_again_always_ends_with_every_shard_open() {
+    let from = filled(1).await;
+    let (backup, options) = (from.backup().await, RestoreOptions::default());
+    for seed in 0..40 {
+        let to = Shards::new(3);
+        let shards = shaky(&to, seed);
+        for _ in 0..1_000 {
+            let reader = BackupReader::open(std::io::Cursor::new(backup.clone())).unwrap();
+            match restore(&shards, reader, &options, &Default::default()).await {
+                // The store is not empty if only the last response was lost.
+                Err(error) if error.kind() != ErrorKind::Invalid => {}
+                _ => break,
+            }
+        }
+        assert_eq!(to.keys().await, from.keys().await, "seed {seed}");
+        for shard in &to.stores {
+            assert!(shard.load(LoadStep::End { load: None }).await.unwrap(), "seed {seed}");
+        }
+    }
+}
+
+/// The lease of the pin may have its home in the closed shard, where it would never end.
+#[tokio::test]
+async fn a_refused_restore_opens_the_shards_that_an_earlier_attempt_has_closed() {
+    let (from, to) = (Shards::new(1), Shards::new(2));
+    let (backup, options) = (from.backup().await, RestoreOptions::default());
+    let cut = Interrupted(std::io::Cursor::new(backup[..backup.len() - 1].to_vec()));
+    let reader = BackupReader::open(cut).unwrap();
+    restore(&to.shards, reader, &options, &Default::default()).await.unwrap_err();
+    // As if that attempt had not reached the second shard.
+    assert!(!to.stores[1].load(LoadStep::End { load: None }).await.unwrap());
+    let lease = to.stores[1].grant(None, 60_000).await.unwrap().lease;
+    to.stores[1].pin(lease, None).await.unwrap();
+
+    let refused = to.restore(&backup, &options).await.unwrap_err();
+    assert!(refused.to_string().contains("is pinned"), "{refused}");
+    to.stores[0].grant(None, 60_000).await.unwrap();
 }

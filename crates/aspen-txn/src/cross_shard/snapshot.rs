@@ -99,10 +99,15 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let Some(deciding_shard) = owners.first().copied() else { return Ok(None) };
         let locked = owners.iter().map(|shard| self.lock(id, deciding_shard, *shard, range));
         let locked: Vec<_> = locked.collect();
-        stream::iter(locked).buffer_unordered(SHARDS_ASKED_MAX).try_collect::<()>().await?;
-        let found = self.newest_revisions(range, owners).await?;
+        let locking = stream::iter(locked).buffer_unordered(SHARDS_ASKED_MAX).try_collect::<()>();
+        let found = match locking.await {
+            Ok(()) => self.newest_revisions(range, owners).await,
+            // The deciding shard refuses the lock if the abort record was there first.
+            Err(error) if matches!(error.failure, WriteFailure::Rejected(_)) => Err(error),
+            Err(error) => return Err(error),
+        };
         match self.resolver.outcome(deciding_shard, id, false).await? {
-            Resolution::Undecided => Ok(Some(found)),
+            Resolution::Undecided => found.map(Some),
             _ => Ok(None),
         }
     }
@@ -142,4 +147,25 @@ fn has_changed(error: &WriteError) -> bool {
         error.failure,
         WriteFailure::Rejected(Rejection::Conflict(_) | Rejection::Compacted { .. })
     )
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::Arc;
+
+    use aspen_core::MemoryStore;
+    use aspen_sharding::ShardedStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_snapshot_that_is_aborted_before_its_last_lock_begins_again() {
+        let shards = ShardedStore::new(vec![Arc::new(MemoryStore::new()), Arc::default()]);
+        let (store, all) = (CrossShardStore::over(&shards.unwrap()), KeyRange::all());
+        let id = TransactionId { begun_ms: runtime::unix_time_ms(), nonce: [1; 16] };
+        let owners = store.owners(&all);
+        store.resolver.outcome(owners[0], id, true).await.unwrap();
+        assert_eq!(store.revisions_under_lock(id, &all, &owners).await.unwrap(), None);
+    }
 }

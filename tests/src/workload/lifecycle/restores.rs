@@ -101,7 +101,9 @@ fn has_finished_before(error: &BackupError) -> bool {
 /// Whether a backup, a resize or a late step of an earlier attempt has refused the restore.
 fn is_in_the_way(error: &BackupError) -> bool {
     let text = error.to_string();
-    ["is pinned", "the restore has not begun"].iter().any(|part| text.contains(part))
+    ["is pinned", "something else is being", "the restore has not begun"]
+        .iter()
+        .any(|part| text.contains(part))
 }
 
 fn in_memory(store: Arc<MemoryStore>) -> StoreShards {
