@@ -28,6 +28,10 @@ pub(crate) async fn close(
     loop {
         let error = match try_close(store, load, range, revision).await {
             Err(BackupError::Write(error)) if is_locked(&error) => error,
+            Ok(is_continued) if *range == KeyRange::all() => {
+                mark(store, load, LeaseId::WHOLE_RESTORE).await?;
+                return Ok(is_continued);
+            }
             closed => return closed,
         };
         let pause = backoff.pause();
@@ -92,18 +96,25 @@ async fn end_if_empty(
 /// Opens all shards once everything is loaded. An open shard refuses a rerun, so the others first
 /// get a lease by which [`is_loaded`] recognises this stage.
 pub(crate) async fn open(store: &StoreShards, load: LoadId) -> Result<(), BackupError> {
-    let lease = loaded_mark(load);
-    let shards = || store.iter().map(|(_, shard)| shard);
-    let leases = vec![LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }];
-    let mark = LoadStep::Add { load, leases, entries: Vec::new() };
-    let marked = || shards().filter(|_| store.router().count().get() > 1);
-    for granted in join_all(marked().map(|shard| shard.load(mark.clone()))).await {
-        granted.or_else(|error| if is_refused(&error) { Ok(false) } else { Err(error) })?;
+    // A single shard opens at once.
+    if store.router().count().get() > 1 {
+        mark(store, load, loaded_mark(load)).await?;
     }
+    let shards = || store.iter().map(|(_, shard)| shard);
     try_join_all(shards().map(|shard| shard.load(LoadStep::End { load: Some(load) }))).await?;
-    // If this fails, the lease expires.
-    join_all(marked().filter_map(|shard| Some(shard.pins()?.revoke(lease)))).await;
+    for lease in [loaded_mark(load), LeaseId::WHOLE_RESTORE] {
+        // If this fails, the lease expires.
+        join_all(shards().filter_map(|shard| Some(shard.pins()?.revoke(lease)))).await;
+    }
     Ok(())
+}
+
+/// Grants a lease in the shards that are closed, where it lasts until they open.
+async fn mark(store: &StoreShards, load: LoadId, lease: LeaseId) -> Result<(), WriteError> {
+    let leases = vec![LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }];
+    let step = LoadStep::Add { load, leases, entries: Vec::new() };
+    let granted = join_all(store.iter().map(|(_, shard)| shard.load(step.clone()))).await;
+    granted.into_iter().filter_map(Result::err).find(|it| !is_refused(it)).map_or(Ok(()), Err)
 }
 
 /// Returns whether an earlier attempt was interrupted while it opened the shards.

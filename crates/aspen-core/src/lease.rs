@@ -74,6 +74,10 @@ impl LeaseId {
     /// The lowest id of a private lease; clients choose ids below it.
     pub const PRIVATE_FIRST: Self = Self::new(PRIVATE_BIT);
 
+    /// A restore of the whole store grants this lease in each closed shard, which then refuses
+    /// reads too.
+    pub const WHOLE_RESTORE: Self = Self::new(u64::from_be_bytes(*b"aspen/wr"));
+
     /// The lease of the key that the step at `place` of the transaction at `revision` sets.
     pub const fn private(revision: Revision, place: usize) -> Self {
         Self::new(PRIVATE_BIT | (revision.get() << PLACE_BITS) | place as u64)

@@ -60,8 +60,10 @@ impl Service {
     pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
         let (core, began) = (&*self.core, runtime::now());
         let group = core.host.group(id)?;
+        let restore = closed_shard::RestoreGuard::new(&group);
         let reply = group.read_now(request)?;
         let counts = closed_shard::refuse_read(core, &group).is_none()
+            && restore.check(request.consistency).is_ok()
             && owners::owns_keys(&core.registry.read(), id, &request.keys)
             && core.refusal.lock().is_none();
         counts.then_some(reply).inspect(|_| core.requests.record_read(began))

@@ -165,6 +165,10 @@ impl StateMachine for ObservedState {
         self.inner.lock_on(accesses, prepares)
     }
 
+    fn is_restoring_whole(&self) -> bool {
+        self.inner.is_restoring_whole()
+    }
+
     fn resize_number(&self) -> Option<u64> {
         self.inner.resize_number()
     }

@@ -5,11 +5,13 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use aspen_backup::{BackupReader, FileBlock, Moment, StoreShards, back_up};
+use aspen_backup::{
+    BackupReader, FileBlock, Moment, RestoreOptions, StoreShards, back_up, restore,
+};
 use aspen_client::Client;
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, LoadEntry, LoadId, LoadStep, Operation, Participant, Revision,
-    ScanRequest, Value, WriteCommand,
+    Consistency, Key, KeyRange, KeyValueStore, Leases, LoadEntry, LoadId, LoadStep, Operation,
+    Participant, Revision, ScanRequest, Value, WriteCommand,
 };
 use aspen_node::NodeBuilder;
 use aspen_tests::{ProcessCluster, program};
@@ -226,4 +228,35 @@ async fn process_a_read_only_ticket_backs_up_busy_shards_and_an_unfinished_resto
     with("a restore is unfinished", refusal).unwrap();
     output(&mut shell::aspen(&admin, "restore --give-up")).unwrap();
     eventually(|| with(r#""restore_unfinished":false"#, status()?));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_restore_serves_only_stale_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let node =
+        NodeBuilder::new(1, dir.path()).cookie("c".repeat(32)).bootstrap().start().await.unwrap();
+    node.wait_until_serving(std::time::Duration::from_secs(60)).await.unwrap();
+    let client = node.client();
+    let store = StoreShards::new(client.sharded().await.unwrap());
+    client.set(account(1), money(1)).await.unwrap();
+    let moment = Moment::newest(&store).await.unwrap();
+    let (file, _) = back_up(&store, &moment, Vec::new(), &Arc::default()).await.unwrap();
+    moment.release().await;
+    client.delete(account(1)).await.unwrap();
+    let restore_first = async |len: usize| {
+        let reader = BackupReader::open(std::io::Cursor::new(file[..len].to_vec())).unwrap();
+        restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await
+    };
+    restore_first(file.len() - 1).await.unwrap_err();
+
+    let all = ScanRequest::new(KeyRange::all());
+    let (got, scanned) = tokio::join!(client.get(account(1)), client.scan(all.clone()));
+    for refusal in [got.unwrap_err(), scanned.unwrap_err()] {
+        with("is being restored", refusal.to_string()).unwrap();
+    }
+    client.scan(ScanRequest { consistency: Consistency::Stale, ..all }).await.unwrap();
+    restore_first(file.len()).await.unwrap();
+    assert!(client.get(account(1)).await.unwrap().is_some());
+    assert_eq!(client.list().await.unwrap(), []);
+    node.shutdown().await;
 }

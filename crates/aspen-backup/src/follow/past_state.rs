@@ -160,10 +160,9 @@ pub async fn restore_past(
     for (path, len_bytes) in &state.segments {
         load_changes(&mut writer, path, *len_bytes, state, options).await?;
     }
-    writer.flush().await?;
+    let is_continued = writer.end().await?;
     // Changes overwrite and delete keys, so only the store knows how many there are.
     let keys = count_keys(store, &options.range).await?;
-    let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys, revision, is_continued })
 }
 

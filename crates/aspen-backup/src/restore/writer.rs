@@ -66,7 +66,7 @@ impl RestoreWriter {
     }
 
     /// Writes what is still waiting, and waits for everything.
-    pub(crate) async fn flush(&mut self) -> Result<(), BackupError> {
+    async fn flush(&mut self) -> Result<(), BackupError> {
         self.write_round().await?;
         let homeless = std::mem::take(&mut self.homeless);
         try_join_all(homeless.iter().map(|(home, it)| self.loader.grant(*home, it))).await?;

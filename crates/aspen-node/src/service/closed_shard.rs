@@ -1,4 +1,4 @@
-//! Answers in place of a shard that a resize has closed.
+//! Answers in place of a shard that a resize or a restore has closed.
 //!
 //! Until it is certain where its keys will be, callers are asked to try again; then they learn that
 //! the keys have moved. What a shard has read before it was closed counts.
@@ -15,6 +15,10 @@ use crate::registry::GroupEra;
 
 /// What callers are told while the keys of a shard move.
 const MOVING: &str = "the keys of the shard are moving to other shards; it takes a moment";
+
+/// What readers are told during a restore of the whole store.
+const RESTORING: &str = "the store is being restored; if that was interrupted, run it again or \
+                         give it up with `aspen restore --give-up`";
 
 /// The error for a read that a group cannot answer any more, or not yet; `None` while it is open.
 pub(super) fn refuse_read(core: &Core, group: &Group) -> Option<ReadError> {
@@ -33,6 +37,29 @@ pub(super) fn check_read<T>(
     match refuse_read(core, group).filter(|_| !is_past_state(consistency)) {
         Some(refusal) => Err(refusal),
         None => answer,
+    }
+}
+
+/// Refuses reads of keys while a restore of the whole store has loaded only a part of them.
+pub(super) struct RestoreGuard<'a> {
+    group: &'a Group,
+    /// The restore may end between the read and its check.
+    was_restoring: bool,
+}
+
+impl<'a> RestoreGuard<'a> {
+    /// Call this before the read.
+    pub(super) fn new(group: &'a Group) -> Self {
+        Self { group, was_restoring: group.state().is_restoring_whole() }
+    }
+
+    /// Call this after the read. A stale read takes whatever the replica has.
+    pub(super) fn check(&self, consistency: Consistency) -> Result<(), ReadError> {
+        let is_restoring = self.was_restoring || self.group.state().is_restoring_whole();
+        match is_restoring && consistency != Consistency::Stale {
+            true => Err(ReadError::Unavailable(RESTORING.to_owned())),
+            false => Ok(()),
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use aspen_core::{
 };
 use futures_util::future::{join_all, join3};
 
+use super::closed_shard::RestoreGuard;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
 use crate::directory::Directory;
@@ -84,14 +85,17 @@ async fn read(
     positions: Vec<usize>,
     requests: Vec<ReadRequest>,
 ) -> Answers {
-    let kinds: Vec<Consistency> = requests.iter().map(|request| request.consistency).collect();
+    let kinds: Vec<_> = requests.iter().map(|it| (it.consistency, it.keys.is_empty())).collect();
     let results: Vec<_> = match core.host.group(id) {
         Some(group) => {
             let is_filled = closed_shard::is_filled_by(core, &group, caller);
+            let restore = RestoreGuard::new(&group);
             let answers = group.read(requests).await.into_iter().zip(kinds);
-            let check = |(answer, at)| match is_filled {
+            let check = |(answer, (at, has_no_keys))| match is_filled {
                 true => answer,
-                false => closed_shard::check_read(core, &group, at, answer),
+                // Nodes confirm leaders with such reads, also during a restore.
+                false if has_no_keys => closed_shard::check_read(core, &group, at, answer),
+                false => restore.check(at).and(closed_shard::check_read(core, &group, at, answer)),
             };
             answers.map(check).collect()
         }
@@ -234,7 +238,9 @@ async fn scan(
 ) -> Result<aspen_core::ScanPage, ReadError> {
     let group = core.host.group(id).ok_or_else(|| not_here(core, id))?;
     let consistency = request.effective_consistency();
+    let restore = RestoreGuard::new(&group);
     let answer = group.scan(request).await;
+    restore.check(consistency)?;
     match closed_shard::is_filled_by(core, &group, caller) {
         true => answer,
         false => closed_shard::check_read(core, &group, consistency, answer),
@@ -262,7 +268,9 @@ async fn lease(
 async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, SqlError> {
     let group = core.host.group(id).ok_or_else(|| not_here(core, id))?;
     let consistency = request.consistency;
+    let restore = RestoreGuard::new(&group);
     let answer = group.sql(request).await;
+    restore.check(consistency)?;
     if let Some(refusal) = closed_shard::refuse_read(core, &group)
         && !owners::is_past_state(consistency)
     {

@@ -119,6 +119,12 @@ impl LeaseTable {
         self.load_mark().and_then(LoadId::resize_number)
     }
 
+    /// Whether a restore of the whole store is under way.
+    pub(super) fn is_restoring_whole(&self) -> bool {
+        self.load_mark().is_some_and(|mark| LoadId::resize_number(mark).is_none())
+            && self.granted.contains_key(&LeaseId::WHOLE_RESTORE)
+    }
+
     /// Sets how many keys a lease has.
     pub(super) fn set_keys(&mut self, lease: LeaseId, keys: usize) {
         if let Some(lease) = self.granted.get_mut(&lease) {

@@ -137,6 +137,11 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
+    /// Returns, from memory, whether a restore of the whole store has loaded only a part so far.
+    fn is_restoring_whole(&self) -> bool {
+        false
+    }
+
     /// Checks that nothing of what was read has changed, or was locked to be changed by one of the
     /// first `prepares`.
     async fn validate(

@@ -131,6 +131,10 @@ impl StateMachine for MemoryStateMachine {
         state.tables.group().transactions.locks().check_first(prepares, accesses).err()
     }
 
+    fn is_restoring_whole(&self) -> bool {
+        self.handle.peek().tables.group().leases.is_restoring_whole()
+    }
+
     fn resize_number(&self) -> Option<u64> {
         self.handle.peek().tables.group().leases.resize_number()
     }

@@ -265,6 +265,10 @@ impl StateMachine for SqliteStateMachine {
         }
     }
 
+    fn is_restoring_whole(&self) -> bool {
+        self.core.is_restoring_whole.load(Ordering::Acquire)
+    }
+
     fn resize_number(&self) -> Option<u64> {
         *self.core.resize_number.read()
     }

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use aspen_core::runtime::watch;
 use aspen_core::{GroupId, Revision};
@@ -29,6 +29,7 @@ pub(super) struct StateCore {
     pub(super) prepared: AtomicUsize,
     /// The number of the resize that has closed the shard.
     pub(super) resize_number: RwLock<Option<u64>>,
+    pub(super) is_restoring_whole: AtomicBool,
     /// The revision that readers see.
     pub(super) revisions: watch::Sender<Revision>,
     /// For the component that keeps the deadlines of leases.
@@ -80,9 +81,10 @@ impl StateCore {
         self.prepared.store(head.locks.len(), Ordering::Release);
     }
 
-    /// Notes whether a resize has closed the shard.
+    /// Notes whether a resize or a restore has closed the shard.
     pub(super) fn note_resize(&self, group: &GroupState) {
         *self.resize_number.write() = group.leases.resize_number();
+        self.is_restoring_whole.store(group.leases.is_restoring_whole(), Ordering::Release);
     }
 
     /// Tells watchers the revision that readers see.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use aspen_core::GroupId;
 use aspen_core::runtime::{self, watch};
@@ -58,6 +58,7 @@ pub(super) fn open(
     let group_state = group_state(&writer, &registers)?;
     let locks = group_state.transactions.locks().clone();
     let resize_number = RwLock::new(group_state.leases.resize_number());
+    let is_restoring_whole = AtomicBool::new(group_state.leases.is_restoring_whole());
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
@@ -70,6 +71,7 @@ pub(super) fn open(
         applier: Mutex::new(applier),
         prepared,
         resize_number,
+        is_restoring_whole,
         revisions,
         leases: LeaseFeed::default(),
         progress: watch::Sender::new(FlushProgress::default()),
