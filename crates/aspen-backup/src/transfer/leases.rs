@@ -16,7 +16,7 @@ use super::old_shards::OldShards;
 use crate::lease_ttls::ttls_of;
 use crate::loader::Loader;
 use crate::loader::patience::patiently;
-use crate::{BackupError, Progress, StoreShards};
+use crate::{BackupError, StoreShards};
 
 /// Leases with their TTLs in milliseconds.
 type LeaseTerms = BTreeMap<LeaseId, u64>;
@@ -48,10 +48,8 @@ impl LeaseCopy {
         let progress = &*self.old.progress;
         // In this order a lease that is not among the old ones has ended, and is not just too new.
         let copied = patiently(progress, || listed(&self.new.store)).await?;
-        let in_force = in_force(&self.old.store, progress).await?;
+        let OldLeases { in_force, expired } = old_leases(&self.old).await?;
         let mut changes = self.compare(&copied, &in_force);
-        let ended = changes.values().flat_map(|it| &it.ended).copied().collect();
-        let expired = self.ended_at_home(ended).await?;
         for LeaseChanges { granted, ended } in changes.values_mut() {
             // The old shard may close before it has deleted the keys, which keep the lease here.
             let expired = ended.iter().filter(|lease| expired.contains(lease));
@@ -60,25 +58,6 @@ impl LeaseCopy {
         let applied = changes.into_iter().map(|(shard, it)| apply(&self.new, shard, it));
         try_join_all(applied).await?;
         Ok(())
-    }
-
-    /// Returns the leases that their home has had. The others belong to one shard alone.
-    async fn ended_at_home(
-        &self,
-        leases: BTreeSet<LeaseId>,
-    ) -> Result<BTreeSet<LeaseId>, BackupError> {
-        let mut by_home = BTreeMap::<ShardId, Vec<LeaseId>>::new();
-        for lease in leases {
-            by_home.entry(self.old.store.router().shard_for_lease(lease)).or_default().push(lease);
-        }
-        let asked = by_home.into_iter().map(|(home, leases)| async move {
-            let Some(pins) = self.old.shard(home)?.pins() else { return Ok(Vec::new()) };
-            let ask = || async { Ok(pins.granted_ttls(leases.clone(), Revision::ZERO).await?) };
-            let ttls = patiently(&self.old.progress, ask).await?.unwrap_or_default();
-            let known = leases.iter().zip(ttls).filter_map(|(lease, ttl)| ttl.map(|_| *lease));
-            Ok::<_, BackupError>(known.collect())
-        });
-        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
     }
 
     fn compare(
@@ -140,13 +119,45 @@ async fn listed(store: &StoreShards) -> Result<BTreeMap<ShardId, BTreeSet<LeaseI
     Ok(try_join_all(listed).await?.into_iter().collect())
 }
 
-/// The leases that are in force at their homes.
-async fn in_force(store: &StoreShards, progress: &Progress) -> Result<LeaseTerms, BackupError> {
-    let listed = patiently(progress, || listed(store)).await?;
-    let asked = listed.into_iter().filter_map(|(shard, mut leases)| {
-        let home = store.sharded.shard(shard)?;
-        leases.retain(|lease| store.router().shard_for_lease(*lease) == shard);
-        Some(async move { patiently(progress, || ttls_of(&**home, leases.clone())).await })
+#[derive(Default)]
+struct OldLeases {
+    in_force: LeaseTerms,
+    /// Those that have ended at their home, but not yet in another shard.
+    expired: BTreeSet<LeaseId>,
+}
+
+async fn old_leases(old: &OldShards) -> Result<OldLeases, BackupError> {
+    let listed = patiently(&old.progress, || listed(&old.store)).await?;
+    let (router, mut found) = (old.store.router(), OldLeases::default());
+    let is_at_home = |lease: &LeaseId| {
+        listed.get(&router.shard_for_lease(*lease)).is_some_and(|home| home.contains(lease))
+    };
+    let asked = listed.iter().map(|(shard, leases)| async move {
+        let is_wanted = |it: &LeaseId| router.shard_for_lease(*it) == *shard || !is_at_home(it);
+        let (store, leases) = (old.shard(*shard)?, || leases.iter().copied().filter(is_wanted));
+        patiently(&old.progress, || ttls_of(&**store, leases())).await
     });
-    Ok(try_join_all(asked).await?.into_iter().flatten().collect())
+    let mut homeless = BTreeMap::<ShardId, LeaseTerms>::new();
+    for (lease, ttl_ms) in try_join_all(asked).await?.into_iter().flatten() {
+        match is_at_home(&lease) {
+            true => found.in_force.insert(lease, ttl_ms),
+            false => {
+                homeless.entry(router.shard_for_lease(lease)).or_default().insert(lease, ttl_ms)
+            }
+        };
+    }
+    for (home, leases) in homeless {
+        let Some(pins) = old.shard(home)?.pins() else { continue };
+        let ids = || leases.keys().copied().collect();
+        let ask = || async { Ok(pins.granted_ttls(ids(), Revision::ZERO).await?) };
+        let at_home = patiently(&old.progress, ask).await?.unwrap_or_default();
+        for ((lease, ttl_ms), at_home) in leases.iter().zip(at_home) {
+            match at_home == Some(*ttl_ms) {
+                true => drop(found.expired.insert(*lease)),
+                // A lease of one shard alone gets a home, since its keys may now spread.
+                false => drop(found.in_force.insert(*lease, *ttl_ms)),
+            }
+        }
+    }
+    Ok(found)
 }

@@ -16,6 +16,14 @@ pub(super) async fn run_in(
     args: LeaseArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    // A resize or a restore gives a lease of one shard a home, which its other keys follow.
+    if let (Some(shard), LeaseCommand::KeepAlive { id }) = (args.of.shard, &args.command)
+        && !id.is_private()
+        && client.sharded().await?.router().shard_for_lease(*id) != shard
+        && let Err(error) = client.keep_alive(vec![*id]).await
+    {
+        eprintln!("aspen: warning: the lease is renewed in shard {shard} only: {error}");
+    }
     match args.of.shard {
         Some(shard) => run(&client.shard(shard).await?, args.command, output).await,
         None => run(client, args.command, output).await,

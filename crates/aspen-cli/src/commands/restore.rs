@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_backup::{
-    Progress, RestoreOptions, RestoreSummary, StoreShards, give_up_restore, restore,
+    BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards, give_up_restore, restore,
 };
 use aspen_client::Client;
 use aspen_client::txn::{Database, Transaction};
@@ -90,7 +90,17 @@ async fn from_path(
     }
     let work = restore(store, backup.reader, options, &progress);
     let restored = watched(&bar(backup.total_bytes), &progress, work).await;
-    restored.map_err(failed)
+    restored.map_err(restore_failed)
+}
+
+fn restore_failed(error: BackupError) -> CliError {
+    if error.to_string().contains("is not empty") {
+        eprintln!(
+            "aspen: if you are running an interrupted restore again, it has already finished, \
+             unless it was given up or `aspen cluster status` reports it"
+        );
+    }
+    failed(error)
 }
 
 /// The directory of a collection as the backup has it.

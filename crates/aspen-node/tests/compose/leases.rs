@@ -224,3 +224,17 @@ async fn a_resize_does_not_renew_the_copy_of_an_ended_lease() {
     until_gone(&client).await;
     stop(running).await;
 }
+
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_resize_gives_a_lease_of_one_shard_a_home() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<1>(&dir), 2).await;
+    let (client, own) = (running[0].node.client(), LeaseId::new(7));
+    let foreign = 1 - client.sharded().await.unwrap().router().shard_for_lease(own).get();
+    client.shard(ShardId::new(foreign)).await.unwrap().grant(Some(own), HOUR_MS).await.unwrap();
+    resize(&client, ResizeRequest::Start { shards: 3, mb_per_s: None }).await;
+    wait_for(&client, |phase| phase == ResizePhase::Done).await;
+    assert_eq!(client.keep_alive(vec![own]).await.unwrap(), [Some(HOUR_MS)]);
+    stop(running).await;
+}

@@ -100,6 +100,17 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.router().shard_for_lease(lease)
     }
 
+    /// Refuses the id of a private lease, which other keys have in other shards.
+    fn check_unique(&self, lease: LeaseId) -> Result<(), InvalidRequest> {
+        match lease.is_private() && !self.is_one_shard() {
+            true => Err(InvalidRequest::new(format!(
+                "lease {lease} belongs to one key, and other shards may use the same id; ask the \
+                 shard of that key"
+            ))),
+            false => Ok(()),
+        }
+    }
+
     fn leased_shard(&self, shard: ShardId) -> Result<&LockWaitingStore<S>, InvalidRequest> {
         let missing = || InvalidRequest::new(format!("there is no shard {shard}"));
         self.routed.shard(shard).map(|store| &**store).ok_or_else(missing)
@@ -188,7 +199,12 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 
     /// Waits until an id can be granted again without inheriting the keys of its previous lease.
     async fn wait_for_old_copies(&self, lease: LeaseId) -> Result<(), WriteError> {
-        while self.statuses_elsewhere(lease, false).await.is_ok_and(|it| !it.is_empty()) {
+        // Asking for the keys first finishes the prepared transactions, which may attach some.
+        let home = self.leased_shard(self.home_of(lease))?.time_to_live(lease, true);
+        if home.await.is_ok_and(|status| status.is_some()) {
+            return Err(WriteError::not_applied(Rejection::LeaseExists { lease }));
+        }
+        while self.statuses_elsewhere(lease, true).await.is_ok_and(|it| !it.is_empty()) {
             if self.is_in_force(lease).await? {
                 return Err(WriteError::not_applied(Rejection::LeaseExists { lease }));
             }
@@ -261,6 +277,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         let mut at_home = BTreeMap::<ShardId, Vec<usize>>::new();
         let mut elsewhere = BTreeMap::<ShardId, Vec<LeaseId>>::new();
         for (place, lease) in leases.iter().enumerate() {
+            self.check_unique(*lease)?;
             let home = self.home_of(*lease);
             at_home.entry(home).or_default().push(place);
             for shard in self.lease_shards.of(*lease).into_iter().filter(|shard| *shard != home) {
@@ -290,6 +307,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
     }
 
     async fn revoke(&self, lease: LeaseId) -> Result<LeaseRevocation, WriteError> {
+        self.check_unique(lease)?;
         // The home first: from then on no other shard lets it live on.
         let revoked = self.leased_shard(self.home_of(lease))?.revoke(lease).await;
         let is_decided = revoked.as_ref().err().is_none_or(is_already_ended);
@@ -307,6 +325,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         lease: LeaseId,
         with_keys: bool,
     ) -> Result<Option<LeaseStatus>, ReadError> {
+        self.check_unique(lease)?;
         let home = self.leased_shard(self.home_of(lease))?;
         let Some(mut status) = home.time_to_live(lease, with_keys).await? else { return Ok(None) };
         for (_, other) in self.statuses_elsewhere(lease, with_keys).await? {

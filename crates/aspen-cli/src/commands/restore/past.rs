@@ -47,7 +47,7 @@ pub(super) async fn restore_at(
     }
     let progress = Arc::<Progress>::default();
     let work = restore_past(store, &state, options, &progress);
-    let summary = watched(&counter(), &progress, work).await.map_err(failed)?;
+    let summary = watched(&counter(), &progress, work).await.map_err(super::restore_failed)?;
     let requested_ms = match moment {
         PastMoment::Time(time_ms) => Some(time_ms),
         PastMoment::Latest | PastMoment::Position(_) => None,
