@@ -94,12 +94,10 @@ async fn end_if_empty(
 }
 
 /// Opens all shards once everything is loaded. An open shard refuses a rerun, so the others first
-/// get a lease by which [`is_loaded`] recognises this stage.
+/// get a lease by which [`is_loaded`] recognises this stage. It also tells their leaders that the
+/// restore was not refused, so that they renew all leases.
 pub(crate) async fn open(store: &StoreShards, load: LoadId) -> Result<(), BackupError> {
-    // A single shard opens at once.
-    if store.router().count().get() > 1 {
-        mark(store, load, loaded_mark(load)).await?;
-    }
+    mark(store, load, loaded_mark(load)).await?;
     let shards = || store.iter().map(|(_, shard)| shard);
     try_join_all(shards().map(|shard| shard.load(LoadStep::End { load: Some(load) }))).await?;
     for lease in [loaded_mark(load), LeaseId::WHOLE_RESTORE] {

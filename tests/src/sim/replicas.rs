@@ -1,8 +1,10 @@
 //! Replicas that have applied the same hold the same.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use aspen_core::runtime::sim::sleep;
 use aspen_core::{Consistency, GroupId, KeyRange, NodeId, Revision, ScanRequest, codec};
 use aspen_raft::Group;
 use aspen_storage::{StateError, StateMachine};
@@ -17,18 +19,40 @@ const EQUAL: &str = "replicas hold the same";
 /// A state machine finds nothing wrong with itself.
 const SOUND: &str = "a replica's state is sound";
 
-/// Compares all that the replicas of every group hold. Nothing may be going on.
+/// How often a group is read before it counts as restless.
+const TRIES_MAX: usize = 100;
+
+/// Compares all that the replicas of every group hold. No client may be writing, but a lease may
+/// still expire: then the group is read again.
 pub(crate) async fn compare(cluster: &SimCluster) -> Result<(), Violation> {
     for group in cluster.groups() {
-        let mut found: BTreeMap<NodeId, Content> = BTreeMap::new();
-        for (node, replica) in cluster.replicas(group) {
-            check(&replica, node).await?;
-            let content = content(&**replica.state(), None).await;
-            found.insert(node, content.map_err(|error| unsound(group, node, &error.to_string()))?);
+        let applied = || -> BTreeSet<_> {
+            let replicas = cluster.replicas(group).into_iter();
+            replicas.map(|(_, it)| it.state().applied().position.map(|it| it.index)).collect()
+        };
+        for tries in 1.. {
+            let (before, found) = (applied(), contents(cluster, group).await?);
+            if (before.len() == 1 && applied() == before) || tries == TRIES_MAX {
+                judge(group, &found)?;
+                break;
+            }
+            sleep(Duration::from_millis(100)).await;
         }
-        judge(group, &found)?;
     }
     Ok(())
+}
+
+async fn contents(
+    cluster: &SimCluster,
+    group: GroupId,
+) -> Result<BTreeMap<NodeId, Content>, Violation> {
+    let mut found = BTreeMap::new();
+    for (node, replica) in cluster.replicas(group) {
+        check(&replica, node).await?;
+        let content = content(&**replica.state(), None).await;
+        found.insert(node, content.map_err(|error| unsound(group, node, &error.to_string()))?);
+    }
+    Ok(found)
 }
 
 /// What a replica holds.

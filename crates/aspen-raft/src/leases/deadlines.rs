@@ -23,8 +23,8 @@ pub(crate) struct LeaseDeadlines {
     cutover: Option<Cutover>,
 }
 
-/// A resize has closed a shard that was serving. If it reopens, the state machine grants every
-/// lease anew, which must not renew them.
+/// A shard that was serving is closed by a resize, or by a restore that has loaded nothing yet. If
+/// it reopens, the state machine grants every lease anew, which must not renew them.
 #[derive(Clone, Copy, Debug)]
 struct Cutover {
     since: Instant,
@@ -71,6 +71,13 @@ impl LeaseDeadlines {
     pub(crate) fn apply(&mut self, changes: Vec<LeaseChange>, now: Instant) {
         let was_serving = self.mark.is_none() && !self.leases.is_empty();
         let mark_before = self.mark;
+        let is_new = |(lease, terms): &LeaseChange| {
+            terms.is_some() && !LoadId::is_mark(*lease) && !self.leases.contains_key(lease)
+        };
+        let is_loading = changes.iter().any(is_new);
+        if is_loading && self.is_being_restored() {
+            self.cutover = None;
+        }
         for (lease, terms) in changes {
             match terms {
                 Some(terms) if LoadId::is_mark(lease) => self.mark = Some((lease, terms)),
@@ -82,7 +89,8 @@ impl LeaseDeadlines {
         if self.mark != mark_before {
             // A new shard has no lease before its mark, and must renew all when it opens.
             let is_cutover = was_serving || self.cutover.is_some();
-            let mark = self.mark.filter(|it| is_cutover && LoadId::resize_number(it.0).is_some());
+            let mark =
+                self.mark.filter(|_| is_cutover && !(is_loading && self.is_being_restored()));
             let regrants = self.leases.len() as u64;
             self.cutover =
                 mark.map(|(_, it)| Cutover { since: now, last_grant: it.grant + regrants });

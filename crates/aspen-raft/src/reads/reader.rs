@@ -147,7 +147,7 @@ impl Reader {
             || sole_member::is_current(&self.replica)
         {
             Timeline::enter_current(Stage::Read);
-            return RoundOutcomes { linearizable: Ok(()), lease: Ok(()) };
+            return RoundOutcomes { linearizable: Ok(()), lease: Ok(()), behind: None };
         }
         let linearizable = match needed.linearizable {
             true => self.linearizable.confirm().await,
@@ -157,12 +157,13 @@ impl Reader {
             true => self.lease.confirm().await,
             false => Ok(()),
         };
-        // A revision that this replica has not seen may exist: catch up once before refusing it. If
-        // the round fails, the local state answers.
-        if needed.future && !needed.linearizable {
-            let _ = self.linearizable.confirm().await;
-        }
-        RoundOutcomes { linearizable, lease }
+        // A revision that this replica has not seen may exist: catch up once before refusing it.
+        let caught_up = match needed.future && !needed.linearizable {
+            true => self.linearizable.confirm().await,
+            false => linearizable.clone(),
+        };
+        let behind = caught_up.err().map(|error| (self.replica.state.revision(), error));
+        RoundOutcomes { linearizable, lease, behind }
     }
 
     /// One call of the state machine for all requests whose round has succeeded.
@@ -229,6 +230,8 @@ impl NeededRounds {
 struct RoundOutcomes {
     linearizable: Result<(), ReadError>,
     lease: Result<(), ReadError>,
+    /// This replica's revision and the error, if it could not learn whether later ones exist.
+    behind: Option<(Revision, ReadError)>,
 }
 
 impl RoundOutcomes {
@@ -236,7 +239,11 @@ impl RoundOutcomes {
         match consistency {
             Consistency::Linearizable => self.linearizable.clone(),
             Consistency::Lease => self.lease.clone(),
-            Consistency::Stale | Consistency::AtRevision(_) => Ok(()),
+            Consistency::AtRevision(wanted) => match &self.behind {
+                Some((reached, error)) if wanted > *reached => Err(error.clone()),
+                _ => Ok(()),
+            },
+            Consistency::Stale => Ok(()),
         }
     }
 }

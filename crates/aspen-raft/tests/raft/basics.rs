@@ -100,6 +100,20 @@ async fn past_revisions_are_read_from_history() {
 }
 
 #[tokio::test]
+async fn a_replica_without_a_leader_does_not_call_a_revision_future() {
+    let mut cluster = Cluster::new(3, options()).await;
+    let reached = cluster.put("k", "1").await.revision;
+    cluster.converge().await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    cluster.stop(follower).await;
+    cluster.stop(leader).await;
+    let left = cluster.group(6 - leader - follower);
+    assert_eq!(get(&left, "k", Consistency::AtRevision(reached)).await.unwrap(), "1");
+    let unknown = read(&left, "k", Consistency::AtRevision(reached.next())).await.unwrap_err();
+    assert_ne!(unknown.kind(), ErrorKind::Invalid, "{unknown}");
+}
+
+#[tokio::test]
 async fn one_call_mixes_freshness_and_keeps_its_order() {
     let cluster = Cluster::new(1, options()).await;
     let first = cluster.put("k", "1").await.revision;

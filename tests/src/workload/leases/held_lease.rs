@@ -141,7 +141,9 @@ impl HeldLease {
             Some(None) => self.must_have_passed(),
             None => Err(violation("a keep-alive answers for each lease", self)),
         }?;
-        self.ended |= kept.first() == Some(&None);
+        if kept.first() == Some(&None) {
+            self.note_end(context);
+        }
         Ok(())
     }
 
@@ -169,7 +171,7 @@ impl HeldLease {
         let Some(lease) = self.lease else { return Ok(()) };
         match context.with_timeout(context.leases.revoke(lease)).await {
             Some(Ok(_)) => {
-                self.ended = true;
+                self.note_end(context);
                 self.held_until = runtime::now();
             }
             // It may have happened.
@@ -180,6 +182,10 @@ impl HeldLease {
             None => self.attached = false,
         }
         Ok(())
+    }
+
+    fn note_end(&mut self, context: &Context) {
+        (self.ended, self.ends_later) = (true, self.ends_later(context));
     }
 
     /// A resize may have moved the home away from the keys since the grant.

@@ -110,14 +110,17 @@ fn left_ms(deadlines: &LeaseDeadlines, id: u64, now: Instant) -> u128 {
 }
 
 #[test]
-fn a_failed_cutover_does_not_renew_leases_but_a_restore_does() {
+fn a_failed_cutover_or_a_refused_restore_does_not_renew_leases_but_a_restore_does() {
     let own = LeaseId::PRIVATE_FIRST.get();
-    for (load, shared_ms, own_ms) in
-        [(LoadId::of_resize(1), 4_000, 3_000), (LoadId::new(1), 10_000, 10_000)]
-    {
+    for (load, loaded, shared_ms, own_ms) in [
+        (LoadId::of_resize(1), None, 4_000, 3_000),
+        (LoadId::new(1), None, 4_000, 3_000),
+        (LoadId::new(1), Some(granted(9, 4)), 10_000, 10_000),
+    ] {
         let (start, mut deadlines) = (runtime::now(), LeaseDeadlines::default());
         deadlines.apply(vec![granted(1, 0), granted(2, 1), granted(own, 2)], start);
         deadlines.apply(vec![mark(load, 3)], start + ms(6_000));
+        deadlines.apply(loaded.into_iter().collect(), start + ms(6_500));
         // A client has revoked lease 2 and granted it again right after the reopening.
         let reopened = vec![granted(1, 4), granted(2, 7), granted(own, 6), (load.mark(), None)];
         let now = start + ms(7_000);
