@@ -135,11 +135,6 @@ fn slow_a_backup_that_forgets_the_ttls_of_rewritten_keys_is_found() {
 }
 
 #[test]
-fn slow_a_recovery_that_trusts_half_copied_shards_is_found() {
-    is_found("recover-trusts-half-copies", "lifecycle", 20);
-}
-
-#[test]
 fn slow_a_recovery_that_reuses_revisions_is_found() {
     is_found("recover-reuses-revisions", "lifecycle", 20);
 }

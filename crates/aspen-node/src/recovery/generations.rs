@@ -140,7 +140,7 @@ async fn is_complete(
     group: GroupId,
     since: Revision,
 ) -> Result<bool, StartError> {
-    if group.generation() == 0 || runtime::planted("recover-trusts-half-copies") {
+    if group.generation() == 0 {
         return Ok(true);
     }
     let path = dir.group_dir(group);

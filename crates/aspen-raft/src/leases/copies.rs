@@ -14,6 +14,10 @@ use super::expiry::{HOME_ASKED_AGAIN_AFTER, HOMES_ASKED_MAX};
 
 /// Compares newly granted leases with their homes, until it is dropped.
 pub(super) async fn follow_homes(keeper: &LeaseKeeper) {
+    // A starting node sets them after its groups are open.
+    while keeper.replica.lease_homes.get().is_none() {
+        runtime::sleep(HOME_ASKED_AGAIN_AFTER).await;
+    }
     loop {
         let leases = keeper.with_deadlines(|it| it.take_unchecked(HOMES_ASKED_MAX));
         let leases = leases.unwrap_or_default();
