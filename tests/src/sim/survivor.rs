@@ -110,7 +110,8 @@ impl Survivor {
             .expect("the directory exists");
         // A real node deletes the states of the groups that it has removed.
         let Ok(log) = RedbLogStore::open_on(disk, cluster.setup.log.clone()) else { return };
-        let held: Vec<PathBuf> = log.groups().iter().map(|it| dir.join(it.to_string())).collect();
+        let held = log.groups().into_iter().chain([GroupId::META]);
+        let held: Vec<PathBuf> = held.map(|group| dir.join(group.to_string())).collect();
         let _ = log.close().await;
         let paths = fs::read_dir(dir).expect("the directory exists").flatten().map(|it| it.path());
         for removed in paths.filter(|path| path.is_dir() && !held.contains(path)) {
