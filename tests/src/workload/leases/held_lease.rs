@@ -69,9 +69,7 @@ impl HeldLease {
         let held_until = sent + hold;
         let is_spread = is_spread(context, &keys);
         let has_shards = context.store.sole_shard(&KeyRange::all()).is_none();
-        // The id may have been drawn for other shards than the present ones.
-        let is_near = near_keys && shards == shard_count(context);
-        let ends_later = is_spread || !is_near && has_shards;
+        let ends_later = is_spread || !near_keys && has_shards;
         let (attached, ended) = (false, false);
         Ok(Some(Self {
             keys,
