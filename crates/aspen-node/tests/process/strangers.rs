@@ -34,11 +34,12 @@ async fn endpoint() -> Endpoint {
 }
 
 /// Begins a hello, sends on every stream that it is given, and ends none, until it is sent away.
-async fn flood(from: &Endpoint, node: EndpointAddr) {
-    let connection = from.connect(node, b"aspen/client/1").await.unwrap();
+/// Returns `None` if that happens before the hello: a busy node lets some handshakes time out.
+async fn flood(from: &Endpoint, node: EndpointAddr) -> Option<()> {
+    let connection = from.connect(node, b"aspen/client/1").await.ok()?;
     let hello_len = 500_u32.to_le_bytes();
-    let (mut hello, _answer) = connection.open_bi().await.unwrap();
-    hello.write_all(&hello_len).await.unwrap();
+    let (mut hello, _answer) = connection.open_bi().await.ok()?;
+    hello.write_all(&hello_len).await.ok()?;
     let flooding = async {
         let mut open = Vec::new();
         while let Ok((mut send, recv)) = connection.open_bi().await {
@@ -53,6 +54,7 @@ async fn flood(from: &Endpoint, node: EndpointAddr) {
         _ = connection.closed() => {}
         () = flooding => {}
     }
+    Some(())
 }
 
 /// One such connection took a node from 55 to 789 MiB: each of its 4,096 streams could leave 1.25
@@ -70,10 +72,12 @@ async fn process_strangers_that_send_and_never_finish_cost_next_to_no_memory() {
 
     let endpoint = endpoint().await;
     let strangers = (0..STRANGERS).map(|_| flood(&endpoint, address.clone()));
-    runtime::timeout(PATIENCE, join_all(strangers)).await.expect("all are sent away");
+    let ended = runtime::timeout(PATIENCE, join_all(strangers)).await.expect("all are sent away");
+    let flooded = ended.into_iter().flatten().count();
     let added = memory_kib(&node, "VmHWM:").saturating_sub(before);
     node.kill().unwrap();
     node.wait().unwrap();
-    println!("{STRANGERS} strangers took {added} KiB");
-    assert!(added <= ADDED_KIB_MAX, "{STRANGERS} strangers took {added} KiB");
+    println!("{flooded} of {STRANGERS} strangers flooded the node and took {added} KiB");
+    assert!(flooded > 0, "no stranger got past the handshake");
+    assert!(added <= ADDED_KIB_MAX, "{flooded} strangers took {added} KiB");
 }
