@@ -118,10 +118,14 @@ async fn mark(store: &StoreShards, load: LoadId, lease: LeaseId) -> Result<(), W
 /// Returns whether an earlier attempt was interrupted while it opened the shards.
 pub(crate) async fn is_loaded(store: &StoreShards, load: LoadId) -> Result<bool, BackupError> {
     let asked = store.iter().map(|(_, shard)| async move {
-        Ok::<_, BackupError>(
-            ttl_of(&**shard, loaded_mark(load)).await?.is_some()
-                && !shard.load(LoadStep::Seal { load }).await.as_ref().is_err_and(is_refused),
-        )
+        if ttl_of(&**shard, loaded_mark(load)).await?.is_none() {
+            return Ok(false);
+        }
+        match shard.load(LoadStep::Seal { load }).await {
+            Ok(_) => Ok(true),
+            Err(error) if is_refused(&error) => Ok(false),
+            Err(error) => Err(BackupError::from(error)),
+        }
     });
     Ok(try_join_all(asked).await?.contains(&true))
 }

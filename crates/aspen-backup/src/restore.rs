@@ -5,13 +5,15 @@ mod writer;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{
-    KeyRange, KeyValueStore, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, Revision,
+    KeyRange, KeyValueStore, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, ReadError, Revision,
     ScanRequest, ShardId, runtime,
 };
 
 use crate::loader::Loader;
+use crate::loader::patience::patiently;
 use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards, closing};
 pub(crate) use writer::RestoreWriter;
 
@@ -19,6 +21,9 @@ pub(crate) use writer::RestoreWriter;
 /// store writes in a day, so that whatever was written after the backup, and is lost, had lower
 /// ones.
 pub const REVISION_MARGIN: u64 = 1_000_000_000;
+
+/// How long the keys of a finished restore are counted, retries included.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How a backup is restored.
 #[derive(Clone, Debug)]
@@ -125,9 +130,20 @@ pub(crate) async fn finish_if_loaded(
     Ok(Some(RestoreSummary { keys, revision, is_continued: true }))
 }
 
+/// Counts the keys of a restore that has finished.
 pub(crate) async fn count_keys(store: &StoreShards, range: &KeyRange) -> Result<u64, BackupError> {
-    let projection = Projection::CountOnly;
-    Ok(store.whole.scan(ScanRequest { projection, ..ScanRequest::new(range.clone()) }).await?.count)
+    let request =
+        ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) };
+    let count = || async { Ok(store.whole.scan(request.clone()).await?.count) };
+    let reason = match runtime::timeout(COUNT_TIMEOUT, patiently(&Progress::default(), count)).await
+    {
+        Ok(Ok(count)) => return Ok(count),
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    Err(BackupError::Read(ReadError::Unavailable(format!(
+        "the restore has finished and need not be repeated, but counting its keys failed: {reason}"
+    ))))
 }
 
 /// Loads what a backup holds of a range.

@@ -10,6 +10,7 @@ mod key_copy;
 mod leases;
 mod merged_keys;
 mod old_shards;
+mod orphans;
 mod tracker;
 
 use std::collections::BTreeMap;

@@ -132,7 +132,7 @@ impl ChangeCopy {
         while is_missing(&self.copied) || self.writing.is_some() {
             self.step().await?;
         }
-        self.write_leases();
+        self.write_leases(Some(last.clone()));
         while self.writing.is_some() {
             self.step().await?;
         }
@@ -150,7 +150,7 @@ impl ChangeCopy {
             return;
         }
         if runtime::now() >= self.next_leases {
-            self.write_leases();
+            self.write_leases(None);
         } else if !self.next.changes.is_empty() {
             let (old, new) = (self.old.clone(), self.new.clone());
             let (round, through) = (std::mem::take(&mut self.next), self.position());
@@ -159,10 +159,11 @@ impl ChangeCopy {
         }
     }
 
-    fn write_leases(&mut self) {
+    fn write_leases(&mut self, last: Option<Revisions>) {
         self.next_leases = runtime::now() + LEASES_EVERY;
         let (leases, copied) = (self.leases.clone(), self.copied.clone());
-        self.writing = Some(async move { leases.run().await.map(|()| copied) }.boxed());
+        self.writing =
+            Some(async move { leases.run(last.as_ref()).await.map(|()| copied) }.boxed());
     }
 
     async fn update(

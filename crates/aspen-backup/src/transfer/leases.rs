@@ -13,6 +13,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
 use super::old_shards::OldShards;
+use super::orphans;
 use crate::lease_ttls::ttls_of;
 use crate::loader::Loader;
 use crate::loader::patience::patiently;
@@ -43,16 +44,22 @@ impl LeaseCopy {
     }
 
     /// Makes the leases of the new shards those that are in force in the old ones. If these are
-    /// closed, they are the same afterwards.
-    pub(super) async fn run(&self) -> Result<(), BackupError> {
+    /// closed, at the revisions `last`, they are the same afterwards.
+    pub(super) async fn run(
+        &self,
+        last: Option<&BTreeMap<ShardId, Revision>>,
+    ) -> Result<(), BackupError> {
         let progress = &*self.old.progress;
         // In this order a lease that is not among the old ones has ended, and is not just too new.
         let copied = patiently(progress, || listed(&self.new.store)).await?;
         let OldLeases { in_force, expired } = old_leases(&self.old).await?;
+        if let Some(last) = last {
+            orphans::detach(&self.old, &self.new, &expired, last).await?;
+        }
         let mut changes = self.compare(&copied, &in_force);
         for LeaseChanges { granted, ended } in changes.values_mut() {
-            // The old shard may close before it has deleted the keys, which keep the lease here.
-            let expired = ended.iter().filter(|lease| expired.contains(lease));
+            // A lease with more keys than a shard lists keeps some of them, and so cannot end here.
+            let expired = ended.iter().filter(|lease| expired.contains_key(lease));
             granted.extend(expired.map(|&lease| LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }));
         }
         let applied = changes.into_iter().map(|(shard, it)| apply(&self.new, shard, it));
@@ -122,8 +129,8 @@ async fn listed(store: &StoreShards) -> Result<BTreeMap<ShardId, BTreeSet<LeaseI
 #[derive(Default)]
 struct OldLeases {
     in_force: LeaseTerms,
-    /// Those that have ended at their home, but not yet in another shard.
-    expired: BTreeSet<LeaseId>,
+    /// Those that have ended at their home, with the shards in which they have not ended yet.
+    expired: BTreeMap<LeaseId, Vec<ShardId>>,
 }
 
 async fn old_leases(old: &OldShards) -> Result<OldLeases, BackupError> {
@@ -153,7 +160,10 @@ async fn old_leases(old: &OldShards) -> Result<OldLeases, BackupError> {
         let at_home = patiently(&old.progress, ask).await?.unwrap_or_default();
         for ((lease, ttl_ms), at_home) in leases.iter().zip(at_home) {
             match at_home == Some(*ttl_ms) {
-                true => drop(found.expired.insert(*lease)),
+                true => {
+                    let shards = listed.iter().filter(|(_, leases)| leases.contains(lease));
+                    found.expired.insert(*lease, shards.map(|(shard, _)| *shard).collect());
+                }
                 // A lease of one shard alone gets a home, since its keys may now spread.
                 false => drop(found.in_force.insert(*lease, *ttl_ms)),
             }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use aspen_backup::StoreShards;
 use aspen_core::{
-    CommitReply, CommitStep, KeyRange, KeyValueStore, LoadStep, MemoryStore, Participant,
-    PartsReply, PartsRequest, Pins, ReadConflict, ReadError, ReadReply, ReadRequest, ScanPage,
-    ScanRequest, ShardId, TransactionOutcome, Validation, Watch, WatchError, WatchRequest,
-    WatchStream, WriteCommand, WriteError, WriteFailure, runtime,
+    CommitReply, CommitStep, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
+    LeaseStatus, Leases, LoadStep, MemoryStore, Participant, PartsReply, PartsRequest, Pins,
+    ReadConflict, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId,
+    TransactionOutcome, Validation, Watch, WatchError, WatchRequest, WatchStream, WriteCommand,
+    WriteError, WriteFailure, runtime,
 };
 use aspen_sharding::ShardedStore;
 use async_trait::async_trait;
@@ -20,13 +21,19 @@ use crate::support::Shards;
 pub(crate) struct ShakyShard {
     store: Arc<MemoryStore>,
     drawn: AtomicU64,
+    /// The TTL that it reports for every lease that has ended. A `MemoryStore` keeps none.
+    ended_ttl_ms: Option<u64>,
 }
 
 /// The shards of a store behind a bad network, which a seed decides on.
 pub(crate) fn shaky(shards: &Shards, seed: u64) -> StoreShards {
+    shaky_with(shards, seed, None)
+}
+
+pub(crate) fn shaky_with(shards: &Shards, seed: u64, ended_ttl_ms: Option<u64>) -> StoreShards {
     let shard = |(place, store): (usize, &Arc<MemoryStore>)| {
         let drawn = AtomicU64::new(seed.wrapping_mul(1_000).wrapping_add(place as u64));
-        Arc::new(ShakyShard { store: store.clone(), drawn })
+        Arc::new(ShakyShard { store: store.clone(), drawn, ended_ttl_ms })
     };
     let shards = shards.stores.iter().enumerate().map(shard).collect();
     StoreShards::new(&ShardedStore::new(shards).unwrap())
@@ -97,7 +104,7 @@ impl Participant for ShakyShard {
     }
 
     fn pins(&self) -> Option<&dyn Pins> {
-        self.store.pins()
+        if self.ended_ttl_ms.is_some() { Some(self) } else { self.store.pins() }
     }
 
     async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
@@ -119,5 +126,48 @@ impl Watch for ShakyShard {
             true => Err(WatchError::Unavailable("lost".to_owned())),
             false => self.store.watch(request).await,
         }
+    }
+}
+
+#[async_trait]
+impl Leases for ShakyShard {
+    async fn grant(&self, lease: Option<LeaseId>, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
+        self.store.grant(lease, ttl_ms).await
+    }
+
+    async fn keep_alive(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError> {
+        self.store.keep_alive(leases).await
+    }
+
+    async fn revoke(&self, lease: LeaseId) -> Result<LeaseRevocation, WriteError> {
+        self.store.revoke(lease).await
+    }
+
+    async fn time_to_live(
+        &self,
+        lease: LeaseId,
+        with_keys: bool,
+    ) -> Result<Option<LeaseStatus>, ReadError> {
+        self.ask().await?;
+        self.store.time_to_live(lease, with_keys).await
+    }
+
+    async fn granted_ttls(
+        &self,
+        leases: Vec<LeaseId>,
+        _: Revision,
+    ) -> Result<Option<Vec<Option<u64>>>, ReadError> {
+        Ok(Some(vec![self.ended_ttl_ms; leases.len()]))
+    }
+
+    async fn list(&self) -> Result<Vec<LeaseId>, ReadError> {
+        self.store.list().await
+    }
+}
+
+#[async_trait]
+impl Pins for ShakyShard {
+    async fn pin(&self, lease: LeaseId, at: Option<Revision>) -> Result<Revision, WriteError> {
+        self.store.pin(lease, at).await
     }
 }

@@ -14,7 +14,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use crate::round_trip::{Step, name, run, step};
-use crate::shaky_shard::shaky;
+use crate::shaky_shard::{shaky, shaky_with};
 use crate::support::{Shards, key, value};
 
 type Revisions = BTreeMap<ShardId, Revision>;
@@ -324,6 +324,34 @@ async fn a_throttle_holds_the_rate_until_it_is_lifted() {
     runtime::timeout(Duration::from_millis(200), transfer.copy()).await.unwrap().unwrap();
     switch(&old, &new, transfer, 1).await;
     assert_eq!(new.keys().await, old.keys().await);
+}
+
+/// The only new shard is the home of every lease.
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_has_ended_at_its_home_does_not_come_back_with_its_keys() {
+    for seed in 0..10 {
+        let (old, new) = (Shards::new(3), Shards::new(1));
+        let lease = old.whole.grant(None, 90_000).await.unwrap().lease;
+        for number in 0..12 {
+            let put = Operation::Put { key: name(number), value: value("v"), lease: Some(lease) };
+            let write = WriteCommand::Batch { operations: vec![put] };
+            aspen_core::KeyValueStore::write(&old.whole, write).await.unwrap();
+        }
+        let start = TransferStart { after: revisions(&old), is_copied: false };
+        let (source, target) = (shaky_with(&old, seed, Some(90_000)), shaky(&new, !seed));
+        let mut transfer =
+            Transfer::begin(&source, &target, 1, start, &Arc::default()).await.unwrap();
+        transfer.copy().await.unwrap();
+        let home = old.whole.router().shard_for_lease(lease);
+        old.stores[usize::from(home.get())].revoke(lease).await.unwrap();
+        switch(&old, &new, transfer, 1).await;
+
+        assert_eq!(new.whole.keep_alive(vec![lease]).await.unwrap(), [None]);
+        let detach = |(entry, _)| (KeyValue { lease: None, ..entry }, Some(1_000));
+        let left: Vec<_> = keys(&old).await.into_iter().map(detach).collect();
+        assert!(!left.is_empty());
+        assert_eq!(keys(&new).await, left);
+    }
 }
 
 async fn run_pairs(store: &Shards, pairs: &[(aspen_core::Key, aspen_core::Value)]) {
