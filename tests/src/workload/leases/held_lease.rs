@@ -27,8 +27,8 @@ pub(super) struct HeldLease {
     ends_later: bool,
     /// Its keys are in several shards.
     is_spread: bool,
-    /// How many shards there were before the grant.
-    shards: usize,
+    /// The generation of the shards before the grant.
+    generation: u16,
 }
 
 /// How long a lease is certainly held. Clocks of nodes run up to 30 % too fast in simulation
@@ -39,6 +39,21 @@ fn hold(ttl_ms: u64) -> Duration {
 
 fn shard_count(context: &Context) -> usize {
     context.store.shards().map_or(1, |shards| shards.owners(&KeyRange::all()).len())
+}
+
+/// The generation of the shards that the client knows. Their number does not tell: two resizes may
+/// lead back to it.
+#[cfg(madsim)]
+fn generation(context: &Context) -> u16 {
+    let first = context.connection.shard(aspen_core::ShardId::new(0));
+    let known = context.store.sole_shard(&KeyRange::all()).is_some() || shard_count(context) > 1;
+    let first = known.then(|| futures_util::FutureExt::now_or_never(first)).flatten();
+    first.and_then(Result::ok).map_or(0, |shard| shard.group().generation())
+}
+
+#[cfg(not(madsim))]
+fn generation(context: &Context) -> u16 {
+    shard_count(context) as u16
 }
 
 fn is_spread(context: &Context, keys: &[Key]) -> bool {
@@ -53,7 +68,7 @@ impl HeldLease {
         keys: Vec<Key>,
         ttl_ms: u64,
     ) -> Result<Option<Self>, Violation> {
-        let (sent, shards) = (runtime::now(), shard_count(context));
+        let (sent, generation) = (runtime::now(), generation(context));
         let near_keys = context.random.one_in(2);
         let granting = match near_keys {
             true => context.leases.grant_for(&keys[0], ttl_ms),
@@ -80,7 +95,7 @@ impl HeldLease {
             ended,
             ends_later,
             is_spread,
-            shards,
+            generation,
         }))
     }
 
@@ -97,9 +112,18 @@ impl HeldLease {
         let hold = hold(ttl_ms);
         let (keys, held_until) = (vec![key], sent + hold);
         let (ended, ends_later, is_spread) = (false, false, false);
-        let (lease, shards) = (None, shard_count(context));
-        let held =
-            Self { keys, lease, hold, held_until, attached, ended, ends_later, is_spread, shards };
+        let (lease, generation) = (None, generation(context));
+        let held = Self {
+            keys,
+            lease,
+            hold,
+            held_until,
+            attached,
+            ended,
+            ends_later,
+            is_spread,
+            generation,
+        };
         Ok(Some(held).filter(|_| attached))
     }
 
@@ -188,10 +212,11 @@ impl HeldLease {
         (self.ended, self.ends_later) = (true, self.ends_later(context));
     }
 
-    /// A resize may have moved the home away from the keys since the grant.
+    /// A resize may have moved the home away from the keys since the grant. If the lease ended
+    /// there, its keys expire a second after the next cutover, even one to a single shard.
     fn ends_later(&self, context: &Context) -> bool {
-        let shards = shard_count(context);
-        self.ends_later || (shards > 1 && shards != self.shards)
+        let resizes = generation(context).abs_diff(self.generation);
+        self.ends_later || resizes > 1 || (resizes == 1 && shard_count(context) > 1)
     }
 
     /// Checks that a lease that was seen to have ended could have expired.
