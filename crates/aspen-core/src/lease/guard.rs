@@ -27,7 +27,7 @@ const ATTEMPTS_PER_TTL: u32 = 12;
 /// use aspen_core::{Key, KeyValueStore, LeaseGuard, MemoryStore, Operation, Value, WriteCommand};
 ///
 /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
-/// let store = Arc::new(MemoryStore::new()); // a `Client`, or a node's store, works the same
+/// let store = Arc::new(MemoryStore::new()); // a `Client` works the same
 /// let guard = LeaseGuard::grant(store.clone(), None, 10_000).await?;
 /// let (key, value) = (Key::try_from("services/a")?, Value::try_from("10.0.0.1:80")?);
 /// let register = Operation::Put { key, value, lease: Some(guard.lease()) };

@@ -76,9 +76,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Node = Member;
     type Term = u64;
     type LeaderId = LeaderId;
-    type Vote = openraft::impls::Vote<LeaderId>;
-    type Payload = openraft::EntryPayload<EncodedBatch, u64, Member>;
-    type Entry = openraft::Entry<LeaderId, Self::Payload>;
+    type Vote = Vote;
+    type Payload = Payload;
+    type Entry = RaftEntry;
     type Responder<T>
         = openraft::impls::OneshotResponder<Self, T>
     where
@@ -93,9 +93,11 @@ impl openraft::RaftTypeConfig for TypeConfig {
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateAdapter>;
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
-pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-pub(crate) type Payload = openraft::alias::PayloadOf<TypeConfig>;
-pub(crate) type RaftEntry = openraft::alias::EntryOf<TypeConfig>;
+// Not by openraft's aliases, which name associated types. A `From` impl for such a type conflicts
+// with every `impl<T> From<T> for Wrapper<T>` in the applications that depend on this crate.
+pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
+pub(crate) type Payload = openraft::EntryPayload<EncodedBatch, u64, Member>;
+pub(crate) type RaftEntry = openraft::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
