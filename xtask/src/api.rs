@@ -27,7 +27,8 @@ pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
 }
 
 fn api(scope: &Scope) -> Outcome<Verdict> {
-    let published = scope.without("xtask").without("aspen-tests");
+    // The last release has no `aspen-db` to compare with.
+    let published = scope.without("xtask").without("aspen-tests").without("aspen-db");
     if published.is_empty() {
         return Ok(Verdict::Skipped("no published crate has changed"));
     }

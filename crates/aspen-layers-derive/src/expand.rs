@@ -10,34 +10,34 @@ use syn::{DeriveInput, LitStr};
 use crate::attributes::{Index, OfType};
 use crate::fields::{self, Field};
 
-/// Implements `DocumentType` for a struct.
-pub(crate) fn document_type(input: &DeriveInput) -> syn::Result<TokenStream> {
+/// Implements `DocumentType` for a struct. `home` is the path of the module that has the trait.
+pub(crate) fn document_type(home: &TokenStream, input: &DeriveInput) -> syn::Result<TokenStream> {
     let fields = fields::of(input)?;
     let attributes = OfType::read(&input.attrs)?;
-    let id = id(&fields)?;
+    let id = id(home, &fields)?;
     let schema = attributes.schema.map(|schema| {
         quote! {
-            fn schema() -> ::core::option::Option<::aspen_layers::document::Json> {
+            fn schema() -> ::core::option::Option<#home::Json> {
                 ::core::option::Option::Some(#schema())
             }
         }
     });
-    let indexes = indexes(&fields, &attributes.indexes)?;
+    let indexes = indexes(home, &fields, &attributes.indexes)?;
     let (name, (generics, arguments, bounds)) = (&input.ident, input.generics.split_for_impl());
     Ok(quote! {
         #[automatically_derived]
         #[allow(clippy::result_large_err)]
-        impl #generics ::aspen_layers::document::DocumentType for #name #arguments #bounds {
+        impl #generics #home::DocumentType for #name #arguments #bounds {
             #id
             #schema
-            fn indexes() -> ::std::vec::Vec<::aspen_layers::document::DocumentIndex> {
+            fn indexes() -> ::std::vec::Vec<#home::DocumentIndex> {
                 ::std::vec![#(#indexes),*]
             }
         }
     })
 }
 
-fn id(fields: &[Field]) -> syn::Result<Option<TokenStream>> {
+fn id(home: &TokenStream, fields: &[Field]) -> syn::Result<Option<TokenStream>> {
     let mut ids = fields.iter().filter(|field| field.attributes.is_id).map(|field| &field.ident);
     let id = ids.next();
     if let Some(second) = ids.next() {
@@ -46,22 +46,26 @@ fn id(fields: &[Field]) -> syn::Result<Option<TokenStream>> {
     Ok(id.map(|id| {
         quote! {
             fn id(&self) -> ::core::result::Result<
-                ::core::option::Option<::aspen_layers::document::DocumentId>,
-                ::aspen_layers::document::DocumentError,
+                ::core::option::Option<#home::DocumentId>,
+                #home::DocumentError,
             > {
                 let text = ::std::string::ToString::to_string(&self.#id);
-                ::aspen_layers::document::DocumentId::new(text).map(::core::option::Option::Some)
+                #home::DocumentId::new(text).map(::core::option::Option::Some)
             }
         }
     }))
 }
 
 /// The indexes of single fields, and those that are written on the type.
-fn indexes(fields: &[Field], written: &[Index]) -> syn::Result<Vec<TokenStream>> {
+fn indexes(
+    home: &TokenStream,
+    fields: &[Field],
+    written: &[Index],
+) -> syn::Result<Vec<TokenStream>> {
     let own = fields.iter().filter(|field| field.attributes.has_index());
-    let mut indexes = own.map(of_field).collect::<syn::Result<Vec<_>>>()?;
+    let mut indexes = own.map(|field| of_field(home, field)).collect::<syn::Result<Vec<_>>>()?;
     for index in written {
-        indexes.push(of_type(fields, index)?);
+        indexes.push(of_type(home, fields, index)?);
     }
     let mut names = BTreeSet::new();
     if let Some((name, _)) = indexes.iter().find(|(name, _)| !names.insert(name.value())) {
@@ -70,18 +74,22 @@ fn indexes(fields: &[Field], written: &[Index]) -> syn::Result<Vec<TokenStream>>
     Ok(indexes.into_iter().map(|(_, index)| index).collect())
 }
 
-fn of_field(field: &Field) -> syn::Result<(LitStr, TokenStream)> {
+fn of_field(home: &TokenStream, field: &Field) -> syn::Result<(LitStr, TokenStream)> {
     let name = LitStr::new(&format!("by_{}", field.ident.unraw()), field.ident.span());
     let mut path = field.path()?;
     if field.attributes.is_each {
         path.push_str("[*]");
     }
     let unique = field.attributes.is_unique.then(|| quote!(.unique()));
-    let index = quote!(::aspen_layers::document::DocumentIndex::new(#name).field(#path) #unique);
+    let index = quote!(#home::DocumentIndex::new(#name).field(#path) #unique);
     Ok((name, index))
 }
 
-fn of_type(fields: &[Field], index: &Index) -> syn::Result<(LitStr, TokenStream)> {
+fn of_type(
+    home: &TokenStream,
+    fields: &[Field],
+    index: &Index,
+) -> syn::Result<(LitStr, TokenStream)> {
     let paths = |places: &[_]| {
         let paths = places.iter().map(|place| fields::path(fields, place));
         paths.collect::<syn::Result<Vec<String>>>()
@@ -90,7 +98,7 @@ fn of_type(fields: &[Field], index: &Index) -> syn::Result<(LitStr, TokenStream)
     let (name, only) = (&index.name, index.only.iter());
     let unique = index.is_unique.then(|| quote!(.unique()));
     let expanded = quote! {
-        ::aspen_layers::document::DocumentIndex::new(#name)
+        #home::DocumentIndex::new(#name)
             #(.field(#sorted))*
             #(.covering(#covering))*
             #(.only(#only))*

@@ -8,6 +8,7 @@
 //! nothing of what they do, for `aspen-layers` depends on it.
 
 use proc_macro::TokenStream;
+use quote::quote;
 use syn::DeriveInput;
 
 mod attributes;
@@ -31,6 +32,17 @@ mod tests;
 /// * `#[document(schema = function)]`: a function that answers the JSON Schema of the documents.
 #[proc_macro_derive(DocumentType, attributes(document))]
 pub fn derive_document_type(input: TokenStream) -> TokenStream {
-    let expanded = syn::parse::<DeriveInput>(input).and_then(|input| expand::document_type(&input));
+    derive(&quote!(::aspen_layers::document), input)
+}
+
+/// The same macro for programs that depend on `aspen-db`, which exports it as `DocumentType`.
+#[proc_macro_derive(DbDocumentType, attributes(document))]
+pub fn derive_db_document_type(input: TokenStream) -> TokenStream {
+    derive(&quote!(::aspen_db::document), input)
+}
+
+fn derive(home: &proc_macro2::TokenStream, input: TokenStream) -> TokenStream {
+    let expanded =
+        syn::parse::<DeriveInput>(input).and_then(|input| expand::document_type(home, &input));
     expanded.unwrap_or_else(syn::Error::into_compile_error).into()
 }

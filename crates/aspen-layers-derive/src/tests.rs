@@ -6,7 +6,7 @@ use quote::quote;
 use crate::expand::document_type;
 
 fn problem_of(tokens: proc_macro2::TokenStream) -> String {
-    document_type(&syn::parse2(tokens).unwrap()).unwrap_err().to_string()
+    document_type(&quote!(home), &syn::parse2(tokens).unwrap()).unwrap_err().to_string()
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::{Config, Node, NodeOptions, ReachSetting, SecretText, StartError};
+use crate::start::NetworkMode;
+use crate::{Config, Firewall, Node, NodeOptions, ReachSetting, SecretText, StartError};
 
 /// What a program says about a node before it starts; the rest has defaults, as in [`Config`].
 ///
@@ -21,6 +22,7 @@ use crate::{Config, Node, NodeOptions, ReachSetting, SecretText, StartError};
 #[derive(Clone, Debug)]
 pub struct NodeBuilder {
     pub(crate) options: NodeOptions,
+    pub(crate) network: NetworkMode,
 }
 
 impl NodeBuilder {
@@ -100,6 +102,19 @@ impl NodeBuilder {
         self
     }
 
+    /// Opens no socket and needs no cookie. Only [`Node::client`] and [`Node::store`] reach such a
+    /// node, and it must be the only one of its cluster. It can be restarted with a network later.
+    #[must_use]
+    pub fn offline(self) -> Self {
+        Self { network: NetworkMode::Offline, ..self }
+    }
+
+    /// Passes messages to other nodes through a firewall, with which tests create partitions.
+    #[must_use]
+    pub fn firewall(self, firewall: &Firewall) -> Self {
+        Self { network: NetworkMode::Filtered(firewall.clone()), ..self }
+    }
+
     /// Sets any other field of [`Config`].
     #[must_use]
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
@@ -112,7 +127,7 @@ impl NodeBuilder {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(self) -> Result<Node, StartError> {
-        Node::start_with(self.options, None).await
+        Node::start_with(self, None).await
     }
 }
 
@@ -124,6 +139,6 @@ impl From<Config> for NodeBuilder {
 
 impl From<NodeOptions> for NodeBuilder {
     fn from(options: NodeOptions) -> Self {
-        Self { options }
+        Self { options, network: NetworkMode::Open }
     }
 }

@@ -86,6 +86,8 @@ mod builder;
 #[cfg(not(madsim))]
 mod config;
 #[cfg(not(madsim))]
+mod memory_node;
+#[cfg(not(madsim))]
 mod node;
 #[cfg(not(madsim))]
 mod ops;
@@ -105,7 +107,11 @@ pub use config::{
     ReachSetting, SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
+pub use memory_node::MemoryNode;
+#[cfg(not(madsim))]
 pub use node::Node;
+#[cfg(not(madsim))]
+pub use start::Firewall;
 #[cfg(all(feature = "program", not(madsim)))]
 pub use telemetry::{flush_traces, start_logging};
 

@@ -14,7 +14,7 @@ use aspen_core::{
 
 use crate::compose::{ComposedNode, DiskProbe};
 use crate::start::Started;
-use crate::{Config, NodeOptions, StartError};
+use crate::{Config, NodeBuilder, StartError};
 
 /// A node that serves. End it with [`Node::shutdown`]: dropping it leaves its network endpoint and
 /// files open until the process ends, as a crash would find them.
@@ -33,10 +33,10 @@ impl Node {
     }
 
     pub(crate) async fn start_with(
-        options: NodeOptions,
+        builder: NodeBuilder,
         probe: Option<Arc<dyn DiskProbe>>,
     ) -> Result<Self, StartError> {
-        let mut started = Started::prepare(options).await?;
+        let mut started = Started::prepare(builder).await?;
         match started.bring_up(probe).await {
             Ok(composed) => {
                 let (node, cluster) = (composed.id(), composed.cluster());
@@ -79,7 +79,7 @@ impl Node {
     /// A ticket that names every node now known, with a grant of `rights` that does not expire.
     ///
     /// # Errors
-    /// None while the node runs; the network refuses to issue a grant before it has a cluster.
+    /// If the node is [offline](NodeBuilder::offline).
     pub fn ticket(&self, rights: Rights) -> Result<String, ControlError> {
         let ticket = self.composed.ticket(rights);
         ticket.map(|t| t.to_string()).map_err(|e| ControlError::Unavailable(e.to_string()))

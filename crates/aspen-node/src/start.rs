@@ -6,13 +6,14 @@ mod discovery;
 mod ignored_settings;
 mod network;
 mod peer_files;
+mod restricted;
 pub(crate) mod storage;
 mod ticket_file;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{GroupId, NodeId, runtime};
+use aspen_core::{GroupId, NodeId, Transport, runtime};
 use aspen_net::NodeNet;
 use aspen_raft::RaftOptions;
 use aspen_sharding::placement::Zone;
@@ -21,15 +22,18 @@ use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 
 use crate::compose::{
-    self, ComposedNode, DiskLimits, DiskProbe, OpenNode, PlacementSettings, Running, Settings,
+    self, ComposedNode, DiskLimits, DiskProbe, Links, OpenNode, PeerSink, PlacementSettings,
+    Running, Settings,
 };
 use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
 use crate::disk_guard::FileSystemProbe;
 use crate::tasks::save_ticket;
-use crate::{Config, NodeOptions, StartError, ops, recovery};
+use crate::{Config, NodeBuilder, NodeOptions, StartError, ops, recovery};
 
 use peer_files::PeerFiles;
+pub use restricted::Firewall;
+pub(crate) use restricted::{NetworkMode, RestrictedNet};
 use storage::Storage;
 
 /// What has been started so far. Whatever the stage, [`Started::stop`] closes exactly that, so a
@@ -37,6 +41,7 @@ use storage::Storage;
 pub(crate) struct Started {
     config: Config,
     open: OpenSettings,
+    network: NetworkMode,
     dir: DataDir,
     storage: Option<Arc<Storage>>,
     net: Option<Arc<NodeNet>>,
@@ -45,8 +50,11 @@ pub(crate) struct Started {
 
 impl Started {
     /// Checks the configuration and takes the data directory.
-    pub(crate) async fn prepare(options: NodeOptions) -> Result<Self, StartError> {
-        let NodeOptions { config, open } = options;
+    pub(crate) async fn prepare(builder: NodeBuilder) -> Result<Self, StartError> {
+        let NodeBuilder { options: NodeOptions { mut config, open }, network } = builder;
+        if matches!(network, NetworkMode::Offline) {
+            network::prepare_offline(&mut config)?;
+        }
         for warning in config.validate()? {
             tracing::warn!("{warning}");
         }
@@ -56,7 +64,7 @@ impl Started {
         if dir.identity().stage == Stage::Recovering {
             return Err(recovery::interrupted(dir.path()).into());
         }
-        Ok(Self { config, open, dir, storage: None, net: None, running: None })
+        Ok(Self { config, open, network, dir, storage: None, net: None, running: None })
     }
 
     /// Brings everything else up, in order.
@@ -65,17 +73,14 @@ impl Started {
         probe: Option<Arc<dyn DiskProbe>>,
     ) -> Result<ComposedNode, StartError> {
         let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
-        let storage = self.storage.insert(Arc::new(storage));
+        let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
-        let net = network::bind(&self.config, &self.dir).await?;
-        let net = self.net.insert(net).clone();
-        #[cfg(feature = "discovery")]
-        discovery::start_lookups(&self.config, net.clone()).await?;
+        let (links, transport) = self.open_network().await?;
         let parts = compose::Parts {
-            links: net.clone(),
-            transport: net.transport(),
+            links: links.clone(),
+            transport,
             log: log.clone(),
-            source: storage.clone(),
+            source: storage,
             disk: probe.unwrap_or_else(|| Arc::new(FileSystemProbe::new(self.dir.path()))),
         };
         let node = OpenNode::open(settings(&self.config), parts).await?;
@@ -84,22 +89,37 @@ impl Started {
         self.running = Some(node.running());
         let is_back = self.dir.identity().cluster.is_some();
         // After everything that takes time: once a node is admitted, its peers try to reach it.
-        let entry = cluster::enter(&self.config, &mut self.dir, &*net).await?;
-        net.set_cluster(entry.cluster);
+        let entry = cluster::enter(&self.config, &mut self.dir, &*links).await?;
+        self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let node = node.enter(entry).await?;
-        net.serve(node.peers(), node.requests());
+        self.net.iter().for_each(|net| net.serve(node.peers(), node.requests()));
         self.found(&node).await?;
-        let files = Arc::new(PeerFiles::new(&self.dir));
-        if is_back {
+        let files = self.net.as_ref().map(|_| Arc::new(PeerFiles::new(&self.dir)));
+        if let Some(files) = files.as_deref().filter(|_| is_back) {
             // At once: when all nodes have new addresses, others find this one by its ticket.
-            save_ticket(node.core(), &*files).await;
+            save_ticket(node.core(), files).await;
         }
-        node.start_tasks(Some(files));
+        node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
-        discovery::announce(&self.config, net, &node);
+        self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
         self.start_ops(&node, log).await?;
         Ok(node)
+    }
+
+    async fn open_network(&mut self) -> Result<(Arc<dyn Links>, Arc<dyn Transport>), StartError> {
+        if matches!(self.network, NetworkMode::Offline) {
+            let net = network::offline(&self.dir).await?;
+            return Ok((net.clone(), net));
+        }
+        let net = self.net.insert(network::bind(&self.config, &self.dir).await?).clone();
+        #[cfg(feature = "discovery")]
+        discovery::start_lookups(&self.config, net.clone()).await?;
+        if let NetworkMode::Filtered(firewall) = &self.network {
+            let net = Arc::new(RestrictedNet::Filtered(net, firewall.clone()));
+            return Ok((net.clone(), net));
+        }
+        Ok((net.clone(), net.transport()))
     }
 
     /// The first node of a new cluster is its first member.
@@ -159,7 +179,7 @@ impl Started {
     }
 }
 
-fn settings(config: &Config) -> Settings {
+pub(crate) fn settings(config: &Config) -> Settings {
     Settings {
         raft: raft_options(config),
         disk: DiskLimits {

@@ -31,6 +31,18 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-client",
         ],
     ),
+    (
+        "aspen-db",
+        &[
+            "aspen-core",
+            "aspen-txn",
+            "aspen-backup",
+            "aspen-layers",
+            "aspen-layers-derive",
+            "aspen-client",
+            "aspen-node",
+        ],
+    ),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     ("aspen-cli", &["aspen-core", "aspen-backup", "aspen-client", "aspen-layers"]),
     ("xtask", &[]),

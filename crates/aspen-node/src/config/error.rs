@@ -42,7 +42,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    pub(super) fn invalid(name: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn invalid(name: &'static str, detail: impl Into<String>) -> Self {
         Self::Invalid { name, detail: detail.into() }
     }
 }

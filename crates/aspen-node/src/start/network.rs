@@ -7,13 +7,13 @@ use std::sync::Arc;
 use aspen_core::{NodeId, runtime};
 use aspen_net::{Cookie, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
 
+use super::RestrictedNet;
 use crate::data_dir::DataDir;
-use crate::{Config, ReachSetting, StartError};
+use crate::{Config, ConfigError, ReachSetting, SecretText, StartError};
 
 /// Opens the endpoint, at the address of the last run when the system is to choose it.
 pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>, StartError> {
-    let path = dir.secret_key_file();
-    let secret = runtime::spawn_blocking(move || SecretKey::load_or_create(&path)).await??;
+    let secret = secret_key(dir).await?;
     let cookie = cookie(config).await?;
     let options = NodeNetOptions {
         listen: dir.listen_address(config.listen),
@@ -32,6 +32,37 @@ pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>,
         dir.save_listen_address(bound)?;
     }
     Ok(net)
+}
+
+/// Adapts the settings to a node without a socket.
+pub(super) fn prepare_offline(config: &mut Config) -> Result<(), ConfigError> {
+    if config.join.is_some() || config.join_file.is_some() || !config.peer.0.is_empty() {
+        return Err(ConfigError::invalid("join", "cannot be used by an offline node"));
+    }
+    // Validation requires one, and nothing uses it.
+    config.cookie =
+        SecretText::new(format!("{:032x}", u128::from_le_bytes(runtime::random_bytes())));
+    config.cookie_file = None;
+    Ok(())
+}
+
+/// Returns the network of a node without a socket.
+pub(super) async fn offline(dir: &DataDir) -> Result<Arc<RestrictedNet>, StartError> {
+    let id = dir.identity().node;
+    if dir.peers().iter().any(|peer| peer.id != id) {
+        let detail = format!(
+            "({}) belongs to a cluster of several nodes; open it with the cluster's cookie and an \
+             address to listen on",
+            dir.path().display()
+        );
+        return Err(ConfigError::invalid("dir", detail).into());
+    }
+    Ok(RestrictedNet::offline(id, secret_key(dir).await?.public()))
+}
+
+async fn secret_key(dir: &DataDir) -> Result<SecretKey, StartError> {
+    let path = dir.secret_key_file();
+    Ok(runtime::spawn_blocking(move || SecretKey::load_or_create(&path)).await??)
 }
 
 fn reach(config: &Config) -> Reach {

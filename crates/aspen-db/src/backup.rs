@@ -1,0 +1,61 @@
+//! Backup to a file, and restore from one.
+
+use std::fs::File;
+use std::path::Path;
+use std::sync::Arc;
+
+use aspen_backup::{
+    BackupError, BackupReader, Moment, NewFile, RestoreOptions, StoreShards, back_up, restore,
+};
+use aspen_core::ErrorKind;
+
+use crate::files::with_file;
+use crate::{Aspen, Error, Result};
+
+impl Aspen {
+    /// Writes a consistent backup of the whole database to a file while writes continue, and
+    /// returns the number of keys. An existing file is replaced only once the backup is complete.
+    ///
+    /// The format is that of `aspen backup`.
+    pub async fn backup(&self, path: impl AsRef<Path>) -> Result<u64> {
+        let path = path.as_ref();
+        let (new, sink) = with_file(path, |path| {
+            let new = NewFile::create(path)?;
+            let sink = new.file().try_clone()?;
+            Ok((new, sink))
+        })
+        .await?;
+        let store = StoreShards::new(self.client().sharded().await?);
+        let moment = Moment::newest(&store).await?;
+        let written = back_up(&store, &moment, sink, &Arc::default()).await;
+        moment.release().await;
+        let (_, summary) = written?;
+        with_file(path, |_| new.publish()).await?;
+        Ok(summary.keys)
+    }
+
+    /// Restores a backup into this database, which must be empty, and returns the number of keys.
+    /// The number of shards may differ from that of the original.
+    ///
+    /// The file is verified before anything is written. If the restore is interrupted, the database
+    /// refuses reads and writes until it is run again with the same file.
+    pub async fn restore(&self, path: impl AsRef<Path>) -> Result<u64> {
+        let path = path.as_ref();
+        let verified = with_file(path, |path| {
+            let (first, second) = (File::open(path)?, File::open(path)?);
+            let verified = BackupReader::open(first).and_then(BackupReader::verify);
+            Ok(verified.and_then(|_| BackupReader::open(second)))
+        });
+        let in_file =
+            |error: BackupError| Error::new(error.kind(), format!("{}: {error}", path.display()));
+        let reader = verified.await?.map_err(in_file)?;
+        let store = StoreShards::new(self.client().sharded().await?);
+        match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
+            Ok(summary) => Ok(summary.keys),
+            Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
+                Err(error.into())
+            }
+            Err(error) => Err(Error::from(error).applied_if(true)),
+        }
+    }
+}

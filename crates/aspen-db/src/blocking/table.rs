@@ -1,0 +1,103 @@
+//! Typed tables of the blocking API.
+
+use std::borrow::Borrow;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Aspen, Iter, Transaction, blocking, wait};
+use crate::{AsKey, CompositeKey, KeyBounds, Result, Scan, TableKey, Watch};
+
+impl Aspen {
+    /// Returns the table with this name.
+    pub fn table<K: TableKey, V>(&self, name: &str) -> Table<K, V> {
+        Table(self.0.table(name))
+    }
+}
+
+impl Transaction {
+    /// Returns a view of a table whose reads and writes are part of this transaction.
+    pub fn table<K, V>(&self, table: &Table<K, V>) -> TransactionTable<K, V> {
+        TransactionTable(self.0.table(&table.0))
+    }
+}
+
+/// Defines the scans that both kinds of table have.
+macro_rules! scans {
+    () => {
+        /// Reads all entries.
+        pub fn scan(&self) -> Iter<Scan<K, V>> {
+            Iter(self.0.scan())
+        }
+
+        /// Reads the entries in a range of keys.
+        pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Iter<Scan<K, V>> {
+            Iter(self.0.range(range))
+        }
+
+        /// Reads the entries whose tuple key has this first element.
+        pub fn prefix(&self, first: impl AsKey<K::First>) -> Iter<Scan<K, V>>
+        where
+            K: CompositeKey,
+        {
+            Iter(self.0.prefix(first))
+        }
+    };
+}
+
+/// An ordered map of typed keys and values; see [`crate::Table`].
+#[derive(Clone, Debug)]
+pub struct Table<K, V>(crate::Table<K, V>);
+
+impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
+    blocking! { "Table":
+        fn get(key: impl AsKey<K>) -> Option<V>;
+        fn put<W>(key: impl AsKey<K>, value: &W) -> ();
+        fn put_with_ttl<W>(key: impl AsKey<K>, value: &W, ttl: Duration) -> ();
+        fn put_if_absent<W>(key: impl AsKey<K>, value: &W) -> bool;
+        fn delete(key: impl AsKey<K>) -> bool;
+    }
+
+    scans!();
+
+    /// Watches the table. The iterator blocks until the next change.
+    pub fn watch(&self) -> Result<Iter<Watch<K, V>>> {
+        wait(self.0.watch()).map(Iter)
+    }
+
+    /// Returns the async table, for its other operations.
+    pub fn as_async(&self) -> &crate::Table<K, V> {
+        &self.0
+    }
+}
+
+/// A [`Table`] within a transaction.
+#[derive(Debug)]
+pub struct TransactionTable<K, V>(crate::TransactionTable<K, V>);
+
+impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
+    blocking! { "TransactionTable":
+        fn get(key: impl AsKey<K>) -> Option<V>;
+    }
+
+    scans!();
+
+    /// Sets the value of a key.
+    pub fn put<W: Serialize + ?Sized>(&self, key: impl AsKey<K>, value: &W) -> Result<()>
+    where
+        V: Borrow<W>,
+    {
+        self.0.put(key, value)
+    }
+
+    /// Deletes a key if it exists.
+    pub fn delete(&self, key: impl AsKey<K>) -> Result<()> {
+        self.0.delete(key)
+    }
+
+    /// Returns the async view, for its other operations.
+    pub fn as_async(&self) -> &crate::TransactionTable<K, V> {
+        &self.0
+    }
+}

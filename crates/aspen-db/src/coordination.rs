@@ -1,0 +1,42 @@
+//! Locks, leader elections and work queues.
+//!
+//! Locks and leaderships are backed by a lease that is kept alive in the background. If their
+//! holder crashes or is cut off, they are freed after 10 seconds.
+
+mod election;
+mod lock;
+mod queue;
+
+use std::time::Duration;
+
+use aspen_core::runtime;
+use aspen_layers::coordination::{CoordinationError, Coordinator};
+
+pub use aspen_layers::coordination::{QueueOptions, QueueStatus};
+pub use election::{Election, Leadership};
+pub use lock::LockGuard;
+pub use queue::{Message, Queue};
+
+use crate::{Aspen, Result};
+
+/// How long closing waits for dropped guards to be released. Those still held expire later.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Aspen {
+    /// Returns the underlying coordinator, which also has semaphores, read-write locks, barriers,
+    /// counters, sequences and rate limiters.
+    pub fn coordinator(&self) -> &Coordinator {
+        &self.shared.coordinator
+    }
+}
+
+pub(crate) async fn wait_for_releases(coordinator: &Coordinator) {
+    let _ = runtime::timeout(RELEASE_TIMEOUT, coordinator.released()).await;
+}
+
+fn none_if_timed_out<T>(result: Result<T, CoordinationError>) -> Result<Option<T>> {
+    match result {
+        Err(CoordinationError::DeadlinePassed) => Ok(None),
+        other => Ok(Some(other?)),
+    }
+}

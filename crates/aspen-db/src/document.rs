@@ -1,0 +1,241 @@
+//! Collections of typed documents, with secondary indexes and queries.
+//!
+//! ```
+//! use aspen_db::document::{DocumentType, Query, field};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize, DocumentType)]
+//! struct User {
+//!     #[document(id)]
+//!     name: String,
+//!     #[document(unique)]
+//!     email: String,
+//!     #[document(index)]
+//!     karma: i64,
+//! }
+//!
+//! # #[tokio::main]
+//! # async fn main() -> aspen_db::Result<()> {
+//! # let db = aspen_db::Aspen::memory().await?;
+//! let users = db.collection::<User>("users").await?;
+//! users.insert(&User { name: "u1".into(), email: "u1@example.com".into(), karma: 12 }).await?;
+//! users.update("u1", |user| user.karma += 1).await?;
+//!
+//! let trusted = users.find(field("karma").ge(10)).all().await?;
+//! assert_eq!(trusted[0].karma, 13);
+//! let top_ten = users.find(Query::all().descending("karma").limit(10)).all().await?;
+//! # assert_eq!(top_ten.len(), 1);
+//! # Ok(())
+//! # }
+//! ```
+
+use std::fmt;
+
+use aspen_layers::document::{Collections, TypedCollection};
+use aspen_layers::index::{IndexState, Reader};
+use futures_util::{Stream, TryStreamExt, future, stream};
+
+pub use aspen_layers::document::{DocumentError, DocumentId, DocumentIndex, Json, filter};
+pub use aspen_layers::query::{Field, Predicate, Query, field};
+pub use aspen_layers_derive::DbDocumentType as DocumentType;
+pub use document_type::*;
+
+/// This name is both a trait and a macro. As a glob import, the macro yields to the one above.
+mod document_type {
+    pub use aspen_layers::document::DocumentType;
+}
+
+use crate::{Aspen, Error, Items, Result, Transaction};
+
+impl Aspen {
+    /// Opens a collection of documents, creating it if needed. Indexes that `T` declares and the
+    /// collection lacks are built before this returns; other indexes are kept.
+    ///
+    /// # Errors
+    /// If the collection has an index with the same name and another definition, or existing
+    /// documents violate a new unique index.
+    pub async fn collection<T: DocumentType>(&self, name: &str) -> Result<Collection<T>> {
+        let collections = Collections::default();
+        let stored = collections.create_or_open(self.database(), [name], T::options()).await?;
+        let existing = stored.indexes().await?;
+        for index in T::indexes() {
+            match existing.iter().find(|(other, _)| other.name == index.name) {
+                Some((other, _)) if *other != index => return Err(redefined(name, &index)),
+                Some((_, IndexState::Readable)) => continue,
+                Some(_) => {}
+                None => stored.add_index(index.clone()).await?,
+            }
+            stored.build_index(&index.name, |_| {}).await?;
+        }
+        Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
+    }
+}
+
+fn redefined(collection: &str, index: &DocumentIndex) -> Error {
+    Error::invalid(format!(
+        "collection {collection:?} already has an index {:?} with another definition; drop it \
+         with `aspen index drop`, or give the new index another name",
+        index.name
+    ))
+}
+
+impl Transaction {
+    /// Returns a view of a collection whose reads and writes are part of this transaction.
+    pub fn collection<T>(&self, collection: &Collection<T>) -> TransactionCollection<T> {
+        TransactionCollection { documents: collection.documents.clone(), tx: self.clone() }
+    }
+}
+
+/// A collection of documents of type `T`. Each method is a transaction of its own. Cheap to clone.
+///
+/// A document's id is the text of its `#[document(id)]` field, or is generated.
+pub struct Collection<T> {
+    documents: TypedCollection<T>,
+    db: Aspen,
+}
+
+impl<T: DocumentType + 'static> Collection<T> {
+    /// Returns the document with an id, or `None`.
+    pub async fn get(&self, id: impl fmt::Display) -> Result<Option<T>> {
+        let id = to_id(id)?;
+        self.db.transact(async |tx| Ok(self.documents.get(tx.raw(), &id).await?)).await
+    }
+
+    /// Inserts a document and returns its id.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Conflict`](crate::ErrorKind) if its id or a unique value is taken.
+    pub async fn insert(&self, document: &T) -> Result<DocumentId> {
+        self.db.transact(async |tx| tx.collection(self).insert(document).await).await
+    }
+
+    /// Inserts or replaces a document, which must have an id field.
+    #[doc(alias = "upsert")]
+    pub async fn put(&self, document: &T) -> Result<()> {
+        self.db.transact(async |tx| tx.collection(self).put(document).await).await
+    }
+
+    /// Changes a document atomically and returns the result, or `None` if it does not exist.
+    /// `change` runs again after a conflict, and must not change the id.
+    pub async fn update(
+        &self,
+        id: impl fmt::Display,
+        change: impl Fn(&mut T),
+    ) -> Result<Option<T>> {
+        let id = to_id(id)?;
+        self.db.transact(async |tx| tx.collection(self).update(id.clone(), &change).await).await
+    }
+
+    /// Deletes a document. Returns whether it existed.
+    pub async fn delete(&self, id: impl fmt::Display) -> Result<bool> {
+        let id = to_id(id)?;
+        self.db.transact(async |tx| Ok(self.documents.delete(tx.raw(), &id).await?)).await
+    }
+
+    /// Finds the documents that match a [`Predicate`] or [`Query`], in one consistent state.
+    pub fn find(&self, query: impl Into<Query>) -> Items<T> {
+        Items::new(&self.db, find(self.documents.clone(), None, query.into()))
+    }
+
+    /// Counts the documents that match.
+    pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
+        Ok(self.raw().count(&self.raw().snapshot().await?, query).await?)
+    }
+
+    /// Returns the untyped collection, for patches, paging, query plans and index maintenance.
+    pub fn raw(&self) -> &aspen_layers::document::Collection {
+        self.documents.collection()
+    }
+}
+
+impl<T> Clone for Collection<T> {
+    fn clone(&self) -> Self {
+        Self { documents: self.documents.clone(), db: self.db.clone() }
+    }
+}
+
+impl<T> fmt::Debug for Collection<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Collection").finish_non_exhaustive()
+    }
+}
+
+/// A [`Collection`] within a transaction; see [`Transaction::collection`].
+pub struct TransactionCollection<T> {
+    documents: TypedCollection<T>,
+    tx: Transaction,
+}
+
+impl<T: DocumentType + 'static> TransactionCollection<T> {
+    /// Returns the document with an id, or `None`.
+    pub async fn get(&self, id: impl fmt::Display) -> Result<Option<T>> {
+        Ok(self.documents.get(self.tx.raw(), &to_id(id)?).await?)
+    }
+
+    /// Inserts a document and returns its id; see [`Collection::insert`].
+    pub async fn insert(&self, document: &T) -> Result<DocumentId> {
+        Ok(self.documents.insert(self.tx.raw(), document).await?)
+    }
+
+    /// Inserts or replaces a document, which must have an id field.
+    pub async fn put(&self, document: &T) -> Result<()> {
+        let message = "`put` needs a field with `#[document(id)]`; use `insert` or `update`";
+        let id = document.id()?.ok_or_else(|| Error::invalid(message))?;
+        Ok(self.documents.upsert(self.tx.raw(), &id, document).await.map(drop)?)
+    }
+
+    /// Changes a document and returns the result, or `None` if it does not exist.
+    pub async fn update(
+        &self,
+        id: impl fmt::Display,
+        change: impl FnOnce(&mut T),
+    ) -> Result<Option<T>> {
+        let id = to_id(id)?;
+        let Some(mut document) = self.documents.get(self.tx.raw(), &id).await? else {
+            return Ok(None);
+        };
+        change(&mut document);
+        if document.id()?.is_some_and(|changed| changed != id) {
+            return Err(Error::invalid(format!("an update cannot change the id of document {id}")));
+        }
+        self.documents.replace(self.tx.raw(), &id, &document).await?;
+        Ok(Some(document))
+    }
+
+    /// Deletes a document. Returns whether it existed.
+    pub async fn delete(&self, id: impl fmt::Display) -> Result<bool> {
+        Ok(self.documents.delete(self.tx.raw(), &to_id(id)?).await?)
+    }
+
+    /// Finds the documents that match a [`Predicate`] or [`Query`].
+    pub fn find(&self, query: impl Into<Query>) -> Items<T> {
+        let reader = Some(self.tx.raw().into());
+        Items::new(&self.tx.db, find(self.documents.clone(), reader, query.into()))
+    }
+}
+
+impl<T> fmt::Debug for TransactionCollection<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransactionCollection").finish_non_exhaustive()
+    }
+}
+
+fn to_id(id: impl fmt::Display) -> Result<DocumentId> {
+    Ok(DocumentId::new(id.to_string())?)
+}
+
+/// Reads a new snapshot unless there is a reader.
+fn find<T: DocumentType + 'static>(
+    documents: TypedCollection<T>,
+    reader: Option<Reader>,
+    query: Query,
+) -> impl Stream<Item = Result<T>> + Send + 'static {
+    let found = async move {
+        let reader = match reader {
+            Some(reader) => reader,
+            None => Reader::Snapshot(documents.collection().snapshot().await?),
+        };
+        documents.collection().find(reader, query).await
+    };
+    stream::once(found).try_flatten().and_then(|document| future::ready(document.to())).err_into()
+}

@@ -1,0 +1,163 @@
+//! The error type of this crate.
+
+use std::error::Error as StdError;
+use std::fmt;
+
+use aspen_backup::BackupError;
+use aspen_client::ConnectError;
+use aspen_core::{
+    Applied, ControlError, ErrorKind, InvalidKey, InvalidRequest, ReadError, SqlError,
+    ValueTooLarge, WatchError, WriteError,
+};
+use aspen_layers::coordination::CoordinationError;
+use aspen_layers::tuple::PackError;
+use aspen_txn::TransactionError;
+
+type Cause = Box<dyn StdError + Send + Sync>;
+
+/// A result with this crate's [`Error`].
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// An error from any operation.
+///
+/// [`Error::kind`] says what to do about it, and [`Error::may_have_applied`] whether a write may
+/// have happened.
+pub struct Error {
+    kind: ErrorKind,
+    may_have_applied: bool,
+    cause: Cause,
+}
+
+impl Error {
+    /// Wraps an error of your own, to abort a transaction with it. Its kind is
+    /// [`ErrorKind::Invalid`]; [`Error::downcast_ref`] returns it.
+    pub fn custom(error: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self::new(ErrorKind::Invalid, error)
+    }
+
+    /// Returns the category of the error.
+    pub fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// Returns whether a write may have been applied, or may still be, despite the error. If so,
+    /// read the current state before repeating a write that is not idempotent.
+    pub fn may_have_applied(&self) -> bool {
+        self.may_have_applied
+    }
+
+    /// Returns whether the error is temporary and nothing was written, so that the same call can
+    /// safely be repeated later.
+    pub fn is_retryable(&self) -> bool {
+        let is_temporary =
+            matches!(self.kind, ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable);
+        is_temporary && !self.may_have_applied
+    }
+
+    /// Returns the underlying error if it has type `E`.
+    pub fn downcast_ref<E: StdError + 'static>(&self) -> Option<&E> {
+        self.cause.downcast_ref()
+    }
+
+    pub(crate) fn new(kind: ErrorKind, cause: impl Into<Cause>) -> Self {
+        Self { kind, may_have_applied: false, cause: cause.into() }
+    }
+
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Invalid, message.into())
+    }
+
+    pub(crate) fn applied_if(self, may_have_applied: bool) -> Self {
+        Self { may_have_applied, ..self }
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.cause.fmt(f)
+    }
+}
+
+/// Includes the message, because `main` and `unwrap` print this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let applied = if self.may_have_applied { ", may have been applied" } else { "" };
+        write!(f, "{} ({:?}{applied})", self.cause, self.kind)
+    }
+}
+
+impl StdError for Error {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        self.cause.source()
+    }
+}
+
+/// Converts errors that have `kind()`, with a test of whether a write may have happened.
+macro_rules! from_errors {
+    ($($type:ty => $may_have_applied:expr;)*) => {
+        $(impl From<$type> for Error {
+            fn from(error: $type) -> Self {
+                let may_have_applied: fn(&$type) -> bool = $may_have_applied;
+                let (kind, may_have_applied) = (error.kind(), may_have_applied(&error));
+                Self::new(kind, error).applied_if(may_have_applied)
+            }
+        })*
+    };
+}
+
+from_errors! {
+    ReadError => |_| false;
+    WatchError => |_| false;
+    SqlError => |_| false;
+    PackError => |_| false;
+    ConnectError => |_| false;
+    ControlError => |error| matches!(error, ControlError::Timeout(_));
+    WriteError => |error| error.applied == Applied::Maybe;
+    TransactionError => TransactionError::may_have_committed;
+    CoordinationError => CoordinationError::may_have_applied;
+    BackupError => |_| false;
+}
+
+#[cfg(feature = "documents")]
+from_errors! {
+    aspen_layers::document::DocumentError => |error| error.may_have_committed();
+}
+
+#[cfg(feature = "time-series")]
+from_errors! {
+    aspen_layers::time_series::TimeSeriesError => |error| error.may_have_committed();
+}
+
+impl From<InvalidRequest> for Error {
+    fn from(error: InvalidRequest) -> Self {
+        Self::new(ErrorKind::Invalid, error)
+    }
+}
+
+impl From<InvalidKey> for Error {
+    fn from(error: InvalidKey) -> Self {
+        Self::new(ErrorKind::Invalid, error)
+    }
+}
+
+impl From<ValueTooLarge> for Error {
+    fn from(error: ValueTooLarge) -> Self {
+        Self::new(ErrorKind::Invalid, error)
+    }
+}
+
+#[cfg(feature = "node")]
+impl From<aspen_node::StartError> for Error {
+    fn from(error: aspen_node::StartError) -> Self {
+        use aspen_node::{DataDirError, StartError};
+        let kind = match &error {
+            _ if error.may_pass() => ErrorKind::Unavailable,
+            StartError::DataDir(DataDirError::InUse { .. }) => ErrorKind::Unavailable,
+            StartError::DataDir(DataDirError::Damaged { .. })
+            | StartError::Log(_)
+            | StartError::State { .. } => ErrorKind::Corrupt,
+            _ => ErrorKind::Invalid,
+        };
+        Self::new(kind, error)
+    }
+}

@@ -1,0 +1,112 @@
+//! The handle of a database.
+
+use std::fmt;
+use std::sync::Arc;
+
+use aspen_client::Client;
+use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
+use aspen_layers::coordination::Coordinator;
+use aspen_txn::Database;
+
+use crate::{Error, Result};
+
+/// A handle to a database: embedded, remote or in memory.
+///
+/// Clones share one connection, and their concurrent requests are batched. An embedded node shuts
+/// down in the background when the last handle, table, stream or guard is dropped.
+#[derive(Clone)]
+pub struct Aspen {
+    pub(crate) shared: Arc<Shared>,
+}
+
+pub(crate) struct Shared {
+    pub(crate) client: Client,
+    pub(crate) database: Database,
+    pub(crate) coordinator: Coordinator,
+    #[cfg(feature = "node")]
+    pub(crate) node: Option<crate::embedded::EmbeddedNode>,
+}
+
+impl Shared {
+    pub(crate) fn new(client: Client) -> Self {
+        let store = Arc::new(client.clone());
+        Self {
+            client,
+            database: Database::new(store.clone()),
+            coordinator: Coordinator::new(store),
+            #[cfg(feature = "node")]
+            node: None,
+        }
+    }
+}
+
+impl Aspen {
+    /// Connects to a cluster. A ticket holds the addresses of its nodes and the right to use them;
+    /// `aspen ticket` and [`Aspen::ticket`] issue one.
+    ///
+    /// # Errors
+    /// If the ticket is invalid, or no node answers within 10 seconds.
+    pub async fn connect(ticket: impl AsRef<str>) -> Result<Self> {
+        let client = Client::connect(ticket.as_ref()).await?;
+        if let Err(error) = client.learn_shards().await {
+            client.close().await;
+            return Err(error.into());
+        }
+        Ok(Self::from(client))
+    }
+
+    /// Issues a ticket with which other processes can connect, or join as nodes.
+    ///
+    /// # Errors
+    /// If this handle has fewer rights, or its embedded node does not listen.
+    pub async fn ticket(&self, rights: Rights) -> Result<String> {
+        #[cfg(feature = "node")]
+        if self.shared.node.as_ref().is_some_and(|node| node.is_offline) {
+            let message = "this database has no network; open it with `Builder::listen`";
+            return Err(Error::invalid(message));
+        }
+        let request = ControlRequest::Ticket { rights: Some(rights), ttl_ms: None };
+        match self.shared.client.control(request).await? {
+            ControlResponse::Ticket(ticket) => Ok(ticket),
+            other => Err(Error::new(ErrorKind::Bug, format!("unexpected response {other:?}"))),
+        }
+    }
+
+    /// Closes the connection, and shuts an embedded node down gracefully. Clones of the handle
+    /// fail from then on.
+    ///
+    /// This is optional: acknowledged writes are durable without it. It makes the next start
+    /// faster, and frees dropped locks without waiting for their TTL.
+    pub async fn close(self) {
+        #[cfg(feature = "node")]
+        if let Some(node) = &self.shared.node {
+            return node.stop().await;
+        }
+        crate::coordination::wait_for_releases(&self.shared.coordinator).await;
+        self.shared.client.close().await;
+    }
+
+    /// Returns the underlying client, for leases, revisions, stale reads and cluster operations.
+    /// Keep a handle alive while you use it.
+    pub fn client(&self) -> &Client {
+        &self.shared.client
+    }
+
+    /// Returns the underlying transaction API, which the layers in [`crate::raw::layers`] take.
+    pub fn database(&self) -> &Database {
+        &self.shared.database
+    }
+}
+
+/// Wraps a client that has options of its own.
+impl From<Client> for Aspen {
+    fn from(client: Client) -> Self {
+        Self { shared: Arc::new(Shared::new(client)) }
+    }
+}
+
+impl fmt::Debug for Aspen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Aspen").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,219 @@
+//! Typed tables.
+
+mod codec;
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::scan::Source;
+use crate::{AsKey, Aspen, CompositeKey, KeyBounds, Result, Scan, TableKey, Transaction, Watch};
+use codec::TableCodec;
+
+impl Aspen {
+    /// Returns the table with this name. Tables need not be created.
+    pub fn table<K: TableKey, V>(&self, name: &str) -> Table<K, V> {
+        Table { db: self.clone(), codec: Arc::new(TableCodec::new(name)) }
+    }
+}
+
+impl Transaction {
+    /// Returns a view of a table whose reads and writes are part of this transaction.
+    pub fn table<K, V>(&self, table: &Table<K, V>) -> TransactionTable<K, V> {
+        TransactionTable { tx: self.clone(), codec: table.codec.clone() }
+    }
+}
+
+/// An ordered map from keys of type `K` to values of type `V`. Cheap to clone.
+///
+/// Keys are [strings, bytes, numbers or tuples](TableKey). Values are any serde type and are stored
+/// as JSON, so fields can be added with `#[serde(default)]`. JSON has no NaN or infinity: a put
+/// refuses them, except inside an `Option`, where they read back as `None`.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> aspen_db::Result<()> {
+/// # let db = aspen_db::Aspen::memory().await?;
+/// let scores = db.table::<(String, u32), u64>("scores");
+/// scores.put(("chess", 2), &1_400).await?;
+/// scores.put(("chess", 10), &1_550).await?;
+/// scores.put(("go", 1), &900).await?;
+///
+/// assert_eq!(scores.get(("go", 1)).await?, Some(900));
+/// let latest = scores.prefix("chess").reverse().limit(1).all().await?;
+/// assert_eq!(latest, [(("chess".to_owned(), 10), 1_550)]);
+/// # Ok(())
+/// # }
+/// ```
+pub struct Table<K, V> {
+    db: Aspen,
+    codec: Arc<TableCodec<K, V>>,
+}
+
+impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
+    /// Returns the value of a key, or `None` if it does not exist.
+    pub async fn get(&self, key: impl AsKey<K>) -> Result<Option<V>> {
+        let key = self.codec.encode_key(key)?;
+        let json = self.db.get(&key).await?;
+        json.map(|json| self.codec.decode_value(&key, &json)).transpose()
+    }
+
+    /// Sets the value of a key, and removes its TTL if it has one.
+    pub async fn put<W: Serialize + ?Sized>(&self, key: impl AsKey<K>, value: &W) -> Result<()>
+    where
+        V: Borrow<W>,
+    {
+        self.db.put(self.codec.encode_key(key)?, self.codec.encode_value(value)?).await
+    }
+
+    /// Sets a key that is deleted after `ttl`; see [`Aspen::put_with_ttl`].
+    pub async fn put_with_ttl<W: Serialize + ?Sized>(
+        &self,
+        key: impl AsKey<K>,
+        value: &W,
+        ttl: Duration,
+    ) -> Result<()>
+    where
+        V: Borrow<W>,
+    {
+        let (key, value) = (self.codec.encode_key(key)?, self.codec.encode_value(value)?);
+        self.db.put_with_ttl(key, value, ttl).await
+    }
+
+    /// Sets a key only if it does not exist. Returns whether it was set.
+    pub async fn put_if_absent<W: Serialize + ?Sized>(
+        &self,
+        key: impl AsKey<K>,
+        value: &W,
+    ) -> Result<bool>
+    where
+        V: Borrow<W>,
+    {
+        self.db.put_if_absent(self.codec.encode_key(key)?, self.codec.encode_value(value)?).await
+    }
+
+    /// Deletes a key. Returns whether it existed.
+    pub async fn delete(&self, key: impl AsKey<K>) -> Result<bool> {
+        self.db.delete(self.codec.encode_key(key)?).await
+    }
+
+    /// Reads all entries.
+    #[doc(alias = "iter")]
+    pub fn scan(&self) -> Scan<K, V> {
+        Scan::new(self.source(), Ok(self.codec.all()), self.codec.clone())
+    }
+
+    /// Reads the entries in a range of keys, such as `10..20`.
+    pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
+        Scan::new(self.source(), self.codec.range(range), self.codec.clone())
+    }
+
+    /// Reads the entries whose tuple key has this first element.
+    pub fn prefix(&self, first: impl AsKey<K::First>) -> Scan<K, V>
+    where
+        K: CompositeKey,
+    {
+        Scan::new(self.source(), self.codec.starting_with(first), self.codec.clone())
+    }
+
+    /// Watches the table. It delivers every change after this call returns.
+    pub async fn watch(&self) -> Result<Watch<K, V>> {
+        Watch::start(&self.db, self.codec.all(), self.codec.clone()).await
+    }
+
+    /// Returns the current entries, and every change after that state; see
+    /// [`Aspen::snapshot_and_watch`].
+    pub async fn snapshot_and_watch(&self) -> Result<(Scan<K, V>, Watch<K, V>)> {
+        Watch::after_snapshot(&self.db, self.codec.all(), self.codec.clone()).await
+    }
+
+    fn source(&self) -> Source {
+        Source::Latest(self.db.clone())
+    }
+}
+
+impl<K, V> Clone for Table<K, V> {
+    fn clone(&self) -> Self {
+        Self { db: self.db.clone(), codec: self.codec.clone() }
+    }
+}
+
+impl<K, V> fmt::Debug for Table<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Table").field(&self.codec.name).finish()
+    }
+}
+
+/// A [`Table`] within a transaction; see [`Transaction::table`].
+pub struct TransactionTable<K, V> {
+    tx: Transaction,
+    codec: Arc<TableCodec<K, V>>,
+}
+
+impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
+    /// Returns the value of a key, or `None` if it does not exist.
+    pub async fn get(&self, key: impl AsKey<K>) -> Result<Option<V>> {
+        let key = self.codec.encode_key(key)?;
+        let json = self.tx.get(&key).await?;
+        json.map(|json| self.codec.decode_value(&key, &json)).transpose()
+    }
+
+    /// Sets the value of a key, and removes its TTL if it has one.
+    pub fn put<W: Serialize + ?Sized>(&self, key: impl AsKey<K>, value: &W) -> Result<()>
+    where
+        V: Borrow<W>,
+    {
+        self.tx.put(self.codec.encode_key(key)?, self.codec.encode_value(value)?)
+    }
+
+    /// Sets a key that is deleted after `ttl`; see [`Aspen::put_with_ttl`].
+    pub fn put_with_ttl<W: Serialize + ?Sized>(
+        &self,
+        key: impl AsKey<K>,
+        value: &W,
+        ttl: Duration,
+    ) -> Result<()>
+    where
+        V: Borrow<W>,
+    {
+        self.tx.put_with_ttl(self.codec.encode_key(key)?, self.codec.encode_value(value)?, ttl)
+    }
+
+    /// Deletes a key if it exists.
+    pub fn delete(&self, key: impl AsKey<K>) -> Result<()> {
+        self.tx.delete(self.codec.encode_key(key)?)
+    }
+
+    /// Deletes all entries. One transaction can delete at most 100,000 keys of a shard.
+    pub fn clear(&self) -> Result<()> {
+        Ok(self.tx.raw().delete_range(self.codec.all())?)
+    }
+
+    /// Reads all entries.
+    pub fn scan(&self) -> Scan<K, V> {
+        Scan::new(self.tx.source(), Ok(self.codec.all()), self.codec.clone())
+    }
+
+    /// Reads the entries in a range of keys.
+    pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
+        Scan::new(self.tx.source(), self.codec.range(range), self.codec.clone())
+    }
+
+    /// Reads the entries whose tuple key has this first element.
+    pub fn prefix(&self, first: impl AsKey<K::First>) -> Scan<K, V>
+    where
+        K: CompositeKey,
+    {
+        Scan::new(self.tx.source(), self.codec.starting_with(first), self.codec.clone())
+    }
+}
+
+impl<K, V> fmt::Debug for TransactionTable<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TransactionTable").field(&self.codec.name).finish()
+    }
+}

@@ -1,0 +1,65 @@
+//! The life of an embedded database.
+
+use aspen_db::{Aspen, ErrorKind, Result, Rights};
+
+fn new_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+#[tokio::test]
+async fn a_dropped_handle_loses_nothing_and_frees_its_directory() -> Result<()> {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("not/there");
+    for round in 0..3 {
+        let rounds = Aspen::open(&dir).await?.table::<u8, u8>("rounds");
+        assert_eq!(rounds.scan().all().await?.len(), usize::from(round));
+        rounds.put(round, &round).await?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_runtime_that_ends_loses_nothing() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    new_runtime().block_on(async { Aspen::open(dir.path()).await?.put("key", "kept").await })?;
+    let found =
+        new_runtime().block_on(async { Aspen::open(dir.path()).await?.get("key").await })?;
+    assert_eq!(found.unwrap(), "kept");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_directory_has_one_user_and_a_closed_handle_fails() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Aspen::open(dir.path()).await?;
+    assert!(Aspen::open(dir.path()).await.unwrap_err().to_string().contains("in use"));
+    assert!(db.ticket(Rights::Read).await.unwrap_err().to_string().contains("listen"));
+    db.put("key", "value").await?;
+    db.clone().close().await;
+    assert!(db.get("key").await.is_err() && db.put("key", "late").await.is_err());
+    assert_eq!(Aspen::open(dir.path()).await?.get("key").await?.unwrap(), "value");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_becomes_the_first_node_of_a_cluster() -> Result<()> {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = |id: u64| parent.path().join(id.to_string());
+    let node =
+        |id| Aspen::builder(dir(id)).listen("127.0.0.1:0".parse().unwrap(), "a test's secret");
+    Aspen::open(dir(1)).await?.put("key", "from before").await?;
+
+    let first = node(1).open().await?;
+    let ticket = first.ticket(Rights::Read).await?;
+    assert!(Aspen::builder(dir(2)).join(2, &ticket).open().await.is_err());
+    let second = node(2).join(2, &ticket).open().await?;
+    assert_eq!(second.get("key").await?.unwrap(), "from before");
+    let reader = Aspen::connect(&ticket).await?;
+    assert_eq!(reader.put("key", "denied").await.unwrap_err().kind(), ErrorKind::Denied);
+
+    second.close().await;
+    let refused = Aspen::open(dir(2)).await.unwrap_err();
+    assert!(refused.to_string().contains("several nodes"), "{refused}");
+    node(2).open().await?.put("key", "after a restart").await?;
+    Ok(())
+}

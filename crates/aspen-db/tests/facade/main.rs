@@ -1,0 +1,75 @@
+//! Tests of the public API. One suite runs on every kind of database.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test stops where it fails")]
+
+mod blocking;
+mod cluster;
+mod embedded;
+mod keys;
+mod layers;
+mod tables;
+
+use std::time::Duration;
+
+use aspen_db::raw::core::runtime;
+use aspen_db::testing::TestCluster;
+use aspen_db::{Aspen, Result};
+
+/// Reached only when something is broken.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Runs each case in a task of its own, which also shows that its futures are `Send`.
+async fn suite(db: Aspen) {
+    macro_rules! run {
+        ($($case:path),*) => {$(
+            let done = runtime::timeout(TIMEOUT, runtime::spawn($case(db.clone()))).await;
+            let done: Result<()> = done.expect(stringify!($case)).unwrap();
+            done.expect(stringify!($case));
+        )*};
+    }
+    run!(keys::writes, keys::limits, keys::ranges, keys::transactions, keys::watches, keys::sql);
+    run!(tables::order, tables::isolation, tables::type_errors, tables::counters, tables::cache);
+    run!(layers::locks, layers::elections, layers::queues, layers::documents, layers::new_indexes);
+    run!(layers::time_series, keys::backup);
+    db.close().await;
+}
+
+async fn embedded(shards: u16) {
+    let dir = tempfile::tempdir().unwrap();
+    suite(Aspen::builder(dir.path()).shards(shards).open().await.unwrap()).await;
+}
+
+async fn remote(nodes: u64, shards: u16) {
+    let cluster = TestCluster::start_with_shards(nodes, shards).await.unwrap();
+    suite(cluster.connect().await.unwrap()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn suite_in_memory_with_one_shard() {
+    suite(Aspen::memory().await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suite_in_memory_with_four_shards() {
+    suite(Aspen::memory_with_shards(4).await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suite_embedded_with_one_shard() {
+    embedded(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suite_embedded_with_four_shards() {
+    embedded(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suite_remote_with_one_shard() {
+    remote(1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suite_remote_with_four_shards() {
+    remote(3, 4).await;
+}
