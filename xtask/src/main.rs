@@ -26,7 +26,7 @@ mod workspace;
 use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 
-/// The tasks of the Aspen workspace.
+/// Development tasks for the Aspen workspace.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct TaskArguments {
@@ -36,22 +36,23 @@ struct TaskArguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run the checks and tests; stop at the first that fails.
+    /// Run the checks and tests, stopping at the first failure.
     Test(test::TestArguments),
     /// Check that the public API is compatible with the last release.
     Api(api::ApiArguments),
-    /// Run the checks that need no test run: format, clippy, tidy, documentation. Writes nothing.
+    /// Run the static checks: formatting, clippy, tidy and documentation. Does not modify files.
     Verify,
-    /// Format the code and apply the fixes that clippy is sure about.
+    /// Format the code and apply clippy's automatic fixes.
     Fix,
-    /// Check what no compiler sees: crate edges, dead files, sizes, limits, paths in docs.
+    /// Run the project's own lints: crate dependencies, dead files, sizes, limits and paths in
+    /// docs.
     Tidy,
-    /// Launch, inspect and break a cluster of local processes.
+    /// Launch a local cluster, inspect it, and kill or restart its nodes.
     #[command(subcommand)]
     Cluster(cluster::Action),
-    /// Run simulated clusters under faults; the same seed gives the same run.
+    /// Run simulated clusters with fault injection. The same seed reproduces the same run.
     Sim(sim::SimArguments),
-    /// Measure Aspen, and etcd beside it, on this machine.
+    /// Benchmark Aspen, and etcd for comparison, on this machine.
     Bench(bench::BenchArguments),
     /// Build the Debian package.
     Deb(deb::DebArguments),

@@ -36,15 +36,15 @@ use self::watch::WatchArgs;
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  done
-  1  failed, or the cluster is unavailable (also when the reader of the output went away)
-  2  wrong usage or invalid input
-  3  the answer is no: key not found, compare failed, conflict
-  4  denied: the ticket lacks the right
+  0  success
+  1  failure, the cluster is unavailable, or the output pipe was closed
+  2  invalid usage or input
+  3  negative result: key not found, comparison failed, or conflict
+  4  denied: the ticket lacks the required rights
   5  unknown outcome: the write may have been applied
 
-Diagnostics: set ASPEN_LOG to error, warn, info, debug or trace. With TRACEPARENT, requests continue
-that trace.";
+Diagnostics: set ASPEN_LOG to error, warn, info, debug or trace. If TRACEPARENT is set, requests
+join that trace.";
 
 /// Aspen: an ordered, transactional, replicated key-value store.
 #[derive(Debug, Parser)]
@@ -60,29 +60,30 @@ pub(crate) struct Cli {
 /// The options of every command.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GlobalArgs {
-    /// The cluster's ticket (`aspen…`). It holds a secret: treat it as a password.
+    /// The cluster's ticket (`aspen…`). It contains a secret, so treat it like a password.
     #[arg(long, global = true, env = "ASPEN_TICKET", hide_env_values = true)]
     pub(crate) ticket: Option<String>,
-    /// A file that holds the ticket; wins over --ticket and ASPEN_TICKET.
+    /// Read the ticket from this file. Overrides --ticket and ASPEN_TICKET.
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) ticket_file: Option<PathBuf>,
-    /// Find the cluster by its cookie instead of a ticket, with all rights. It takes a second or
-    /// two: `aspen --discover lan ticket` prints a ticket for later commands.
+    /// Discover the cluster using its cookie instead of a ticket, with full rights. Discovery takes
+    /// a second or two; `aspen --discover lan ticket` prints a ticket to use in later commands.
     #[arg(long, global = true, value_name = "WHERE")]
     pub(crate) discover: Option<Discover>,
-    /// The file with the cluster's cookie, for --discover; else ASPEN_COOKIE_FILE or ASPEN_COOKIE.
+    /// Read the cluster's cookie for --discover from this file (default: ASPEN_COOKIE_FILE or
+    /// ASPEN_COOKIE).
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) cookie_file: Option<PathBuf>,
-    /// The relay server through which to reach the cluster (`https://…`), when the ticket names
-    /// none or another one is nearer.
+    /// Connect through this relay server (`https://…`). Use it if the ticket has no relay or
+    /// another one is closer.
     #[arg(long, global = true, value_name = "URL", env = "ASPEN_RELAY_URL")]
     pub(crate) relay_url: Option<String>,
     /// Print JSON instead of tables.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// How long a request may take with all its retries: seconds, or with a unit (500ms, 10s, 2m).
-    /// 10 s by default; 60 s for import, export and changes of the cluster; 5 s for a SQL query to
-    /// run once a node has it.
+    /// Timeout for each request, including retries, in seconds or with a unit (500ms, 10s, 2m). The
+    /// default is 10s, or 60s for import, export and cluster changes. A SQL query may run for 5s by
+    /// default once it reaches a node.
     #[arg(long, global = true, value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -93,10 +94,10 @@ pub(crate) enum Command {
     /// Read and write keys.
     #[command(subcommand)]
     Kv(KvCommand),
-    /// Run a transaction from a script or JSON; exit code 3 when a compare fails.
+    /// Run a transaction from a script or JSON. Exits with 3 if a comparison fails.
     #[command(after_help = crate::txn::HELP)]
     Txn {
-        /// The file; `-` for standard input.
+        /// The transaction file, or `-` for standard input.
         file: PathBuf,
     },
     /// Run a read-only SQL query over all keys.
@@ -105,75 +106,78 @@ pub(crate) enum Command {
     /// Store and query time series.
     #[command(subcommand)]
     Ts(TsCommand),
-    /// Print what changes, as it changes.
+    /// Watch keys and print changes as they happen.
     Watch(WatchArgs),
-    /// Forget history below a position; reads and watches there answer that it is compacted.
+    /// Discard history before a position. Reads and watches of earlier revisions then fail as
+    /// compacted.
     Compact {
-        /// The oldest revision that stays readable, or over several shards one of each, such as
-        /// 0:17,1:42, as `aspen watch --progress` prints it.
+        /// The oldest revision to keep readable. With multiple shards, give one revision per shard
+        /// (0:17,1:42), as printed by `aspen watch --progress`.
         #[arg(value_name = "POSITION")]
         position: Position,
         #[command(flatten)]
         of: OneShard,
     },
-    /// Grant leases, keep them alive and end them.
+    /// Grant, renew and revoke leases.
     Lease(LeaseArgs),
-    /// Store JSON documents in collections, and query them.
+    /// Store and query collections of JSON documents.
     #[command(subcommand, after_help = self::document::TEXTS)]
     Doc(DocCommand),
-    /// Make, build and check the indexes of a collection of documents.
+    /// Create, build and check indexes on a document collection.
     #[command(subcommand)]
     Index(IndexCommand),
-    /// Show how a query over a collection of documents would be answered.
+    /// Show the query plan for a document query.
     #[command(after_help = self::document::TEXTS)]
     Explain(ExplainArgs),
     /// Run a command while holding a lock.
     ///
-    /// The command finds ASPEN_LOCK_TOKEN in its environment: a number that is higher for each
-    /// holder, by which what it writes to can refuse an earlier one. It is killed when the lock is
-    /// lost; its exit code becomes that of `aspen lock`, 128 + n after signal n.
+    /// ASPEN_LOCK_TOKEN is set in the command's environment. It is a fencing token: it increases
+    /// with each holder, so other systems can reject stale writes. If the lock is lost, the command
+    /// is killed. `aspen lock` exits with the command's exit code, or with 128 + n if signal n
+    /// terminated it.
     Lock(LockArgs),
-    /// Stand for election and lead until an interrupt, or watch who leads.
+    /// Campaign in an election and lead until interrupted, or observe the leader.
     Elect(ElectArgs),
-    /// Watch nodes, groups, shards and keys in the terminal.
+    /// Monitor nodes, groups, shards and keys in the terminal.
     Top(TopArgs),
-    /// Look for problems of a cluster or a data directory, and say what to do.
+    /// Diagnose a cluster or a data directory and suggest fixes.
     #[command(after_help = self::operator::DOCTOR_EXIT_CODES)]
     Doctor(DoctorArgs),
-    /// Show and change the cluster.
+    /// Inspect and manage the cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Show nodes.
+    /// List and inspect nodes.
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Show and move shards, and change their number.
+    /// Inspect and move shards, or change the shard count.
     #[command(subcommand)]
     Shard(ShardCommand),
-    /// Print a fresh ticket that names every known node, with the same rights or fewer.
+    /// Print a new ticket that lists all known nodes, with the same or fewer rights.
     Ticket(TicketArgs),
-    /// Write the records of a file, in bulk.
+    /// Bulk-load records from a file.
     Import(ImportArgs),
-    /// Write keys and values to a file, all at one revision.
+    /// Export keys and values to a file, at a single revision.
     Export(ExportArgs),
-    /// Write everything that the store holds to a file, as it is at one moment.
+    /// Write a consistent backup of the whole store to a file.
     ///
-    /// All shards together, with versions, revisions and leases, while others go on writing.
+    /// The backup covers all shards and includes versions, revisions and leases. Clients can keep
+    /// writing while it runs.
     #[command(after_help = self::backup::EXAMPLES)]
     Backup(BackupArgs),
-    /// Fill an empty cluster from a backup.
+    /// Restore a backup into an empty cluster.
     ///
-    /// The cluster may have another number of shards. Its revisions go on above those of the
-    /// backup. Until the restore has ended, the cluster refuses other writes. All of its nodes must
-    /// run this version.
+    /// The cluster may have a different shard count. Its revisions continue above those in the
+    /// backup. It rejects other writes until the restore finishes. All of its nodes must run this
+    /// version.
     Restore(RestoreArgs),
-    /// Measure the cluster with closed-loop clients.
+    /// Benchmark the cluster with closed-loop clients.
     Bench(BenchArgs),
-    /// Write the manual pages into a directory.
+    /// Write the man pages to a directory.
     Manual {
-        /// The directory.
+        /// The output directory.
         dir: PathBuf,
     },
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
     Completions {
         /// The shell.
         shell: clap_complete::Shell,

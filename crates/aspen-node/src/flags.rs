@@ -87,13 +87,14 @@ pub(crate) fn program() -> Program {
     let dir = Arg::new("dir").long("dir").required(true).value_parser(path.clone());
     let dir = dir.help("The node's data directory");
     let check = Program::new("check")
-        .about("Check the files of a node that does not run; exit code 1 when something is wrong")
+        .about("Check a stopped node's files. Exits with 1 if there is a problem")
         .arg(dir.clone());
     let recover = Program::new("recover")
-        .about("Found a new cluster with a stopped node after a majority was lost for good")
+        .about("Bootstrap a new cluster from a stopped node after permanent quorum loss")
         .long_about(
-            "Found a new cluster with a stopped node and all that it holds, after a majority was \
-             lost for good. Says first what may be missing, and asks.",
+            "Bootstrap a new cluster from a stopped node and all of its data, after a majority of \
+             nodes is permanently lost. Reports which data may be missing and asks for \
+             confirmation first.",
         )
         .after_help("Exit codes: 0 recovered, 1 refused or failed, 3 not confirmed.")
         .arg(dir)
@@ -102,14 +103,14 @@ pub(crate) fn program() -> Program {
             Arg::new("yes")
                 .long("yes")
                 .action(ArgAction::SetTrue)
-                .help("Recover without a question"),
+                .help("Recover without asking for confirmation"),
         );
     Program::new("aspen-node")
-        .about("One node of an Aspen cluster")
+        .about("Run a node of an Aspen cluster")
         .after_help(
-            "Every setting can also be given in the configuration file (by its name with \
-             underscores) and in the environment (ASPEN_ and its name in capitals). Flags override \
-             the environment, which overrides the file.",
+            "Every setting can also be set in the configuration file (its name with underscores) \
+             or in the environment (ASPEN_ followed by its name in uppercase). Flags override the \
+             environment, which overrides the file.",
         )
         .version(aspen_client::version::long_version())
         .subcommand_negates_reqs(true)
@@ -123,7 +124,7 @@ pub(crate) fn program() -> Program {
                 .env("ASPEN_CONFIG")
                 .value_name("FILE")
                 .value_parser(path)
-                .help("A TOML file with settings"),
+                .help("Read settings from this TOML file"),
         )
         .arg(
             Arg::new("print-config")
@@ -138,8 +139,8 @@ fn generators() -> [Program; 2] {
     let shell = Arg::new("shell").required(true).value_parser(clap::value_parser!(Shell));
     let dir = Arg::new("dir").required(true).value_parser(clap::value_parser!(PathBuf));
     [
-        Program::new("completions").about("Print a completion script for a shell").arg(shell),
-        Program::new("manual").about("Write the manual pages into a directory").arg(dir),
+        Program::new("completions").about("Print a shell completion script").arg(shell),
+        Program::new("manual").about("Write the man pages to a directory").arg(dir),
     ]
 }
 

@@ -14,22 +14,22 @@ const WATCH_EVERY: Duration = Duration::from_secs(3);
 /// Arguments of `cargo xtask cluster launch`.
 #[derive(clap::Args)]
 pub(crate) struct LaunchArguments {
-    /// How many nodes; 3 for a new cluster, the same as before for a kept one.
+    /// Number of nodes (default: 3 for a new cluster, unchanged for an existing one).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
-    /// How many shards; 1 for a new cluster, the same as before for a kept one.
+    /// Number of shards (default: 1 for a new cluster, unchanged for an existing one).
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards: Option<u16>,
-    /// The cluster's directory; data in it is used again.
+    /// The cluster directory. Existing data in it is reused.
     #[arg(long, default_value = "cluster")]
     dir: PathBuf,
-    /// Leave the directory when the cluster stops.
+    /// Keep the directory when the cluster stops.
     #[arg(long)]
     keep: bool,
-    /// Build without optimization: the quickest build of the slowest programs.
+    /// Build without optimization. This is the fastest build, but produces the slowest binaries.
     #[arg(long, conflicts_with = "release")]
     debug: bool,
-    /// Build the fast programs, which takes twice as long as the default.
+    /// Build fully optimized binaries. This takes twice as long as the default build.
     #[arg(long)]
     release: bool,
 }

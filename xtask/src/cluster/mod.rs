@@ -31,22 +31,22 @@ use std::path::PathBuf;
 /// The subcommands of `cargo xtask cluster`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Action {
-    /// Build the node, start a cluster, wait until it serves, and stop it on Ctrl-C.
+    /// Build the node, start a cluster and wait until it is ready. Ctrl-C stops it.
     Launch(launch::LaunchArguments),
-    /// Stop every node of a cluster, and the `launch` that watches it.
+    /// Stop all nodes of a cluster, and the `launch` process that supervises them.
     Stop(ClusterArguments),
-    /// Print which nodes run and what the cluster says about itself.
+    /// Show which nodes are running, and the cluster's status.
     Status(ClusterArguments),
-    /// Kill a node at once (SIGKILL), as a power failure would.
+    /// Kill a node immediately (SIGKILL), like a power failure.
     KillNode(NodeArguments),
-    /// Start a node that is not running, with the command line it had before.
+    /// Restart a stopped node with its previous command line.
     RestartNode(NodeArguments),
 }
 
 /// The argument that names a cluster.
 #[derive(clap::Args)]
 pub(crate) struct ClusterArguments {
-    /// The cluster's directory.
+    /// The cluster directory.
     #[arg(long, default_value = "cluster")]
     dir: PathBuf,
 }
@@ -54,7 +54,7 @@ pub(crate) struct ClusterArguments {
 /// The arguments that name a node of a cluster.
 #[derive(clap::Args)]
 pub(crate) struct NodeArguments {
-    /// The node's number, from 1.
+    /// The node number, starting at 1.
     node: u64,
     #[command(flatten)]
     cluster: ClusterArguments,

@@ -10,46 +10,46 @@ pub(crate) use workload::Workload;
 /// `bench`
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArgs {
-    /// What the clients do.
+    /// The workload to run.
     #[arg(long, value_enum)]
     pub(crate) workload: Workload,
-    /// How many clients, each with one request in flight.
+    /// Number of clients, each with one request in flight.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) clients: u32,
-    /// How many operations all clients together begin a second. Without it each begins the next
-    /// when the last is answered, so that a faster cluster is loaded more.
+    /// Operations to start per second, across all clients. By default, each client starts an
+    /// operation as soon as its previous one completes, so a faster cluster receives more load.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) rate: Option<u32>,
-    /// How long to measure, after one second of warming up.
+    /// Measurement time in seconds, after a one-second warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) seconds: u64,
-    /// How many keys; loaded before when they are missing.
+    /// Number of keys. They are loaded first if they are missing.
     #[arg(long, default_value_t = 100_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub(crate) keys: u64,
-    /// How many neighbouring keys share a partition, and so a shard. A scan stays within one that
-    /// holds 100; give as many as there are keys, and all are in one shard.
+    /// Number of adjacent keys per partition; keys in a partition share a shard. With 100, a scan
+    /// stays within one partition. Set it to --keys to put all keys in one shard.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) partition_keys: u64,
-    /// How many records `index-vs-scan` loads, beside the keys of the other workloads.
+    /// Number of records that `index-vs-scan` loads, separately from the other workloads' keys.
     #[arg(long, default_value_t = 1_000_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub(crate) records: u64,
-    /// How long each value is.
+    /// Size of each value in bytes.
     #[arg(long, default_value_t = 256)]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=VALUE_BYTES_MAX as i64))]
     pub(crate) value_bytes: u32,
-    /// How many connections the clients share. More spreads work over threads; fewer fill larger
-    /// batches.
+    /// Number of connections shared by the clients. More connections spread the work across
+    /// threads; fewer produce larger batches.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(crate) connections: u32,
-    /// How many watches of all the keys are open meanwhile; each receives every change.
+    /// Number of watches on all keys to keep open during the run. Each receives every change.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     pub(crate) watches: u32,
-    /// How many watches of keys that nobody changes are open meanwhile.
+    /// Number of watches on unchanging keys to keep open during the run.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=100_000))]
     pub(crate) idle_watches: u32,
-    /// The number of nodes to report; asked of the cluster unless given.
+    /// The node count to report (default: queried from the cluster).
     #[arg(long)]
     pub(crate) nodes: Option<u32>,
 }

@@ -8,72 +8,72 @@ use clap::{Args, Subcommand};
 
 use super::parse_duration;
 
-/// Show and change the cluster.
+/// Inspect and manage the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
     /// Show nodes and groups.
     Status,
-    /// Make nodes the first voters of a group that has none.
+    /// Set the initial voters of a group that has none.
     Init {
-        /// The ids of the first voters, which must have joined.
+        /// The ids of the initial voters. They must already have joined the cluster.
         #[arg(long, value_delimiter = ',', required = true, value_parser = parse_node)]
         nodes: Vec<NodeId>,
-        /// The group: `meta`, `shard-0`.
+        /// The group, such as `meta` or `shard-0`.
         #[arg(long, default_value = "shard-0", value_parser = parse_group)]
         group: GroupId,
     },
-    /// Make a node that has joined a voter, once it has caught up; or keep it from voting.
+    /// Promote a joined node to voter once it has caught up, or make it a learner.
     AddNode {
-        /// Its id.
+        /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
-        /// Make it a learner, which has all data and no vote, also when it votes at present. From
-        /// then on new nodes do not become voters automatically.
+        /// Make the node a learner, even if it is currently a voter. A learner replicates all data
+        /// but does not vote. After this, new nodes are no longer promoted to voters automatically.
         #[arg(long)]
         learner: bool,
     },
     /// Remove a node from every group and from the registry.
     RemoveNode {
-        /// Its id.
+        /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
     },
-    /// Move all shards off a node, which stays in the cluster and gets none until `--undo`.
+    /// Move all shards off a node. It stays in the cluster but receives no shards until `--undo`.
     DrainNode {
-        /// Its id.
+        /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
-        /// Let it hold shards again.
+        /// Allow the node to hold shards again.
         #[arg(long)]
         undo: bool,
     },
-    /// Tell running nodes where a member is that has moved. It needs no majority.
+    /// Give running nodes the new address of a member that has moved. Works without a quorum.
     Connect {
-        /// The member, as it logs itself when it is up.
+        /// The member, in the form that it logs at startup.
         #[arg(long, value_name = "ID@KEY@ADDRESS", required = true, value_delimiter = ',')]
         peer: Vec<NodeRecord>,
     },
-    /// Transfer the leadership of a group to another voter.
+    /// Transfer leadership of a group to another voter.
     Transfer {
-        /// The new leader's id.
+        /// The node id of the new leader.
         #[arg(long, value_parser = parse_node)]
         to: NodeId,
-        /// The group: `meta`, `shard-0`.
+        /// The group, such as `meta` or `shard-0`.
         #[arg(long, default_value = "shard-0", value_parser = parse_group)]
         group: GroupId,
     },
     /// Build a snapshot of a group on its leader.
     Snapshot {
-        /// The group: `meta`, `shard-0`.
+        /// The group, such as `meta` or `shard-0`.
         #[arg(long, default_value = "shard-0", value_parser = parse_group)]
         group: GroupId,
     },
     /// Show the replication factor, or change it and wait until every shard has that many voters.
     Replication {
-        /// The number of replicas of each shard: 1, 3 or 5.
+        /// The number of replicas per shard: 1, 3 or 5.
         #[arg(value_parser = parse_factor)]
         factor: Option<u8>,
-        /// Return once the change has begun.
+        /// Start the change and return without waiting for it.
         #[arg(long, requires = "factor")]
         detach: bool,
     },
@@ -91,14 +91,14 @@ pub(crate) enum UpgradeCommand {
     Finish,
 }
 
-/// Show nodes.
+/// List and inspect nodes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// List the nodes.
     List,
     /// Show one node and its role in every group.
     Show {
-        /// Its id.
+        /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
     },
@@ -107,24 +107,24 @@ pub(crate) enum NodeCommand {
 /// `ticket`
 #[derive(Debug, Args)]
 pub(crate) struct TicketArgs {
-    /// What the new ticket allows: read, write or admin. Never more than the one in use; as much
-    /// unless given.
+    /// The new ticket's rights: read, write or admin. They default to the current ticket's rights
+    /// and cannot exceed them.
     #[arg(long, value_parser = parse_rights)]
     pub(crate) rights: Option<Rights>,
-    /// How long the new ticket lasts, such as 30d. Never longer than the one in use; as long unless
-    /// given.
+    /// The new ticket's lifetime, such as 30d. It defaults to the current ticket's lifetime and
+    /// cannot exceed it.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) expires: Option<Duration>,
     #[command(subcommand)]
     pub(crate) command: Option<TicketCommand>,
 }
 
-/// What to do with tickets other than fetching one.
+/// Subcommands of `aspen ticket`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TicketCommand {
-    /// Show what a ticket says, without a connection. Its secret is not shown.
+    /// Show a ticket's contents, except its secret, without connecting.
     Inspect {
-        /// The ticket's text, or `-` for standard input; the global one unless given.
+        /// The ticket, or `-` for standard input (default: the ticket from the global options).
         text: Option<String>,
     },
 }

@@ -7,14 +7,14 @@ use clap::Args;
 
 use super::parse_duration;
 
-/// How long a lock or a leadership is held and waited for.
+/// Timeouts for holding and acquiring a lock or leadership.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct HoldArgs {
-    /// How long it stays held when this process dies or cannot reach the cluster: seconds, or with
-    /// a unit.
+    /// How long the lock or leadership outlives this process if it dies or cannot reach the
+    /// cluster, in seconds or with a unit.
     #[arg(long, default_value = "10s", value_parser = parse_duration)]
     pub(crate) ttl: Duration,
-    /// Wait at most so long, for ever unless given; exit code 3 when the time is over.
+    /// Maximum time to wait (default: forever). Exits with 3 on timeout.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) wait: Option<Duration>,
 }
@@ -22,15 +22,15 @@ pub(crate) struct HoldArgs {
 /// `lock`
 #[derive(Debug, Args)]
 pub(crate) struct LockArgs {
-    /// The lock's name.
+    /// The lock name.
     pub(crate) name: OsString,
     #[command(flatten)]
     pub(crate) hold: HoldArgs,
-    /// Do not wait; exit code 3 when somebody has the lock or waits for it.
+    /// Do not wait. Exits with 3 if the lock is held or has waiters.
     #[arg(long, conflicts_with = "wait")]
     pub(crate) no_wait: bool,
-    /// What to run while the lock is held. Without one, the token is printed and the lock held
-    /// until an interrupt.
+    /// The command to run while holding the lock. If omitted, prints the fencing token and holds
+    /// the lock until interrupted.
     #[arg(last = true)]
     pub(crate) command: Vec<OsString>,
 }
@@ -38,15 +38,15 @@ pub(crate) struct LockArgs {
 /// `elect`
 #[derive(Debug, Args)]
 pub(crate) struct ElectArgs {
-    /// The election's name.
+    /// The election name.
     pub(crate) name: OsString,
-    /// What the leader proclaims.
+    /// The value to publish as leader.
     #[arg(required_unless_present = "observe", allow_negative_numbers = true)]
     pub(crate) value: Option<OsString>,
-    /// Print the leader and every later one instead of standing for election.
+    /// Print the current leader and each new one instead of campaigning.
     #[arg(long, conflicts_with = "value")]
     pub(crate) observe: bool,
-    /// End after so many leaders.
+    /// Exit after printing this many leaders.
     #[arg(long, value_name = "COUNT", conflicts_with = "value")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) events: Option<u64>,

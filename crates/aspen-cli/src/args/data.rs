@@ -9,66 +9,68 @@ use super::kv::{KeyArgs, RangeArgs};
 use crate::format::Format;
 
 const FORMATS: &str = "\
-Formats; the first column is the key:
-  csv    a table as spreadsheets save it (RFC 4180): a cell with separators, quotes or line breaks
-         stands in quotes. Import finds out whether commas, semicolons or tabs separate the cells.
-         The value is the second column; if there are more, all but the first, as a record of CSV.
-  tsv    the same with tabs.
-  jsonl  {\"key\": …, \"value\": …} on each line. A string is the value itself; any other JSON is kept
-         as its text. \"key_base64\" and \"value_base64\" hold bytes that are not UTF-8. Without
-         \"value\", the other fields together are the value, as one JSON object. The only format that
-         holds every key and value.
+Formats (the first column is the key):
+  csv    a table as saved by spreadsheets (RFC 4180). Fields that contain separators, quotes or line
+         breaks are quoted. Import detects whether the separator is a comma, semicolon or tab.
+         The value is the second column. With more columns, it is all but the first as a CSV record.
+  tsv    the same, separated by tabs.
+  jsonl  one {\"key\": …, \"value\": …} per line. A string is stored as is; other JSON is stored as
+         its text. \"key_base64\" and \"value_base64\" hold bytes that are not UTF-8. If \"value\"
+         is missing, the other fields form the value, as one JSON object. This is the only format
+         that can represent every key and value.
   csv-raw, tsv-raw
-         the csv and tsv of Aspen 0.1.0, without quotes around values: the value is the rest of the
-         line, byte for byte, and in tsv-raw of the lines after it that begin with a space and have
-         no tab.
-Export writes JSON objects and arrays into jsonl as such, everything else as strings.
-Text is UTF-8 or UTF-16; blank lines are passed over. Of records with the same key the last one wins.";
+         the csv and tsv formats of Aspen 0.1.0, in which values are not quoted. The value is the
+         rest of the line, verbatim. In tsv-raw, it continues on following lines that start with a
+         space and contain no tab.
+In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
+Input is UTF-8 or UTF-16. Blank lines are skipped. For duplicate keys, the last one wins.";
 
 /// `import`
 #[derive(Debug, Args)]
 #[command(after_help = FORMATS)]
 pub(crate) struct ImportArgs {
-    /// The file, which is checked to its end before the first record is written; `-` for standard
-    /// input, which is written as it comes.
+    /// The input file, or `-` for standard input. A file is fully validated before any record is
+    /// written; standard input is written as it arrives.
     pub(crate) file: PathBuf,
-    /// The file's format.
+    /// The file format.
     #[arg(long)]
     pub(crate) format: Format,
-    /// Put this before every key.
+    /// Prepend this prefix to every key.
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
-    /// Show the first records as they would be stored, and how many there are; write nothing.
+    /// Show the record count and the first records as they would be stored, without writing
+    /// anything.
     #[arg(long, conflicts_with = "resume")]
     pub(crate) dry_run: bool,
-    /// What separates the cells: a character, or `tab`. Found by the first rows unless given (csv).
+    /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
-    /// Ignore spaces around cells (tsv, csv).
+    /// Trim spaces around fields (tsv, csv).
     #[arg(long)]
     pub(crate) trim: bool,
-    /// Each line is a document of this collection, which must exist (jsonl). A line of `export
-    /// --collection` or `doc find --json` has the document's id beside it.
+    /// Import each line as a document into this existing collection (jsonl). Lines written by
+    /// `export --collection` or `doc find --json` include the document id.
     #[arg(long, value_name = "COLLECTION", conflicts_with_all = ["prefix", "header", "hex_keys"])]
     pub(crate) collection: Option<String>,
-    /// The field of the documents' ids, a text or an integer; otherwise ids are generated, in the
-    /// order of the lines. A document whose id exists already is replaced.
+    /// The field that holds the document id, a string or an integer. By default, ids are generated
+    /// in line order. An existing document with the same id is replaced.
     #[arg(long, value_name = "FIELD", requires = "collection")]
     pub(crate) id_field: Option<String>,
-    /// The first row names the columns (tsv, csv).
+    /// Treat the first row as a header (tsv, csv).
     #[arg(long)]
     pub(crate) header: bool,
-    /// Keep the progress in this file, and go on from it when it exists. The input must be the
-    /// same from its beginning.
+    /// Save progress to this file, and resume from it if it exists. When resuming, supply the same
+    /// input from the beginning.
     #[arg(long, value_name = "STATEFILE")]
     pub(crate) resume: Option<PathBuf>,
-    /// Records in one transaction. More is faster; fewer hold a node up for less.
+    /// Records per transaction. Larger batches are faster; smaller ones block a node for less time.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) batch: u32,
-    /// Transactions in flight. More hides longer round trips; fewer leave room for others.
+    /// Maximum number of concurrent transactions. Higher values hide network latency; lower values
+    /// leave more capacity for other clients.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(crate) in_flight: u32,
-    /// Report and leave out up to this many bad lines instead of stopping at the first.
+    /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
     #[command(flatten)]
@@ -79,37 +81,37 @@ pub(crate) struct ImportArgs {
 #[derive(Debug, Args)]
 #[command(after_help = FORMATS)]
 pub(crate) struct ExportArgs {
-    /// The file, replaced when it exists; a new one is readable by its owner only. Standard output
-    /// unless given.
+    /// The output file (standard output by default). An existing file is overwritten; a new file is
+    /// readable only by its owner.
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
-    /// The file's format.
+    /// The file format.
     #[arg(long)]
     pub(crate) format: Format,
-    /// Write the documents of this collection with their ids, for `import --collection` (jsonl).
+    /// Export this collection's documents with their ids, for `import --collection` (jsonl).
     #[arg(long, conflicts_with_all = ["prefix", "from", "to", "header", "with_leased", "hex_keys"])]
     pub(crate) collection: Option<String>,
-    /// Write for a spreadsheet, not for an import: cells that begin with =, +, - or @ and are no
-    /// number get an apostrophe, so that none runs as a formula, and a byte order mark tells Excel
-    /// that the file is UTF-8 (tsv, csv).
+    /// Format the output for spreadsheets rather than for import (tsv, csv). Non-numeric cells that
+    /// start with =, +, - or @ are prefixed with an apostrophe so that they do not run as formulas,
+    /// and a byte order mark tells Excel that the file is UTF-8.
     #[arg(long, conflicts_with = "collection")]
     pub(crate) spreadsheet: bool,
-    /// What separates the cells: a character, or `tab`; a comma unless given (csv).
+    /// The field separator for csv: a character, or `tab` (default: a comma).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
     #[command(flatten)]
     pub(crate) range: RangeArgs,
-    /// Leave --prefix out of the keys written.
+    /// Strip --prefix from the exported keys.
     #[arg(long, requires = "prefix")]
     pub(crate) strip_prefix: bool,
-    /// Write a first line that names the columns (tsv, csv).
+    /// Write a header row (tsv, csv).
     #[arg(long)]
     pub(crate) header: bool,
-    /// Write keys that a lease or a TTL holds too. An import makes them permanent: a lock that was
-    /// held would be held for ever.
+    /// Include keys that have a lease or a TTL. Importing them makes them permanent, so a lock that
+    /// was held would never be released.
     #[arg(long)]
     pub(crate) with_leased: bool,
-    /// Export the state at a past revision.
+    /// Export at a past revision.
     #[arg(long, value_name = "REVISION")]
     pub(crate) at: Option<u64>,
     #[command(flatten)]

@@ -6,34 +6,34 @@ use aspen_layers::index::Placement;
 use clap::{Args, Subcommand};
 
 pub(crate) const TEXTS: &str = "\
-Collections have paths: names with slashes between them.
-Documents, patches and schemas are JSON: the text itself, @FILE, or `-` for standard input.
-Fields have paths: author.name, labels[*] (each element), ['odd name'], @id (the document's id).
+A collection is named by a slash-separated path.
+Documents, patches and schemas are JSON, given inline, as @FILE, or as `-` for standard input.
+Field paths: author.name, labels[*] (each element), ['odd name'], @id (the document id).
 Filters:
-  FIELD = VALUE    also !=, <, <=, >, >=; a value is a string, number, true, false or null in JSON
+  FIELD = VALUE    also !=, <, <=, >, >=; a value is a JSON string, number, true, false or null
   FIELD in [VALUE, …]     FIELD starts with \"text\"     FIELD is null     FIELD is not null
   and, or, not, ( ): state = \"open\" and (priority >= 3 or labels[*] = \"urgent\")";
 
-/// Store JSON documents in collections, and query them.
+/// Store and query collections of JSON documents.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DocCommand {
     /// Create a collection.
     Create(CollectionArgs),
-    /// Insert a document and print its id; exit code 3 when the id is taken.
+    /// Insert a document and print its id. Exits with 3 if the id already exists.
     Insert {
         /// The collection.
         collection: String,
         /// The document, a JSON object.
         document: OsString,
-        /// Its id; generated unless given.
+        /// The document id (default: a generated id).
         #[arg(long, allow_negative_numbers = true)]
         id: Option<String>,
     },
-    /// Print documents; exit code 3 when one is missing.
+    /// Print documents. Exits with 3 if one does not exist.
     Get {
         /// The collection.
         collection: String,
-        /// The documents' ids.
+        /// The document ids.
         #[arg(required = true, allow_negative_numbers = true)]
         ids: Vec<String>,
     },
@@ -41,62 +41,64 @@ pub(crate) enum DocCommand {
     Put {
         /// The collection.
         collection: String,
-        /// Its id.
+        /// The document id.
         #[arg(allow_negative_numbers = true)]
         id: String,
         /// The document, a JSON object.
         document: OsString,
-        /// Only replace one that is there; exit code 3 when there is none.
+        /// Only replace an existing document. Exits with 3 if there is none.
         #[arg(long)]
         replace: bool,
     },
-    /// Change a document and print it; exit code 3 when it is missing or a test in the patch fails.
+    /// Patch a document and print the result. Exits with 3 if the document does not exist or a test
+    /// in the patch fails.
     ///
-    /// An array is a JSON Patch (RFC 6902), an object a JSON Merge Patch (RFC 7386).
+    /// An array is applied as a JSON Patch (RFC 6902), and an object as a JSON Merge Patch (RFC
+    /// 7386).
     Patch {
         /// The collection.
         collection: String,
-        /// Its id.
+        /// The document id.
         #[arg(allow_negative_numbers = true)]
         id: String,
         /// The patch.
         patch: OsString,
     },
-    /// Delete documents and print how many there were.
+    /// Delete documents and print the number deleted.
     Delete {
         /// The collection.
         collection: String,
-        /// The documents' ids.
+        /// The document ids.
         #[arg(required = true, allow_negative_numbers = true)]
         ids: Vec<String>,
     },
-    /// Print the documents that match a filter, one a line.
+    /// Print the documents that match a filter, one per line.
     Find(FindArgs),
-    /// Print the values that a JSONPath query (RFC 9535) finds in documents.
+    /// Run a JSONPath query (RFC 9535) on documents and print the matching values.
     Path(PathArgs),
     /// List collections.
     List {
-        /// Only those below this path.
+        /// List only collections under this path.
         #[arg(default_value = "")]
         below: String,
     },
-    /// Show a collection's JSON Schema, or replace it; existing documents are not checked.
+    /// Show or replace a collection's JSON Schema. Existing documents are not validated.
     Schema {
         /// The collection.
         collection: String,
         /// The new schema.
         schema: Option<OsString>,
-        /// Remove the schema: documents are checked no more.
+        /// Remove the schema and stop validating documents.
         #[arg(long, conflicts_with = "schema")]
         remove: bool,
     },
-    /// Drop a collection with all its documents and indexes; exit code 3 when there are others
-    /// below it.
+    /// Drop a collection with all its documents and indexes. Exits with 3 if it has nested
+    /// collections.
     Drop {
         /// The collection.
         #[arg(value_parser = parse_whole_path)]
         collection: String,
-        /// Drop the collections below it, too.
+        /// Also drop nested collections.
         #[arg(long)]
         recursive: bool,
     },
@@ -107,11 +109,12 @@ pub(crate) enum DocCommand {
 pub(crate) struct CollectionArgs {
     /// The collection.
     pub(crate) collection: String,
-    /// The JSON Schema that its documents must satisfy.
+    /// A JSON Schema that all documents must satisfy.
     #[arg(long)]
     pub(crate) schema: Option<OsString>,
-    /// Where documents and index entries live: `local` (all together), `local:N` (documents over N
-    /// partitions, index entries beside them) or `global` (each where its own value says).
+    /// How documents and index entries are partitioned: `local` (all in one partition), `local:N`
+    /// (documents spread over N partitions, with index entries next to their documents) or `global`
+    /// (each document and index entry is partitioned by its own value).
     #[arg(long, default_value = "local", value_parser = parse_placement)]
     pub(crate) placement: Placement,
 }
@@ -121,12 +124,12 @@ pub(crate) struct CollectionArgs {
 pub(crate) struct DocQueryArgs {
     /// The collection.
     pub(crate) collection: String,
-    /// The filter; every document unless given.
+    /// The filter (default: all documents).
     pub(crate) filter: Option<String>,
-    /// Sort by this field; `FIELD:desc` sorts large values first. May be given several times.
+    /// Sort by this field, or use `FIELD:desc` for descending order. Can be repeated.
     #[arg(long, value_name = "FIELD")]
     pub(crate) order_by: Vec<String>,
-    /// Only these fields instead of whole documents: a,b.c
+    /// Return only these fields instead of whole documents, such as a,b.c
     #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
     pub(crate) fields: Vec<String>,
 }
@@ -136,13 +139,13 @@ pub(crate) struct DocQueryArgs {
 pub(crate) struct FindArgs {
     #[command(flatten)]
     pub(crate) query: DocQueryArgs,
-    /// At most this many; standard error tells when there are more.
+    /// Maximum number of documents. A note on standard error says if there are more.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: u64,
-    /// All of them.
+    /// Print all matching documents.
     #[arg(long, conflicts_with = "limit")]
     pub(crate) all: bool,
-    /// Print only how many there are.
+    /// Print only the number of matching documents.
     #[arg(long, conflicts_with_all = ["limit", "ids_only", "order_by", "fields"])]
     pub(crate) count: bool,
     /// Print only ids.
@@ -155,12 +158,12 @@ pub(crate) struct FindArgs {
 pub(crate) struct PathArgs {
     /// The collection.
     pub(crate) collection: String,
-    /// The query, for instance `$.labels[*]`.
+    /// The JSONPath query, such as `$.labels[*]`.
     pub(crate) path: String,
-    /// Only in this document; exit code 3 when it is missing.
+    /// Search only this document. Exits with 3 if it does not exist.
     #[arg(long, conflicts_with = "filter")]
     pub(crate) id: Option<String>,
-    /// Only in documents that match this filter.
+    /// Search only documents that match this filter.
     #[arg(long, value_name = "FILTER")]
     pub(crate) filter: Option<String>,
 }
@@ -170,40 +173,40 @@ pub(crate) struct PathArgs {
 pub(crate) struct ExplainArgs {
     #[command(flatten)]
     pub(crate) query: DocQueryArgs,
-    /// As for a query of at most this many.
+    /// Plan the query with this result limit.
     #[arg(long)]
     pub(crate) limit: Option<u64>,
 }
 
-/// Make, build and check the indexes of a collection of documents.
+/// Create, build and check indexes on a document collection.
 #[derive(Debug, Subcommand)]
 pub(crate) enum IndexCommand {
-    /// Create an index and build it while writes go on.
+    /// Create an index and build it without blocking writes.
     Create(IndexCreateArgs),
     /// List the indexes of a collection.
     List {
         /// The collection.
         collection: String,
     },
-    /// Show an index: what it holds, its state, and what is known of its values.
+    /// Show an index's definition, state and statistics.
     Show(IndexArgs),
     /// Drop an index.
     Drop(IndexArgs),
-    /// Continue a build of an index that was interrupted.
+    /// Resume an interrupted index build.
     Build {
         #[command(flatten)]
         index: IndexArgs,
-        /// Build it again from the beginning.
+        /// Rebuild the index from scratch.
         #[arg(long)]
         again: bool,
     },
-    /// Count the values in an index again, for query planning, and show the statistics.
+    /// Recompute and show an index's statistics for the query planner.
     Analyze(IndexArgs),
-    /// Compare an index with the documents; exit code 3 when they differ.
+    /// Check an index against the documents. Exits with 3 if they differ.
     Check {
         #[command(flatten)]
         index: IndexArgs,
-        /// Make the index agree with the documents.
+        /// Repair the index to match the documents.
         #[arg(long)]
         repair: bool,
     },
@@ -214,7 +217,7 @@ pub(crate) enum IndexCommand {
 pub(crate) struct IndexArgs {
     /// The collection.
     pub(crate) collection: String,
-    /// The index.
+    /// The index name.
     pub(crate) name: String,
 }
 
@@ -224,20 +227,20 @@ pub(crate) struct IndexArgs {
 pub(crate) struct IndexCreateArgs {
     #[command(flatten)]
     pub(crate) index: IndexArgs,
-    /// The fields that it sorts documents by.
+    /// The fields to index, in sort order.
     #[arg(required = true)]
     pub(crate) fields: Vec<String>,
-    /// Hold this field, too, so that a query for such `--fields` reads no document. May be given
-    /// several times.
+    /// Also store this field in the index, so that queries whose `--fields` are covered do not read
+    /// the documents. Can be repeated.
     #[arg(long, value_name = "FIELD")]
     pub(crate) covering: Vec<String>,
-    /// No two documents may have the same values.
+    /// Require the indexed values to be unique across documents.
     #[arg(long)]
     pub(crate) unique: bool,
-    /// Hold only documents that match this filter.
+    /// Index only documents that match this filter.
     #[arg(long, value_name = "FILTER")]
     pub(crate) only: Option<String>,
-    /// Leave the building to `aspen index build`.
+    /// Create the index without building it. Run `aspen index build` later.
     #[arg(long)]
     pub(crate) no_build: bool,
 }

@@ -15,23 +15,24 @@ use super::parse_duration;
 /// Read and write keys.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvCommand {
-    /// Print values; exit code 3 when a key is absent.
+    /// Print the values of keys. Exits with 3 if a key does not exist.
     Get(GetArgs),
     /// Set a key.
     Set(SetArgs),
-    /// Delete keys and print how many there were.
+    /// Delete keys and print the number deleted.
     ///
-    /// At once, unless a range or prefix holds more than 100,000 keys of a shard: those are deleted
-    /// in several steps, which others see, and of which some are done when the command fails.
+    /// The deletion is atomic unless a range or prefix covers more than 100,000 keys in one shard.
+    /// In that case it runs in several steps: other clients can see the intermediate states, and a
+    /// failure can leave the keys partly deleted.
     Del(DelArgs),
-    /// List a page of keys and values, or all of them.
+    /// List keys and values, either one page or all of them.
     Scan(ScanArgs),
-    /// Set a key if it holds what is expected; exit code 3 when it does not.
+    /// Set a key if it has the expected value (compare-and-swap). Exits with 3 if it does not.
     Cas(CasArgs),
-    /// The same as `aspen txn`.
+    /// Same as `aspen txn`.
     #[command(after_help = crate::txn::HELP)]
     Txn {
-        /// The file; `-` for standard input.
+        /// The transaction file, or `-` for standard input.
         file: PathBuf,
     },
 }
@@ -39,22 +40,23 @@ pub(crate) enum KvCommand {
 /// The encoding of keys on the command line.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct KeyArgs {
-    /// Keys on the command line are hexadecimal digits.
+    /// Interpret keys on the command line as hexadecimal.
     #[arg(long)]
     pub(crate) hex_keys: bool,
 }
 
-/// The consistency of a read; linearizable unless given.
+/// The consistency level of a read (default: linearizable).
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[command(group(ArgGroup::new("consistency").args(["at", "stale", "lease"])))]
 pub(crate) struct ConsistencyArgs {
-    /// Read the state at a past revision.
+    /// Read at a past revision.
     #[arg(long, value_name = "REVISION")]
     pub(crate) at: Option<u64>,
-    /// Read what any node has applied, however old.
+    /// Read from any node's local state, which may be arbitrarily stale.
     #[arg(long)]
     pub(crate) stale: bool,
-    /// Trust the leader's lease: as fresh as the default while clocks run within 10 %.
+    /// Read under the leader's lease. As fresh as the default, provided that clock rates differ by
+    /// at most 10%.
     #[arg(long)]
     pub(crate) lease: bool,
 }
@@ -69,16 +71,16 @@ pub(crate) struct GetArgs {
     pub(crate) key: KeyArgs,
     #[command(flatten)]
     pub(crate) consistency: ConsistencyArgs,
-    /// Show versions and revisions too.
+    /// Also show versions and revisions.
     #[arg(long, conflicts_with_all = ["number", "raw"])]
     pub(crate) meta: bool,
-    /// Print values as hexadecimal digits.
+    /// Print values in hexadecimal.
     #[arg(long, conflicts_with_all = ["number", "raw"])]
     pub(crate) hex: bool,
-    /// Print numbers in digits, also those of 64 bits that `add` in a transaction has made.
+    /// Print numbers in decimal, including the 64-bit integers written by a transaction's `add`.
     #[arg(long, conflicts_with = "raw")]
     pub(crate) number: bool,
-    /// Print no line end after a value, so that a file has the bytes that were stored.
+    /// Print exactly the stored bytes, without a trailing newline.
     #[arg(long)]
     pub(crate) raw: bool,
 }
@@ -89,17 +91,17 @@ pub(crate) struct SetArgs {
     /// The key.
     #[arg(allow_negative_numbers = true)]
     pub(crate) key: OsString,
-    /// The value; `-` reads it from standard input, byte for byte.
+    /// The value, or `-` to read it verbatim from standard input.
     #[arg(required_unless_present = "file", allow_hyphen_values = true)]
     #[arg(value_parser = OsStringValueParser::new().try_map(parse_value))]
     pub(crate) value: Option<OsString>,
-    /// Read the value from a file, byte for byte.
+    /// Read the value verbatim from a file.
     #[arg(long, conflicts_with = "value")]
     pub(crate) file: Option<PathBuf>,
-    /// Attach the key to this lease: it is deleted when the lease ends.
+    /// Attach the key to this lease. The key is deleted when the lease expires or is revoked.
     #[arg(long, value_name = "ID", value_parser = parse_lease)]
     pub(crate) lease: Option<LeaseId>,
-    /// Delete the key after this time unless it is changed before: seconds, or with a unit.
+    /// Delete the key after this time, in seconds or with a unit, unless it is modified first.
     #[arg(long, value_parser = parse_duration, conflicts_with = "lease")]
     pub(crate) ttl: Option<Duration>,
     #[command(flatten)]
@@ -113,29 +115,29 @@ pub(crate) struct DelArgs {
     /// The keys.
     #[arg(allow_negative_numbers = true)]
     pub(crate) keys: Vec<OsString>,
-    /// Delete every key that begins so.
+    /// Delete all keys with this prefix.
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) prefix: Option<OsString>,
-    /// Delete every key from FROM up to, but not including, TO.
+    /// Delete all keys from FROM (inclusive) to TO (exclusive).
     #[arg(long, num_args = 2, value_names = ["FROM", "TO"], allow_negative_numbers = true)]
     pub(crate) range: Option<Vec<OsString>>,
-    /// Delete every key of the store.
+    /// Delete all keys in the store.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) encoding: KeyArgs,
 }
 
-/// A range of keys; all unless given.
+/// A key range (default: all keys).
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct RangeArgs {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     #[arg(long, conflicts_with_all = ["from", "to"], allow_negative_numbers = true)]
     pub(crate) prefix: Option<OsString>,
-    /// From this key on.
+    /// Start at this key (inclusive).
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) from: Option<OsString>,
-    /// Up to this key, exclusive.
+    /// Stop at this key (exclusive).
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) to: Option<OsString>,
 }
@@ -143,7 +145,7 @@ pub(crate) struct RangeArgs {
 /// `kv scan`
 #[derive(Debug, Args)]
 pub(crate) struct ScanArgs {
-    /// Only keys that begin so; the same as --prefix.
+    /// Only keys with this prefix. Same as --prefix.
     #[arg(value_name = "PREFIX", conflicts_with_all = ["prefix", "from", "to"])]
     #[arg(allow_negative_numbers = true)]
     pub(crate) begins: Option<OsString>,
@@ -151,22 +153,22 @@ pub(crate) struct ScanArgs {
     pub(crate) range: RangeArgs,
     #[command(flatten)]
     pub(crate) key: KeyArgs,
-    /// At most this many results; 1,000 by default, no limit with --all.
+    /// Maximum number of results (default: 1,000, or unlimited with --all).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) limit: Option<u64>,
-    /// From the last key to the first.
+    /// List keys in reverse order.
     #[arg(long)]
     pub(crate) reverse: bool,
-    /// Print only keys, one a line.
+    /// Print only keys, one per line.
     #[arg(long, conflicts_with = "count")]
     pub(crate) keys_only: bool,
-    /// Print keys and values as hexadecimal digits; --hex-keys takes such keys.
+    /// Print keys and values in hexadecimal. Use --hex-keys to pass such keys to a command.
     #[arg(long, conflicts_with = "count")]
     pub(crate) hex: bool,
-    /// Print only how many keys there are.
+    /// Print only the number of keys.
     #[arg(long, conflicts_with_all = ["all", "limit"])]
     pub(crate) count: bool,
-    /// Go through all pages, all at one revision.
+    /// Fetch all pages, at a single revision.
     #[arg(long)]
     pub(crate) all: bool,
     #[command(flatten)]
@@ -184,10 +186,10 @@ pub(crate) struct CasArgs {
     #[arg(allow_hyphen_values = true)]
     #[arg(value_parser = OsStringValueParser::new().try_map(parse_value))]
     pub(crate) new: OsString,
-    /// The value that the key must hold.
+    /// Require the key to have this value.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub(crate) expect: Option<OsString>,
-    /// The key must not exist.
+    /// Require that the key does not exist.
     #[arg(long)]
     pub(crate) absent: bool,
     #[command(flatten)]

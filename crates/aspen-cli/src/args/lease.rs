@@ -17,40 +17,41 @@ pub(crate) struct LeaseArgs {
     pub(crate) command: LeaseCommand,
 }
 
-/// Grant leases, keep them alive and end them.
+/// Grant, renew and revoke leases.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LeaseCommand {
     /// Grant a lease and print its id.
     Grant {
-        /// How long it lives unless it is kept alive: seconds, or with a unit (500ms, 10s, 1h, 7d).
+        /// Time until the lease expires unless renewed, in seconds or with a unit (500ms, 10s, 1h,
+        /// 7d).
         #[arg(value_parser = parse_duration)]
         ttl: Duration,
-        /// Its id; drawn unless given.
+        /// The lease id (default: random).
         #[arg(long, value_parser = parse_lease)]
         id: Option<LeaseId>,
     },
-    /// Give a lease its whole time again, once; exit code 3 when there is none.
+    /// Renew a lease once, for its full TTL. Exits with 3 if it does not exist.
     KeepAlive {
-        /// Its id.
+        /// The lease id.
         #[arg(value_parser = parse_lease)]
         id: LeaseId,
     },
-    /// End a lease and delete its keys; exit code 3 when there is none.
+    /// Revoke a lease and delete its keys. Exits with 3 if it does not exist.
     Revoke {
-        /// Its id.
+        /// The lease id.
         #[arg(value_parser = parse_lease)]
         id: LeaseId,
     },
-    /// Show how long a lease has left; exit code 3 when there is none.
+    /// Show a lease's remaining time. Exits with 3 if it does not exist.
     Ttl {
-        /// Its id.
+        /// The lease id.
         #[arg(value_parser = parse_lease)]
         id: LeaseId,
-        /// Name its keys too.
+        /// Also list the attached keys.
         #[arg(long)]
         keys: bool,
     },
-    /// List all leases, but those of keys with a TTL of their own.
+    /// List all leases, except those that back per-key TTLs.
     List,
 }
 

@@ -9,31 +9,31 @@ use super::parse_duration;
 
 pub(super) const DOCTOR_EXIT_CODES: &str = "\
 Exit codes:
-  0  no problem was found; there may be notes
-  1  the cluster or the directory cannot be examined
-  3  a critical problem: data is unavailable or in danger
+  0  no problems found (there may be notes)
+  1  the cluster or the directory could not be checked
+  3  critical problem: data is unavailable or at risk
   6  warnings only";
 
 /// Where to look for a cluster.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Discover {
-    /// On the local network, by mDNS.
+    /// On the local network, using mDNS.
     Lan,
 }
 
 /// `top`
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
-    /// Where to begin: nodes, groups, shards, keys, or the start of a key.
+    /// The initial view: nodes, groups, shards, keys, or a key prefix.
     #[arg(default_value = "nodes")]
     pub(crate) place: String,
-    /// Print one frame as text, with the rates of one interval.
+    /// Print a single frame as text, with rates measured over one interval.
     #[arg(long)]
     pub(crate) once: bool,
-    /// Allow to edit and delete keys.
+    /// Allow editing and deleting keys.
     #[arg(long, conflicts_with = "once")]
     pub(crate) write: bool,
-    /// The time between two looks at the cluster.
+    /// The refresh interval.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     pub(crate) interval: Duration,
 }
@@ -41,12 +41,12 @@ pub(crate) struct TopArgs {
 /// `doctor`
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Examine a node's data directory and its disk, instead of the cluster. The node may run, and
-    /// the directory may still be empty.
+    /// Check a node's data directory and its disk instead of the cluster. The node may be running,
+    /// and the directory may be empty.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// Check that `aspen backup --follow` is recording into this directory, instead of examining
-    /// the cluster.
+    /// Check that `aspen backup --follow` is writing to this directory, instead of checking the
+    /// cluster.
     #[arg(long, value_name = "DIR", conflicts_with = "dir")]
     pub(crate) backup: Option<PathBuf>,
 }

@@ -5,60 +5,59 @@ use clap::{Args, Subcommand};
 
 use super::cluster::parse_node;
 
-/// Show and move shards, and change their number.
+/// Inspect and move shards, or change the shard count.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ShardCommand {
-    /// List the shards: who leads each, and where its replicas are; and how far a change of their
-    /// number has come.
+    /// List shards with their leaders and replicas, and show the progress of any resize.
     List,
-    /// Show one shard; exit code 3 when there is none of that number.
+    /// Show one shard. Exits with 3 if it does not exist.
     Show {
-        /// Its number, from 0.
+        /// The shard number, starting at 0.
         #[arg(value_parser = parse_shard)]
         shard: ShardId,
     },
-    /// Move a replica of a shard to another node. It stays there until the node is lost or drained,
-    /// or until `aspen shard balance`.
+    /// Move a shard replica to another node. It stays there until that node is lost or drained, or
+    /// until you run `aspen shard balance`.
     Move {
-        /// The shard, by its number from 0.
+        /// The shard number, starting at 0.
         #[arg(value_parser = parse_shard)]
         shard: ShardId,
-        /// The id of a node that holds a replica.
+        /// The id of the node to move the replica from.
         #[arg(long, value_name = "NODE", value_parser = parse_node)]
         from: NodeId,
-        /// The id of the node that is to hold it instead.
+        /// The id of the node to move the replica to.
         #[arg(long, value_name = "NODE", value_parser = parse_node)]
         to: NodeId,
     },
-    /// Spread replicas evenly, also those that were moved by hand.
+    /// Spread replicas evenly, including those that were moved manually.
     Balance,
-    /// Change the number of shards while the store serves.
+    /// Change the shard count while the store stays online.
     ///
-    /// Waits until it is done. An interrupt ends only the waiting: the cluster goes on.
+    /// Waits for the resize to finish. Interrupting the command does not stop the resize.
     Resize {
-        /// The new number, 1 to 256.
+        /// The new shard count, from 1 to 256.
         #[arg(value_name = "N", value_parser = parse_shard_count)]
         shards: u16,
-        /// Do not wait; `aspen shard list` shows how far it is.
+        /// Return without waiting. `aspen shard list` shows the progress.
         #[arg(long)]
         detach: bool,
-        /// Copy at most so many MB a second, which leaves more of the nodes to clients; 0 for no
-        /// limit. The same command changes it while the keys are copied.
+        /// Limit the copy rate, in MB/s (0: unlimited), to leave more capacity for clients. Run the
+        /// command again to change the limit during the copy.
         #[arg(long, value_name = "MB")]
         rate: Option<u32>,
     },
-    /// Stop to copy keys for a change of the number of shards, until `aspen shard resume`.
+    /// Pause a running resize until `aspen shard resume`.
     Pause,
-    /// Go on with a change of the number of shards that was paused.
+    /// Resume a paused resize.
     Resume,
-    /// Give up a change of the number of shards. Refused once the new ones have taken over.
+    /// Cancel a resize. Not possible after the cutover.
     Cancel,
 }
 
 /// The shard, for commands that work on a single one.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub(crate) struct OneShard {
-    /// Only this shard, by its number from 0.
+    /// Apply only to this shard, numbered from 0.
     #[arg(long, value_name = "N", value_parser = parse_shard)]
     pub(crate) shard: Option<ShardId>,
 }

@@ -9,36 +9,37 @@ use super::data::parse_separator;
 use super::parse_time;
 
 const POINTS: &str = "\
-Points, one a line; a time is a number of --unit since 1970, with or without a fraction, or RFC 3339
-(2024-05-01T12:00:00+02:00; without an offset it is UTC):
-  csv    a table with commas, semicolons or tabs. Its first row names the columns: time, value,
-         metric, and a tag for every other one. A series does not have a tag whose cell is empty.
-         InfluxDB's annotated CSV is read too; the metric is then measurement_field.
+Input has one point per line. A time is a number of --unit since 1970, optionally with a fraction,
+or RFC 3339 (2024-05-01T12:00:00+02:00; UTC if there is no offset).
+  csv    separated by commas, semicolons or tabs. The header row names the columns: time, value and
+         metric; every other column is a tag. An empty cell means the series lacks that tag.
+         InfluxDB's annotated CSV is also accepted; the metric is then measurement_field.
   jsonl  {\"time\": …, \"value\": …, \"metric\": …, \"tags\": {\"host\": \"a\"}}
-Of points of a series at the same time the last one wins. Ingesting the same again changes nothing.";
+If points in a series have the same time, the last one wins. Ingesting the same data again
+changes nothing.";
 
 const TIMES: &str = "\
-Times: RFC 3339 (2024-05-01T12:00:00Z), nanoseconds since 1970, now, or so long ago (-1h, -7d).
-Aggregates: count, sum, avg, min, max, first, last, rate, and percentiles as p50, p99.9.
-Tags: host=a, host=a,b (one of them), host!=a, host (has the tag), !host (does not have it).";
+Times: RFC 3339 (2024-05-01T12:00:00Z), nanoseconds since 1970, now, or relative to now (-1h, -7d).
+Aggregates: count, sum, avg, min, max, first, last, rate, and percentiles such as p50 or p99.9.
+Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).";
 
 /// Store and query time series.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TsCommand {
-    /// Create a collection of time series.
+    /// Create a time series collection.
     Create(TsCreateArgs),
     /// List the collections.
     List,
-    /// Store points from a file.
+    /// Ingest points from a file.
     #[command(after_help = POINTS)]
     Ingest(IngestArgs),
-    /// Query windows of series, or points.
+    /// Query windowed aggregates or raw points.
     #[command(after_help = TIMES)]
     Query(TsQueryArgs),
     /// List the series of a collection.
     #[command(after_help = TIMES)]
     Series(SeriesArgs),
-    /// Show how long points are kept, change it, and delete what is older.
+    /// Show or change retention periods, and delete expired points.
     Retention(RetentionArgs),
     /// Drop series with all their points, or a whole collection.
     #[command(after_help = TIMES)]
@@ -48,22 +49,22 @@ pub(crate) enum TsCommand {
 /// `ts create`
 #[derive(Debug, Args)]
 pub(crate) struct TsCreateArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
-    /// The time span of a bucket: old points are deleted by whole buckets.
+    /// The time span of each bucket. Expired points are deleted a whole bucket at a time.
     #[arg(long, default_value = "1d", value_parser = parse_width)]
     pub(crate) bucket: i64,
-    /// How long points are kept; for ever unless given.
+    /// How long to keep points (default: forever).
     #[arg(long, value_name = "TIME", value_parser = parse_width)]
     pub(crate) retain: Option<i64>,
-    /// Keep a roll-up of every window of this width, for so long (1m, or 1m=90d); from narrow to
-    /// wide. A minute and an hour for ever unless given.
+    /// Maintain a roll-up with this window width and optional retention period (1m, or 1m=90d).
+    /// List roll-ups from narrowest to widest. By default, 1m and 1h roll-ups are kept forever.
     #[arg(long, value_name = "WIDTH[=TIME]", value_parser = parse_rollup)]
     pub(crate) rollup: Vec<RollupArg>,
-    /// Keep no roll-ups.
+    /// Disable roll-ups.
     #[arg(long, conflicts_with = "rollup")]
     pub(crate) no_rollups: bool,
-    /// Keep nothing for percentiles in roll-ups: they are then computed from points.
+    /// Omit percentile data from roll-ups. Percentiles are then computed from raw points.
     #[arg(long)]
     pub(crate) no_percentiles: bool,
 }
@@ -79,41 +80,42 @@ pub(crate) struct RollupArg {
 /// `ts ingest`
 #[derive(Debug, Args)]
 pub(crate) struct IngestArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
-    /// The file, which is checked to its end before the first point is stored; `-` for standard
-    /// input, which is stored as it comes.
+    /// The input file, or `-` for standard input. A file is fully validated before any point is
+    /// stored; standard input is stored as it arrives.
     pub(crate) file: PathBuf,
-    /// The file's format; by the file's name unless given.
+    /// The input format (default: inferred from the file name).
     #[arg(long)]
     pub(crate) format: Option<PointFormat>,
-    /// The metric of points that name none.
+    /// The metric for points that do not specify one.
     #[arg(long)]
     pub(crate) metric: Option<String>,
-    /// The unit of times that are numbers; nanoseconds unless given.
+    /// The unit of numeric timestamps (default: nanoseconds).
     #[arg(long)]
     pub(crate) unit: Option<TimeUnit>,
-    /// What separates the cells: a character, or `tab`. Found by the first rows unless given (csv).
+    /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
-    /// Numbers have a decimal comma: 21,5.
+    /// Parse numbers with a decimal comma, such as 21,5.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
-    /// Points in one batch. More fill blocks at once; fewer show progress sooner.
+    /// Points per batch. Larger batches fill blocks in one write; smaller ones report progress
+    /// sooner.
     #[arg(long, default_value_t = 20_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=BATCH_POINTS_MAX as i64))]
     pub(crate) batch: u32,
-    /// Report and leave out up to this many bad lines instead of stopping at the first.
+    /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
 }
 
-/// How a file holds points.
+/// The format of a file of points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum PointFormat {
-    /// A table, with a first row that names the columns.
+    /// A table with a header row.
     Csv,
-    /// A JSON object on each line.
+    /// One JSON object per line.
     Jsonl,
 }
 
@@ -134,7 +136,7 @@ pub(crate) enum TimeUnit {
 /// A selection of series.
 #[derive(Debug, Args)]
 pub(crate) struct SelectorArgs {
-    /// Only series with these tags; all that are given must hold.
+    /// Only series that match this tag condition. If repeated, all conditions must match.
     #[arg(long = "where", value_name = "TAG", value_parser = parse_matcher)]
     pub(crate) matchers: Vec<Matcher>,
 }
@@ -142,38 +144,38 @@ pub(crate) struct SelectorArgs {
 /// `ts query`
 #[derive(Debug, Args)]
 pub(crate) struct TsQueryArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
     /// The metric.
     pub(crate) metric: String,
     #[command(flatten)]
     pub(crate) selector: SelectorArgs,
-    /// The beginning of the time range, inclusive.
+    /// The start of the time range, inclusive.
     #[arg(long, default_value = "-1h", allow_hyphen_values = true)]
     pub(crate) from: String,
     /// The end of the time range, exclusive.
     #[arg(long, default_value = "now", allow_hyphen_values = true)]
     pub(crate) to: String,
-    /// The width of a window; one for the whole time range unless given.
+    /// The window width (default: a single window for the whole time range).
     #[arg(long, value_parser = parse_width)]
     pub(crate) window: Option<i64>,
-    /// What to compute for each window, separated by commas.
+    /// Comma-separated aggregates to compute for each window.
     #[arg(long, value_delimiter = ',', default_value = "avg", value_parser = parse_aggregate)]
     pub(crate) aggregate: Vec<(String, Aggregate)>,
-    /// Merge series that have the same values of these tags, separated by commas.
+    /// Group series by these comma-separated tags.
     #[arg(long, value_delimiter = ',', conflicts_with = "by_series")]
     pub(crate) by: Vec<String>,
-    /// Compute each series separately.
+    /// Aggregate each series separately.
     #[arg(long)]
     pub(crate) by_series: bool,
-    /// Read points instead of roll-ups.
+    /// Read raw points instead of roll-ups.
     #[arg(long)]
     pub(crate) no_rollups: bool,
-    /// Print the points themselves, up to so many of each series.
+    /// Print raw points, up to LIMIT per series.
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, default_missing_value = "1000")]
     #[arg(conflicts_with_all = ["window", "aggregate", "by", "by_series", "plot"])]
     pub(crate) points: Option<usize>,
-    /// Draw the first aggregate over time.
+    /// Plot the first aggregate over time.
     #[arg(long)]
     pub(crate) plot: bool,
 }
@@ -181,7 +183,7 @@ pub(crate) struct TsQueryArgs {
 /// `ts series`
 #[derive(Debug, Args)]
 pub(crate) struct SeriesArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
     /// Only series of this metric.
     pub(crate) metric: Option<String>,
@@ -192,15 +194,15 @@ pub(crate) struct SeriesArgs {
 /// `ts retention`
 #[derive(Debug, Args)]
 pub(crate) struct RetentionArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
-    /// Keep points for so long from now on; `forever` for ever.
+    /// Set the retention period for points: a duration, or `forever`.
     #[arg(long, value_name = "TIME", value_parser = parse_retention)]
     pub(crate) points: Option<Retention>,
-    /// Keep the roll-up of this width for so long (1m=90d, 1h=forever).
+    /// Set the retention period for the roll-up of this width (1m=90d, 1h=forever).
     #[arg(long, value_name = "WIDTH=TIME", value_parser = parse_rollup)]
     pub(crate) rollup: Vec<RollupArg>,
-    /// Delete expired points at once.
+    /// Delete expired points now.
     #[arg(long)]
     pub(crate) run: bool,
 }
@@ -212,9 +214,9 @@ pub(crate) struct Retention(pub(crate) Option<i64>);
 /// `ts drop`
 #[derive(Debug, Args)]
 pub(crate) struct DropArgs {
-    /// The collection's name.
+    /// The collection name.
     pub(crate) name: String,
-    /// The metric whose series are dropped.
+    /// The metric whose series to drop.
     #[arg(required_unless_present = "all")]
     pub(crate) metric: Option<String>,
     #[command(flatten)]

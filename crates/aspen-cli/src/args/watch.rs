@@ -9,43 +9,43 @@ use clap::Args;
 use super::kv::{KeyArgs, RangeArgs};
 use super::parse_duration;
 
-/// What to watch; every key unless said otherwise.
+/// The keys to watch (default: all keys).
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
-    /// A single key.
+    /// Watch a single key.
     #[arg(conflicts_with_all = ["prefix", "from", "to"], allow_negative_numbers = true)]
     pub(crate) key: Option<OsString>,
     #[command(flatten)]
     pub(crate) range: RangeArgs,
     #[command(flatten)]
     pub(crate) encoding: KeyArgs,
-    /// Begin with the changes of this revision; with those after the call unless given.
+    /// Start at this revision, inclusive (default: only new changes).
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rev: Option<u64>,
-    /// Continue after a position, as `--progress` prints it: a revision, or over several shards one
-    /// of each, such as 0:17,1:42.
+    /// Resume after a position printed by `--progress`: a revision or, with multiple shards, one
+    /// revision per shard (0:17,1:42).
     #[arg(long, value_name = "POSITION", conflicts_with = "rev")]
     pub(crate) after: Option<Position>,
-    /// Show what each key held before.
+    /// Show each key's previous value.
     #[arg(long)]
     pub(crate) previous: bool,
-    /// Only keys that are set.
+    /// Show only puts.
     #[arg(long, conflicts_with = "deletes")]
     pub(crate) puts: bool,
-    /// Only keys that are removed.
+    /// Show only deletes.
     #[arg(long)]
     pub(crate) deletes: bool,
-    /// Print the watch's position about once a second, when it has advanced.
+    /// Print the watch position about once a second, if it has advanced.
     #[arg(long)]
     pub(crate) progress: bool,
-    /// End after this many events.
+    /// Exit after this many events.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) events: Option<u64>,
-    /// End with exit code 1 when the cluster has not answered for so long: seconds, or with a unit.
-    /// Unless given, the watch waits for it.
+    /// Exit with 1 if the cluster does not respond for this long, in seconds or with a unit. By
+    /// default, the watch waits indefinitely.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) give_up_after: Option<Duration>,
-    /// Print values as hexadecimal digits.
+    /// Print values in hexadecimal.
     #[arg(long)]
     pub(crate) hex: bool,
 }

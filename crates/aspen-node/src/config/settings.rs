@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{AddressList, DiscoverSetting, LogFormat, PeerList, ReachSetting, SecretText};
 use crate::{NodeBuilder, upgrade};
 
-/// Every setting of a node: a [`Config`], and the newer settings, which have methods on
+/// All settings of a node: a [`Config`] plus the newer settings, which are set through methods on
 /// [`NodeBuilder`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeOptions {
@@ -26,14 +26,14 @@ impl NodeOptions {
     }
 }
 
-/// The newer settings get their defaults.
+/// Uses the defaults for the newer settings.
 impl From<Config> for NodeOptions {
     fn from(config: Config) -> Self {
         Self { config, open: OpenSettings::default() }
     }
 }
 
-/// A setting as the layers see it.
+/// The description of a setting, shared by the configuration file, the environment and the flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub(crate) name: &'static str,
@@ -42,38 +42,39 @@ pub struct Setting {
     pub(crate) doc: &'static str,
 }
 
-/// Every setting, in the order of documentation.
+/// Returns all settings, in documentation order.
 pub fn settings() -> &'static [Setting] {
     SETTINGS
 }
 
 impl Setting {
-    /// Its name in the file; `ASPEN_` and the name in capitals in the environment.
+    /// Returns the name used in the configuration file. The environment variable is `ASPEN_`
+    /// followed by this name in uppercase.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Its name as a flag, without the dashes before it.
+    /// Returns the flag name, without the leading dashes.
     pub fn flag(&self) -> &'static str {
         self.flag
     }
 
-    /// What it does and what it trades.
+    /// Returns the help text, which describes the setting and its trade-offs.
     pub fn doc(&self) -> &'static str {
         self.doc
     }
 
-    /// Whether it is on or off.
+    /// Returns whether the setting is a boolean.
     pub fn is_flag(&self) -> bool {
         self.kind == Kind::Flag
     }
 
-    /// Whether its flag may be given several times.
+    /// Returns whether the flag can be repeated.
     pub fn is_list(&self) -> bool {
         self.kind == Kind::List
     }
 
-    /// What stands for its value in a help text.
+    /// Returns the placeholder for the value in help output.
     pub fn placeholder(&self) -> &'static str {
         match self.kind {
             Kind::Text | Kind::List => "TEXT",
@@ -180,137 +181,149 @@ macro_rules! settings {
 
 settings! {
 frozen {
-    /// The node's id, 1 or more; unique in the cluster and never reused, not even after removal.
+    /// The node id, 1 or greater. It must be unique in the cluster and never reused, even after the
+    /// node is removed.
     id: u64 = 0, Integer;
-    /// The data directory, of this node alone. A fast disk makes fast writes: every write is synced
-    /// here before it is acknowledged.
+    /// The data directory, which must not be shared with another node. Every write is synced here
+    /// before it is acknowledged, so write speed depends on this disk.
     dir: PathBuf = PathBuf::new(), Text;
-    /// The secret that every node of the cluster knows. Flags are visible to all users of the
+    /// The secret shared by all nodes in the cluster. Flags are visible to all users of the
     /// machine, so prefer `cookie_file` or the environment.
     cookie: SecretText = SecretText::default(), Text;
-    /// A file that holds the cookie; instead of `cookie`.
+    /// A file that contains the cookie, as an alternative to `cookie`.
     cookie_file: Option<PathBuf> = None, Text;
-    /// The UDP socket address of the node. Port 0 lets the system choose once; the choice is kept
-    /// in the data directory. A fixed port can be opened in a firewall beforehand.
+    /// The UDP address to listen on. With port 0, the system picks a port once and the node saves
+    /// it in the data directory. Use a fixed port if you need to open it in a firewall in advance.
     listen: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0), Text;
-    /// The socket addresses that other nodes and clients are told to use, separated by commas;
-    /// those that the machine is found to have when empty. Needed where others reach the node at
-    /// another address than its own, as in most containers; it has to be kept true when that
-    /// changes.
+    /// Comma-separated socket addresses to advertise to other nodes and clients (default: the
+    /// machine's detected addresses). Required if others reach the node at a different address than
+    /// its own, as in most containers. Update it whenever that address changes.
     advertise: AddressList = AddressList::default(), Text;
-    /// Who can reach the node: `loopback` (this machine), `lan` (direct addresses only) or `relay`
-    /// (through NATs, with a relay's help). Wider reaches more peers and shows more of the node.
+    /// Where the node is reachable from: `loopback` (this machine), `lan` (direct addresses only)
+    /// or `relay` (through NATs, using a relay). A wider reach connects more peers but exposes the
+    /// node more.
     reach: ReachSetting = ReachSetting::Loopback, Text;
-    /// The relay server to use with `reach = "relay"`. There is no default: a public one needs no
-    /// work but sees who talks to whom, an own one has to be run.
+    /// The relay server to use with `reach = "relay"`. There is no default: a public relay needs no
+    /// setup but can see who talks to whom, while you have to run a private one yourself.
     relay_url: Option<String> = None, Text;
-    /// `lan` announces the node by mDNS and finds the other nodes with its cookie there: to join
-    /// without a ticket, and after addresses have changed. Unless they are set, `reach` is `lan`
-    /// and `listen` is 0.0.0.0:0 then. `off` shows nothing to the network.
+    /// With `lan`, the node announces itself over mDNS and discovers other nodes that have the same
+    /// cookie, so it can join without a ticket and reconnect after addresses change. `reach` then
+    /// defaults to `lan` and `listen` to 0.0.0.0:0. With `off`, the node announces nothing.
     discover: DiscoverSetting = DiscoverSetting::Off, Text;
-    /// Other nodes as `ID@KEY@ADDRESS`, separated by commas or in several flags: to join through
-    /// when the data directory is empty, and otherwise to look for members that have moved.
+    /// Other nodes as `ID@KEY@ADDRESS`, comma-separated or in repeated flags. They are used to join
+    /// the cluster if the data directory is empty, and otherwise to find members that have moved.
     peer: PeerList = PeerList::default(), List;
-    /// With `reach = "relay"`, the domain in which to look up the relays of members by DNS. Nothing
-    /// is published there.
+    /// With `reach = "relay"`, the DNS domain in which to look up members' relays. The node does
+    /// not publish anything there.
     lookup_dns: Option<String> = None, Text;
-    /// With `reach = "relay"`, the URL of a pkarr relay at which to publish this node's relay and
-    /// to look up those of members.
+    /// With `reach = "relay"`, the URL of a pkarr relay used to publish this node's relay and look
+    /// up those of other members.
     lookup_pkarr: Option<String> = None, Text;
-    /// With `reach = "relay"`, a DHT for the same: `public` for BitTorrent's, which needs no server
-    /// and which anybody can read, or nodes of your own as `host:port`, separated by commas.
+    /// With `reach = "relay"`, a DHT used to publish and look up relays: `public` for the
+    /// BitTorrent DHT, which needs no server but is readable by anyone, or a comma-separated list
+    /// of your own DHT nodes as `host:port`.
     lookup_dht: Option<String> = None, Text;
-    /// Start a new cluster, when the data directory is empty. Of all nodes exactly one may.
+    /// Bootstrap a new cluster if the data directory is empty. Set this on exactly one node.
     bootstrap: bool = false, Flag;
-    /// How many shards a new cluster has, 1 to 256; 1 when not set. Only the node that founds the
-    /// cluster needs it, once; `aspen shard resize` changes it. More spread the load over more
-    /// nodes and cores; with one, a revision is one of the whole store.
+    /// The number of shards in a new cluster, from 1 to 256 (default: 1). Only used by the node
+    /// that bootstraps the cluster; change it later with `aspen shard resize`. More shards spread
+    /// the load across more nodes and cores. With one shard, revisions apply to the whole store.
     shards: Option<u16> = None, Integer;
-    /// On how many nodes a new cluster keeps each shard: 1, 3 or 5; 3 when not set. `aspen cluster
-    /// replication` changes it. More survive the loss of more nodes, and slow down writes.
+    /// The number of replicas per shard in a new cluster: 1, 3 or 5 (default: 3). Change it later
+    /// with `aspen cluster replication`. More replicas tolerate more node failures but slow down
+    /// writes.
     replication: Option<u8> = None, Integer;
-    /// A ticket of the cluster to join, when the data directory is empty.
+    /// A ticket for the cluster to join if the data directory is empty.
     join: Option<String> = None, Text;
-    /// A file that holds, or soon will hold, the ticket of the cluster to join.
+    /// A file that contains the ticket for the cluster to join. The node waits for it to be
+    /// written.
     join_file: Option<PathBuf> = None, Text;
-    /// For how many milliseconds to try to join. Longer survives a cluster that starts late;
-    /// shorter reports a wrong ticket sooner.
+    /// How long to keep trying to join, in milliseconds. A longer timeout tolerates a cluster that
+    /// starts late; a shorter one reports a wrong ticket sooner.
     join_timeout_ms: u64 = 120_000, Integer;
-    /// Where `/health`, `/ready` and `/metrics` are served over HTTP; off when not set. It is not
-    /// authenticated.
+    /// The address on which to serve `/health`, `/ready` and `/metrics` over HTTP (default:
+    /// disabled). These endpoints are not authenticated.
     ops_listen: Option<SocketAddr> = None, Text;
-    /// Allow `ops_listen` on an address that other machines can reach. It lets a monitoring system
-    /// in, and anyone else on that network too.
+    /// Allow `ops_listen` to use an address that other machines can reach. This gives access to
+    /// your monitoring system, but also to anyone else on that network.
     ops_public: bool = false, Flag;
-    /// Milliseconds between a leader's heartbeats. Shorter notices lost followers sooner; longer
-    /// costs less traffic when idle.
+    /// The interval between leader heartbeats, in milliseconds. A shorter interval detects lost
+    /// followers sooner; a longer one reduces idle traffic.
     heartbeat_ms: u64 = RaftOptions::default().heartbeat_ms, Integer;
-    /// The shortest time without a leader, in milliseconds, after which a node asks for votes.
-    /// Shorter fails over sooner; longer holds elections less often on a busy machine.
+    /// The minimum election timeout, in milliseconds: how long a node waits without a leader before
+    /// it requests votes. A shorter timeout fails over sooner; a longer one causes fewer elections
+    /// on a busy machine.
     election_ms_min: u64 = RaftOptions::default().election_ms_min, Integer;
-    /// The longest such time, in milliseconds. Over five quarters of the shortest; a leader's lease
-    /// is two fifths of it. A wide range splits fewer votes; a narrow one bounds the failover.
+    /// The maximum election timeout, in milliseconds. It must exceed 1.25 times the minimum, and
+    /// the leader lease is 40% of it. A wide range causes fewer split votes; a narrow one bounds
+    /// the failover time.
     election_ms_max: u64 = RaftOptions::default().election_ms_max, Integer;
-    /// How long a vote or heartbeat may take, in milliseconds. Shorter frees an election from a
-    /// dead peer sooner; longer bears slower networks.
+    /// The timeout for votes and heartbeats, in milliseconds. With a shorter timeout, elections
+    /// stop waiting for a dead peer sooner; a longer one tolerates slower networks.
     vote_timeout_ms: u64 = RaftOptions::default().vote_timeout_ms, Integer;
-    /// How long replicating entries may take, in milliseconds. Shorter retries sooner; longer bears
-    /// slower disks and networks.
+    /// The timeout for replicating log entries, in milliseconds. A shorter timeout retries sooner;
+    /// a longer one tolerates slower disks and networks.
     append_timeout_ms: u64 = RaftOptions::default().append_timeout_ms, Integer;
-    /// How many writes of one group may be in flight; more are refused as overloaded. Higher takes
-    /// larger bursts; lower bounds their memory and waiting time.
+    /// The maximum number of in-flight writes per group. Further writes are rejected as overloaded.
+    /// A higher limit absorbs larger bursts; a lower one bounds memory use and queueing time.
     operations_in_flight_max: usize = RaftOptions::default().operations_in_flight_max, Integer;
-    /// How many requests each ticket may send to this node in a second; no limit when not set.
-    /// Lower leaves more for other tickets; clients that are over it wait and try again.
+    /// The maximum number of requests per second that each ticket may send to this node (default:
+    /// unlimited). Clients over the limit wait and retry. A lower limit leaves more capacity for
+    /// other tickets.
     ticket_operations_per_s_max: Option<u64> = None, Integer;
-    /// How many bytes each ticket may write and read at this node in a second; no limit when not
-    /// set. The trade is the same.
+    /// The maximum number of bytes per second that each ticket may write and read on this node
+    /// (default: unlimited). The trade-off is the same as for `ticket_operations_per_s_max`.
     ticket_bytes_per_s_max: Option<u64> = None, Integer;
-    /// For how many milliseconds past revisions stay readable. Longer lets slow scans and watches
-    /// finish; shorter keeps less on disk.
+    /// How long past revisions (MVCC history) stay readable, in milliseconds. A longer period lets
+    /// slow scans and watches finish; a shorter one uses less disk space.
     history_ms: u64 = RaftOptions::default().history_ms, Integer;
-    /// How many bytes of log a group keeps for peers that lag behind. More spares them a snapshot;
-    /// fewer replays faster after a crash and takes less disk.
+    /// The number of log bytes that each group retains for lagging peers. A larger value avoids
+    /// sending them snapshots; a smaller one speeds up replay after a crash and uses less disk
+    /// space.
     log_bytes_kept: u64 = RaftOptions::default().log_bytes_kept, Integer;
-    /// How many bytes of recent changes a group holds in memory before it writes them to its
-    /// database; up to twice as many meanwhile. More writes less in total; fewer saves memory and
-    /// replays faster after a crash.
+    /// The memtable size in bytes: the amount of recent changes that a group holds in memory before
+    /// flushing them to disk. It can hold up to twice as much during a flush. A larger value
+    /// reduces total disk writes; a smaller one saves memory and speeds up replay after a crash.
     head_bytes_max: usize = HEAD_BYTES_DEFAULT, Integer;
-    /// Milliseconds between looks at the disk's free space. Shorter catches a fast writer earlier;
-    /// longer asks the file system less.
+    /// The interval between free disk space checks, in milliseconds. A shorter interval catches a
+    /// rapidly filling disk sooner; a longer one queries the file system less often.
     disk_check_ms: u64 = 3_000, Integer;
-    /// Percentage of disk use from which on the node warns. Lower warns earlier; higher less often.
+    /// The disk usage percentage at which the node starts to warn. A lower value warns earlier; a
+    /// higher one warns less often.
     disk_warn_percent: u8 = 80, Integer;
-    /// Percentage of disk use from which on puts are refused while reads and deletes go on. Higher
-    /// uses more of the disk; lower leaves more room for compaction and snapshots.
+    /// The disk usage percentage at which the node starts to reject puts. Reads and deletes still
+    /// work. A higher value uses more of the disk; a lower one leaves more room for compaction and
+    /// snapshots.
     disk_refuse_percent: u8 = 95, Integer;
-    /// How long a node may be silent, in milliseconds, before the replicas on it are rebuilt
-    /// elsewhere; the setting of the node that leads the meta group counts. Shorter restores
-    /// replicas sooner; longer tolerates restarts without copying all that a node holds.
+    /// How long a node may be unresponsive before its replicas are rebuilt elsewhere, in
+    /// milliseconds. The value on the meta group's leader applies. A shorter time restores replicas
+    /// sooner; a longer one tolerates restarts without copying all of a node's data.
     replace_after_ms: u64 = REPLACE_AFTER_DEFAULT.as_millis() as u64, Integer;
-    /// How many shards move between nodes at once, 1 or more; those that hold nothing yet do not
-    /// count. More spread and heal a cluster sooner; fewer leave more of it for its clients.
+    /// The maximum number of shards moving between nodes at once, 1 or greater. Shards that are
+    /// still empty do not count. A higher limit rebalances and repairs the cluster sooner; a lower
+    /// one leaves more capacity for clients.
     moves_at_once: usize = MOVES_AT_ONCE_DEFAULT, Integer;
-    /// The name of what this node fails together with: a rack, a room, a site. Replicas of a shard
-    /// go to different zones as far as there are any; a node without one is a zone by itself.
+    /// The node's failure domain, such as a rack, room or site. Replicas of a shard are placed in
+    /// different zones where possible. A node without a zone counts as its own zone.
     zone: Option<String> = None, Text;
-    /// For how many milliseconds a stopping node may finish what it has begun. Longer interrupts
-    /// fewer requests; shorter stops sooner. Nothing acknowledged is lost either way.
+    /// How long a graceful shutdown waits for in-flight work, in milliseconds. A longer time
+    /// interrupts fewer requests; a shorter one stops the node sooner. Acknowledged writes are
+    /// never lost either way.
     drain_ms: u64 = 30_000, Integer;
-    /// What to log: a level, or directives such as `info,aspen_raft=debug`. More explains more and
-    /// costs more.
+    /// The log filter: a level, or directives such as `info,aspen_raft=debug`. More verbose logging
+    /// gives more detail but adds overhead.
     log_filter: String = LOG_FILTER_DEFAULT.to_owned(), Text;
-    /// How to log: `text` for people, `json` for programs.
+    /// The log format: `text` (human-readable) or `json` (machine-readable).
     log_format: LogFormat = LogFormat::Text, Text;
-    /// Where to send the spans of traced requests, by OTLP over HTTP, such as
-    /// `http://localhost:4318/v1/traces`; nowhere when not set. Needs the feature `otlp`.
+    /// The OTLP/HTTP endpoint to which spans of traced requests are exported, such as
+    /// `http://localhost:4318/v1/traces` (default: disabled). Requires the `otlp` feature.
     otlp_url: Option<String> = None, Text;
 }
 // New settings go here. Each gets a method of the same name on `NodeBuilder`.
 open {
-    /// Milliseconds after the last member was upgraded until the cluster finishes the upgrade; 0
-    /// for never. The longest time of any member applies. Nodes can be downgraded until then, and
-    /// new features are available afterwards.
+    /// How long the cluster waits after the last member is upgraded before it finishes the upgrade,
+    /// in milliseconds (0: never). The longest value of any member applies. Nodes can be downgraded
+    /// until then; new features become available afterwards.
     upgrade_finish_after_ms: u64 = upgrade::FINISH_AFTER_DEFAULT.as_millis() as u64, Integer;
 }
 }

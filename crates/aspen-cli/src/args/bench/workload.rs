@@ -11,7 +11,8 @@ use clap::ValueEnum;
 pub(crate) enum Workload {
     /// Set a random key.
     Put,
-    /// Set two random keys at once, in two shards when there are many and partitions are small.
+    /// Set two random keys atomically. The write is cross-shard if there are many shards and
+    /// partitions are small.
     #[value(name = "put-2")]
     Put2,
     /// Read a random key, linearizably.
@@ -23,24 +24,23 @@ pub(crate) enum Workload {
     Scan100,
     /// Read a random key and set it if it has not changed.
     Cas,
-    /// The same by a transaction of `aspen-txn`.
+    /// Like `cas`, but using an `aspen-txn` transaction.
     #[value(name = "txn-1r1w")]
     Txn1r1w,
     /// Read ten random keys and set ten others, in one transaction.
     #[value(name = "txn-10r10w")]
     Txn10r10w,
-    /// 80 % linearizable reads, 20 % puts.
+    /// 80% linearizable reads, 20% puts.
     Mixed,
-    /// Set a key that no other client sets, and wait until a watch of it reports the change.
+    /// Set a key that no other client writes, and wait for a watch to report the change.
     Watch,
-    /// Load records, find some of them by a scan and by an index, and compare: one client, a line
-    /// for each selectivity.
+    /// Load records, then compare finding them by scan and by index. Uses one client and prints one
+    /// line per selectivity.
     IndexVsScan,
-    /// Ingest batches of 10 series with 1,000 points each; what is counted is points.
+    /// Ingest batches of 10 series with 1,000 points each. Results count points.
     #[value(name = "ts-ingest")]
     TsIngest,
-    /// Ask for the average of every minute of a series of as many points as there are keys, one a
-    /// second.
+    /// Query the per-minute averages of a series that has --keys points, one per second.
     #[value(name = "ts-rollup")]
     TsRollup,
     /// Only load the keys.
