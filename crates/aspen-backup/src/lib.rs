@@ -1,21 +1,23 @@
-//! Backups of a whole store: as it was at one moment, or with all later changes.
+//! Consistent full backups, continuous backups and point-in-time recovery.
 //!
-//! * A [`Moment`] is a revision of each shard that together are one consistent state. [`back_up`]
-//!   writes what the store held then, while others go on writing.
-//! * A backup holds every key with its version, its revisions and its lease. [`restore`] puts them
-//!   into a store that is empty, with any number of shards. Its revisions go on above those of the
-//!   backup, so that fencing tokens rise and nothing that was saved elsewhere is mistaken for new.
-//! * [`follow`] keeps a directory with a backup and every change since, from which
-//!   [`restore_past`] brings back any moment. [`inspect`] verifies such a directory.
-//! * A [`Transfer`] copies a store into one with another number of shards while others go on
-//!   writing, until the new one can take over.
+//! Most applications should use the `aspen-db` crate, which provides backup and restore.
+//!
+//! * A [`Moment`] is a consistent snapshot of the store: one revision per shard. [`back_up`] writes
+//!   it out while other clients keep writing.
+//! * A backup contains every key with its version, revisions and lease. [`restore`] loads it into
+//!   an empty store with any number of shards. Revisions continue above those in the backup, so
+//!   fencing tokens keep increasing and revisions saved elsewhere are not mistaken for new ones.
+//! * [`follow`] maintains a continuous backup: a directory with a base backup and every later
+//!   change. [`restore_past`] restores it to a point in time, and [`inspect`] verifies it.
+//! * A [`Transfer`] copies a live store into one with a different shard count, until the new store
+//!   is ready for cutover.
 //! * [`BackupReader`] reads and verifies a backup without a store.
 //!
-//! The README copies one store to another.
+//! The README has an example that copies one store to another.
 //!
-//! Architecture invariant: this crate depends on `aspen-core`, `aspen-sharding` and `aspen-txn`
-//! only, and knows no network: it backs up anything whose shards are
-//! [`aspen_core::Participant`]s.
+//! Architecture invariant: this crate depends only on `aspen-core`, `aspen-sharding` and
+//! `aspen-txn`, and has no networking code. It can back up any store whose shards implement
+//! [`aspen_core::Participant`].
 #![allow(
     clippy::result_large_err,
     reason = "a failure is rare and its error is handed on, not kept"

@@ -1,17 +1,19 @@
-//! The `aspen` command: keys, clusters, bulk data and measurements from a terminal or a script.
+//! The `aspen` command-line tool: key-value access, cluster administration, import and export, and
+//! benchmarks.
 //!
-//! The README shows its first use, and `aspen --help` lists the commands.
+//! See the README to get started, and `aspen --help` for the list of commands. To use Aspen from
+//! Rust, start with the `aspen-db` crate.
 //!
-//! * `args` defines the command line, one file per family of commands; `commands` runs them, in
-//!   files of the same names.
-//! * People get tables, scripts `--json`; the exit code (`exit`) says what a command found out, and
-//!   a reader that closes the pipe ends a command quietly.
-//! * `reader` stands in front of every command that takes text from a file or standard input.
-//! * `import` and `export` move records of a `format` between a file and any
-//!   [`aspen_core::KeyValueStore`], in bounded memory whatever the file's size.
+//! * `args` defines the command line, with one file per command family. `commands` implements the
+//!   commands in files with the same names.
+//! * Commands print tables by default, and JSON with `--json`. The exit code (`exit`) reports the
+//!   outcome. If the output pipe is closed, the command exits silently.
+//! * `reader` handles all text input from files and standard input.
+//! * `import` and `export` move records in a given `format` between a file and any
+//!   [`aspen_core::KeyValueStore`]. Memory use is bounded regardless of file size.
 //!
-//! Architecture invariant: this crate reaches a cluster only through `aspen-client`, and so do the
-//! layers.
+//! Architecture invariant: this crate, including the layers that it uses, accesses a cluster only
+//! through `aspen-client`.
 #![allow(clippy::result_large_err, reason = "a failure ends the process; its size does not matter")]
 
 mod args;

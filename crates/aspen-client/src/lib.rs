@@ -1,4 +1,7 @@
-//! Client of Aspen clusters: a [`Ticket`] in, an [`aspen_core::KeyValueStore`] out.
+//! The Aspen client: connects to a cluster with a [`Ticket`] and implements
+//! [`aspen_core::KeyValueStore`].
+//!
+//! Most applications should use the `aspen-db` crate, which wraps this client in a simpler API.
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -24,30 +27,33 @@
 //! # }
 //! ```
 //!
-//! The README shows a single write.
+//! The README has an example of a single write.
 //!
-//! A [`Client`] connects to any node of a cluster, finds the leader of a key's group and follows it
-//! when it changes. Its guarantees:
+//! A [`Client`] connects to any node in a cluster, finds the leader of each key's group, and
+//! follows leader changes. It provides these guarantees:
 //!
-//! * **Writes are applied once.** Every write carries a session stamp; a retry after a lost answer
-//!   repeats the stamp, so the group answers with the first result instead of applying it again.
-//! * **Errors say what is known.** The error of a write says whether it may have happened
-//!   ([`aspen_core::Applied`]); a read that failed has no effect, whatever the error.
-//! * **Every request has a deadline** ([`ClientOptions::request_timeout_ms`]); until then, failures
-//!   that another attempt or node may avoid are retried, with exponential backoff and jitter.
-//!   Only a cluster that answers that it cannot serve (no quorum, disk full) is reported sooner.
-//! * **Any minority of nodes may be lost**, and every node of the ticket too once the client knows
-//!   others: it keeps the cluster's node list up to date in the background.
-//! * **The number of shards may change** while requests, transactions and watches are under way.
+//! * **Writes are never applied twice.** Every write carries a session stamp. If a response is
+//!   lost, the retry uses the same stamp, and the group returns the original result instead of
+//!   applying the write again.
+//! * **Errors report the outcome.** A write error says whether the write may have been applied
+//!   ([`aspen_core::Applied`]). A failed read never has any effect.
+//! * **Every request has a deadline** ([`ClientOptions::request_timeout_ms`]). Until it passes, the
+//!   client retries failures that another attempt or node might avoid, with exponential backoff and
+//!   jitter. It gives up early only if the cluster reports that it cannot serve the request (no
+//!   quorum, disk full).
+//! * **Any minority of nodes can fail.** The client refreshes its node list in the background, so
+//!   it also survives the loss of every node in the ticket once it has learned of others.
+//! * **The cluster can be resized** while requests, transactions and watches are in progress.
 //!
-//! A client also has leases ([`aspen_core::Leases`]); a [`LeaseGuard`] keeps one alive in the
-//! background and tells when it is lost. It runs read-only SQL ([`aspen_core::SqlQuery`]).
+//! The client also supports leases ([`aspen_core::Leases`]) and read-only SQL
+//! ([`aspen_core::SqlQuery`]). A [`LeaseGuard`] renews a lease in the background and reports when
+//! it is lost.
 //!
-//! Requests are sent over a [`Channel`]; [`Client::connect`] opens one over the network, tests
-//! and the simulator pass their own to [`Client::over`].
+//! Requests are sent over a [`Channel`]. [`Client::connect`] opens a network channel; tests and the
+//! simulator pass their own to [`Client::over`].
 //!
-//! Architecture invariant: this crate never reads a clock, a random source or a socket itself; the
-//! first two come from [`aspen_core::runtime`], the last from `aspen-net`.
+//! Architecture invariant: this crate never accesses clocks, randomness or sockets directly. Clocks
+//! and randomness come from [`aspen_core::runtime`], and sockets from `aspen-net`.
 #![allow(
     clippy::result_large_err,
     reason = "a failed write is rare and its error is handed on, not kept"

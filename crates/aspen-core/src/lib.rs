@@ -1,12 +1,14 @@
-//! The types that all of Aspen shares (keys, revisions, commands, errors), and the traits by which
-//! its crates work together without depending on each other.
+//! Aspen's shared types (keys, revisions, commands and errors), and the traits that let its crates
+//! work together without depending on each other.
+//!
+//! Most applications should start with the `aspen-db` crate instead.
 //!
 //! ```
 //! use aspen_core::{Key, KeyRange, KeyValueStore, MemoryStore, ScanRequest, Value, WriteCommand};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let store = MemoryStore::new(); // a `Client`, or a node's store, works the same
+//! let store = MemoryStore::new(); // a `Client` or a node's store has the same methods
 //! let (key, value) = (Key::try_from("users/alice")?, Value::try_from("admin")?);
 //!
 //! // Writes only if the key does not exist.
@@ -22,26 +24,27 @@
 //!
 //! The README shows how to set and get a key.
 //!
-//! * A *group* ([`GroupId`]) is one replicated state machine; its [`Revision`] counts the changes
-//!   that it has applied. Revisions of different groups are not comparable.
-//! * Every write is one replicated [`Transaction`]: compares, read conflicts, operations if they
-//!   hold and operations if they do not. [`WriteCommand`] names its usual shapes.
-//! * Reads name their [`Consistency`]; scans are paged ([`ScanRequest`], [`ScanPage`]).
-//! * Errors carry an [`ErrorKind`] that tells the caller what to do, and a [`WriteError`] says
-//!   whether the write may have happened.
-//! * [`KeyValueStore`] is the store's interface for its users, [`Watch`] streams its changes,
-//!   [`SqlQuery`] answers SQL over it, and [`ClusterController`] is the interface for operators.
-//!   Keys may be deleted with their [`Leases`], and [`Pins`] keep revisions readable.
-//!   [`MemoryStore`] is the reference model that every other implementation is compared with.
-//! * A shard is a [`Participant`] in transactions over several shards, whose [`CommitStep`]s are
-//!   replicated like everything else; a store of several shards offers them through [`Shards`].
-//! * [`request`] is the open set of client requests; a [`capability`] holds one back until every
-//!   node supports it.
-//! * [`DurationHistogram`] and [`trace`] are what the other crates measure with.
-//! * [`Transport`] moves messages between nodes; [`runtime`] is the only access to clocks, tasks,
-//!   threads and randomness, so that a simulator can take its place.
+//! * A *group* ([`GroupId`]) is one replicated state machine. Its [`Revision`] counts the changes
+//!   that it has applied. Revisions from different groups are not comparable.
+//! * Every write is one replicated [`Transaction`]: comparisons, read conflicts, and the operations
+//!   to run on success and on failure. [`WriteCommand`] covers the common cases.
+//! * Reads specify a [`Consistency`] level. Scans are paginated ([`ScanRequest`], [`ScanPage`]).
+//! * Errors are classified by an [`ErrorKind`] that tells the caller how to react. A [`WriteError`]
+//!   also says whether the write may have been applied.
+//! * [`KeyValueStore`] is the main interface to a store. [`Watch`] streams changes, [`SqlQuery`]
+//!   runs SQL queries, and [`ClusterController`] is the administrative interface. [`Leases`] delete
+//!   their keys on expiry, and [`Pins`] keep revisions readable. [`MemoryStore`] is the reference
+//!   model against which all other implementations are tested.
+//! * Each shard is a [`Participant`] in cross-shard transactions, whose [`CommitStep`]s are
+//!   replicated like any other command. A sharded store exposes its participants through
+//!   [`Shards`].
+//! * [`request`] is the extensible set of client requests. A [`capability`] keeps a request
+//!   disabled until every node supports it.
+//! * [`DurationHistogram`] and [`trace`] provide instrumentation for the other crates.
+//! * [`Transport`] carries messages between nodes. All access to clocks, tasks, threads and
+//!   randomness goes through [`runtime`], so that a simulator can replace them.
 //!
-//! Architecture invariant: this crate depends on no other crate of the workspace and does no I/O.
+//! Architecture invariant: this crate depends on no other workspace crate and does no I/O.
 
 pub mod capability;
 pub mod codec;

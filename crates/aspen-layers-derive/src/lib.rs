@@ -1,11 +1,10 @@
-//! The derive macro `DocumentType`, which tells a collection of documents the id, the schema and
-//! the indexes of a Rust type.
+//! The `DocumentType` derive macro, which declares a Rust type's document id, schema and indexes.
 //!
-//! `aspen-layers` re-exports it, so no other crate needs this one. Its trait of the same name,
-//! `aspen_layers::document::DocumentType`, has an example.
+//! You do not need to depend on this crate directly: use the macro through `aspen-db` or
+//! `aspen-layers`. See the `aspen_layers::document::DocumentType` trait for an example.
 //!
-//! Architecture invariant: it knows the names that `aspen_layers::document` gives to things and
-//! nothing of what they do, for `aspen-layers` depends on it.
+//! Architecture invariant: this crate refers to the items in `aspen_layers::document` only by name
+//! and knows nothing about their behaviour, because `aspen-layers` depends on it.
 
 use proc_macro::TokenStream;
 use syn::DeriveInput;

@@ -1,4 +1,7 @@
-//! Layers on top of transactions: tuples, directories, coordination primitives and data models.
+//! Layers built on transactions: tuples, directories, coordination primitives and data models.
+//!
+//! Most applications should start with the `aspen-db` crate, which offers a simpler API for locks,
+//! elections, queues, documents and time series.
 //!
 //! ```
 //! # // Without the feature `documents` there is nothing to show.
@@ -29,31 +32,31 @@
 //! # }
 //! ```
 //!
-//! The README shows directories.
+//! The README has an example of directories.
 //!
-//! What every application uses:
+//! General-purpose layers:
 //!
-//! * [`tuple`](mod@tuple): tuples packed to keys in order, byte for byte as in FoundationDB;
-//! * [`subspace`]: prefixes for the keys of tuples;
-//! * [`directory`]: paths, each mapped to a short key prefix; moving and listing them does not
-//!   touch their contents;
+//! * [`tuple`](mod@tuple): an order-preserving encoding of tuples as keys, byte-compatible with
+//!   FoundationDB.
+//! * [`subspace`]: key prefixes for tuples.
+//! * [`directory`]: paths mapped to short key prefixes. Moving or listing directories does not
+//!   touch their contents.
 //! * [`coordination`]: locks with fencing tokens, elections, barriers, semaphores, counters,
 //!   sequences, queues and rate limiters.
 //!
-//! Data models, each behind a feature that is on by default:
+//! Data models, each behind a feature that is enabled by default:
 //!
-//! * [`index`] (`indexes`): collections of records with secondary indexes; [`query`]: the queries
-//!   on them;
-//! * [`document`] (`documents`): collections of JSON documents with schemas, patches and queries;
-//! * [`time_series`] (`time-series`): points by metric and tags in compressed blocks, roll-ups,
-//!   queries.
+//! * [`index`] (`indexes`): record collections with secondary indexes, and [`query`] to query them.
+//! * [`document`] (`documents`): JSON document collections with schemas, patches and queries.
+//! * [`time_series`] (`time-series`): points organized by metric and tags and stored in compressed
+//!   blocks, with roll-ups and queries.
 //!
-//! Everything here works the same over every store: [`aspen_core::MemoryStore`], a node in this
-//! process, a remote cluster.
+//! All layers behave the same on every store: [`aspen_core::MemoryStore`], an embedded node or a
+//! remote cluster.
 //!
-//! Architecture invariant: this crate depends on `aspen-core` and `aspen-txn` only. It reaches keys
-//! through their traits, and knows no network, no disk and no consensus. What it keeps in memory
-//! may be lost without harm.
+//! Architecture invariant: apart from its derive macro, this crate depends only on `aspen-core` and
+//! `aspen-txn`. It accesses keys through their traits, and has no network, disk or consensus code.
+//! Any state that it keeps in memory can safely be lost.
 #![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
 
 /// The guide of tuples, subspaces and directories, whose examples are compiled and run as tests.

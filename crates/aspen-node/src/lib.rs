@@ -1,6 +1,9 @@
-//! A node of an Aspen cluster: log, state, consensus and network composed into one process.
+//! An Aspen node: the log, state machines, consensus and networking combined in one process.
 //!
-//! A node inside a program, and a client that reaches it by a ticket, as other processes do:
+//! To embed Aspen in an application, start with the `aspen-db` crate, which wraps this one in a
+//! simpler API.
+//!
+//! This example embeds a node, then connects to it with a ticket as another process would:
 //!
 //! ```
 //! use std::time::Duration;
@@ -25,24 +28,25 @@
 //! # }
 //! ```
 //!
-//! * [`NodeBuilder`] starts a [`Node`] inside any program; the `aspen-node` program is a thin shell
-//!   around [`NodeOptions`] and that builder.
-//! * A node owns a data directory. `identity.json` says which node of which cluster it is; a lock
-//!   keeps a second process out; everything else there is the log, the groups' state, and files
-//!   that only save time.
-//! * Nodes are registered in the meta group. The registry is the desired state: which nodes exist
-//!   and which of them vote. The leader of each group brings its members there, one step at a time,
-//!   so that a crash in between leaves nothing half done.
-//! * [`Recovery`] makes a stopped node the first one of a new cluster when a majority of the nodes
-//!   is lost for good.
-//! * [`Node::store`] is the cluster's store in process. Remote clients reach the same requests
-//!   through the node's service, which batches concurrent requests into one round of consensus.
+//! * [`NodeBuilder`] starts a [`Node`] inside any application. The `aspen-node` binary is a thin
+//!   wrapper around this builder and [`NodeOptions`].
+//! * A node owns a data directory. `identity.json` records the node's identity and cluster, and a
+//!   lock keeps other processes out. The remaining files are the log, each group's state, and
+//!   caches.
+//! * Nodes are registered in the meta group. The registry holds the desired state: which nodes
+//!   exist and which of them vote. Each group's leader reconciles its membership with the registry
+//!   one step at a time, so a crash never leaves a change half-applied.
+//! * [`Recovery`] bootstraps a new cluster from a stopped node after a majority of nodes is
+//!   permanently lost.
+//! * [`Node::store`] gives in-process access to the cluster's keys. Remote clients send the same
+//!   requests to the node's service, which batches concurrent requests into one consensus round.
+//!   The store has no watches, leases or SQL; use [`Node::client`] for those.
 //!
-//! The feature `program`, on by default, adds what a process of its own needs: [`Layers`] of
-//! configuration, [`start_logging`], and the program itself. An embedded node does without.
+//! The `program` feature, enabled by default, adds the binary and its support code: configuration
+//! [`Layers`] and [`start_logging`]. An embedded node does not need it.
 //!
-//! Architecture invariant: this is the only crate that knows storage, consensus and network at
-//! once; it moves no bytes and decides no semantics itself.
+//! Architecture invariant: this is the only crate that combines storage, consensus and networking.
+//! It only connects them: it neither moves data nor defines semantics itself.
 #![allow(
     clippy::result_large_err,
     reason = "a failed write is rare and its error is handed on, not kept"

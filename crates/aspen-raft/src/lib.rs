@@ -1,6 +1,8 @@
-//! Raft groups: replicas that agree on one log and apply it, with many groups per node.
+//! Multi-group Raft: replicas that agree on a log and apply it, with many groups per node.
 //!
-//! A group of one node, with its log and state in memory:
+//! This is Aspen's consensus layer. Most applications should use the `aspen-db` crate instead.
+//!
+//! This example runs a single-node group with an in-memory log and state machine:
 //!
 //! ```
 //! use std::time::Duration;
@@ -36,7 +38,7 @@
 //! let state = MemoryStateMachine::new(group, dir.path());
 //! let replica = host.open_group(group, MemoryLogStore::new().group(group), state).await?;
 //!
-//! // The first voters. An operator names them once, on one node.
+//! // Set the initial voters. An operator does this once, on one node.
 //! let endpoint = EndpointKey::new([1; 32]);
 //! host.init(group, vec![NodeRecord { id, endpoint, addresses: Vec::new() }]).await?;
 //! replica.wait_metrics(Duration::from_secs(30), |it| it.role == GroupRole::Leader).await?;
@@ -52,26 +54,28 @@
 //! # }
 //! ```
 //!
-//! * A [`RaftHost`] holds this node's replica of every group it belongs to ([`Group`]). It answers
-//!   peers (as [`aspen_core::PeerHandler`]) and operators (as [`aspen_core::ClusterController`]).
-//! * **Writes** ([`Group::propose`]) that wait together become one log entry. The entry is bytes
-//!   from there on: encoded once by the leader, kept in the log, sent to followers, applied.
-//! * **Reads** ([`Group::read`], [`Group::scan`]) wait until this replica has applied what the
-//!   leader had committed when a quorum confirmed it; waiting reads share that confirmation.
-//! * **Leases** ([`Group::lease`]) end by the leader's clock, and by a committed command; a new
-//!   leader gives each its whole TTL again, so that none ends early.
-//! * **Appends return when they are durable.** What followers acknowledge survives a crash, and
-//!   `apply` never outruns the log.
+//! * A [`RaftHost`] holds this node's replica ([`Group`]) of every group that the node belongs to.
+//!   It handles requests from peers ([`aspen_core::PeerHandler`]) and from operators
+//!   ([`aspen_core::ClusterController`]).
+//! * **Writes** ([`Group::propose`]) that are queued together are batched into one log entry. The
+//!   leader encodes the entry once, and the same bytes are stored, replicated and applied.
+//! * **Reads** ([`Group::read`], [`Group::scan`]) wait until this replica has applied everything
+//!   that the leader had committed when a quorum confirmed its leadership. Concurrent reads share
+//!   one confirmation.
+//! * **Leases** ([`Group::lease`]) are timed by the leader's clock and expire through a committed
+//!   command. A new leader resets every lease to its full TTL, so none expires early.
+//! * **Appends return once they are durable.** Entries that a follower acknowledges survive a
+//!   crash, and `apply` never runs ahead of the log.
 //! * **Snapshot files are built on demand.** The log is purged as soon as the state machine's own
-//!   durable state covers it; a file is built only when a follower lags behind the log, or an
-//!   operator asks.
-//! * **A restarted replica holds off votes** for one lease: it neither votes nor campaigns, so that
-//!   no leader is replaced while it still trusts its lease.
+//!   durable state covers it. A snapshot file is built only when a follower needs purged entries or
+//!   an operator requests one.
+//! * **A restarted replica neither votes nor campaigns** for one lease period, so a leader cannot
+//!   be replaced while it still relies on its lease.
 //!
-//! Architecture invariants: no type of openraft appears in this crate's interface, and its futures
-//! are boxed: the body of an `async fn` is compiled by each crate that awaits it, and with these
-//! all of openraft would be. This crate sends bytes only through [`aspen_core::Transport`] and
-//! stores them only through [`aspen_storage::GroupLog`] and [`aspen_storage::StateMachine`].
+//! Architecture invariants: this crate's API exposes no openraft types. Its futures are boxed,
+//! because the body of an `async fn` is compiled by every crate that awaits it, which here would
+//! include all of openraft. The crate sends data only through [`aspen_core::Transport`], and stores
+//! it only through [`aspen_storage::GroupLog`] and [`aspen_storage::StateMachine`].
 
 #![allow(
     clippy::result_large_err,

@@ -1,4 +1,6 @@
-//! Sharding: the owner of each key, the placement of replicas, and many shards as one store.
+//! Sharding: key routing, replica placement, and a single store over many shards.
+//!
+//! Most applications should use the `aspen-db` crate, which handles sharding transparently.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -20,21 +22,21 @@
 //! # }
 //! ```
 //!
-//! * The *partition* of a key is its bytes before the first zero byte; a key without one is its own
-//!   partition ([`partition`]). All keys of a partition live in one shard.
-//! * `shard = jump_hash(seahash(partition), shard_count)` ([`Router`]). The rule needs no lookup,
-//!   is part of the format and never changes; when a shard is added, [`jump_hash`] moves only what
-//!   the new shard gets.
-//! * The [`Topology`] says which group and which nodes serve a shard. It is versioned by its
-//!   [`Epoch`], and nobody may assume that the one they know is the newest.
-//! * [`placement`] says where replicas should be, and the next steps there.
-//! * A [`ShardedStore`] is one [`aspen_core::KeyValueStore`] over a store for each shard. What lies
-//!   in one shard means what it means there: transactions, revisions, history, watches, leases.
-//!   Reads and watches of several shards are merged, and their place is a revision of each
-//!   ([`ShardRevisions`]); a write of several shards is refused.
+//! * A key's *partition* is the bytes before its first zero byte, or the whole key if it has none
+//!   ([`partition`]). All keys in a partition are stored in the same shard.
+//! * Keys are routed by `shard = jump_hash(seahash(partition), shard_count)` ([`Router`]). This
+//!   rule needs no lookup. It is part of the format and never changes. When a shard is added,
+//!   [`jump_hash`] moves only the keys that the new shard receives.
+//! * The [`Topology`] records which group and nodes serve each shard. It is versioned by an
+//!   [`Epoch`]; never assume that your copy is the latest.
+//! * [`placement`] decides where replicas should be and plans the next steps to get there.
+//! * [`ShardedStore`] combines one store per shard into a single [`aspen_core::KeyValueStore`].
+//!   Within a shard, transactions, revisions, history, watches and leases keep their usual
+//!   semantics. Cross-shard reads and watches are merged, and their position is one revision per
+//!   shard ([`ShardRevisions`]). Cross-shard writes are rejected.
 //!
-//! Architecture invariant: this crate depends on `aspen-core` only and knows no network, no disk
-//! and no clock.
+//! Architecture invariant: this crate depends only on `aspen-core`, and uses no network, disk or
+//! clock.
 
 mod jump_hash;
 mod partition;

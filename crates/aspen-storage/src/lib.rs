@@ -1,4 +1,6 @@
-//! One node's durable state: the Raft log of all its groups, and a state machine per group.
+//! A node's durable state: the Raft log for all of its groups, and one state machine per group.
+//!
+//! This is Aspen's storage layer. Most applications should use the `aspen-db` crate instead.
 //!
 //! ```
 //! use aspen_core::{Command, GroupId, Key, LogIndex, Proposal, ProposalBatch, Value, WriteCommand};
@@ -22,7 +24,7 @@
 //! let proposals = vec![Proposal { session: None, command: Command::Transaction(set) }];
 //! let payload = aspen_core::codec::encode(&ProposalBatch { time_ms: 0, proposals })?;
 //!
-//! // Returns once the entry is durable. Consensus applies it when a majority has it.
+//! // Returns once the entry is durable. Raft applies it once a majority has it.
 //! let index = LogIndex::new(1);
 //! log.append(vec![LogRecord { index, payload: payload.clone() }]).await?;
 //! let position = Position { index, marker: Bytes::new() };
@@ -36,15 +38,17 @@
 //! # }
 //! ```
 //!
-//! * [`GroupLog`] is one group's view of a log. [`RedbLogStore`] keeps the logs of all groups of a
-//!   node in one redb file and makes what they append durable together; [`MemoryLogStore`] replaces
-//!   it in tests. Entries are opaque bytes here: consensus encodes them.
-//! * [`StateMachine`] is one group's replicated state. The commands are implemented once, in
-//!   [`apply`](crate::state::apply) over the [`Tables`] trait; [`MemoryTables`] and the SQLite
-//!   tables are two implementations of it. [`SqliteStateMachine`] keeps recent changes in a bounded
-//!   in-memory *head* over a SQLite *body*; the log covers what the body does not hold yet.
+//! * [`GroupLog`] is one group's view of the log. [`RedbLogStore`] stores the logs of all of a
+//!   node's groups in one redb file and syncs their appends together (group commit). Tests use
+//!   [`MemoryLogStore`] instead. Entries are opaque bytes, encoded by the consensus layer.
+//! * [`StateMachine`] is one group's replicated state. Commands are implemented once, in
+//!   [`apply`](crate::state::apply), against the [`Tables`] trait, which both [`MemoryTables`] and
+//!   the SQLite tables implement.
+//! * [`SqliteStateMachine`] keeps recent changes in a bounded memtable (the *head* in the code) on
+//!   top of the on-disk state in SQLite (the *body*). The log covers changes that have not been
+//!   flushed yet.
 //!
-//! Architecture invariant: this crate knows nothing of consensus libraries or networks.
+//! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
 pub mod log;
 pub mod state;

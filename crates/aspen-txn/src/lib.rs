@@ -1,7 +1,8 @@
 //! Optimistic transactions over any [`aspen_core::KeyValueStore`].
 //!
-//! The store may be in memory, embedded in a node or a remote cluster: the code and the results are
-//! the same.
+//! The same code gives the same results on an in-memory store, an embedded node or a remote
+//! cluster. Most applications should use the `aspen-db` crate, which wraps these transactions in a
+//! simpler API.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -27,21 +28,23 @@
 //! # }
 //! ```
 //!
-//! * [`Database::run`] runs a closure with a [`Transaction`] and commits its writes. If something
-//!   that it read has changed in the meantime, it runs again.
-//! * A [`Transaction`] reads at one revision, sees its own writes, and keeps them until it commits
-//!   as one replicated entry. What it read is checked then: keys by their `mod_revision`, ranges
-//!   for any change since they were read, so that there are no phantoms.
-//! * [`SnapshotReads`] are reads within a transaction that are not checked. A [`Snapshot`] reads
-//!   one state without a transaction; it can be pinned, to read for longer than history is kept.
-//! * [`TransactionBuilder`] builds a transaction from expected revisions, or from compares and the
-//!   operations to run if they hold and if they do not.
-//! * A [`CrossShardStore`] is one store over many shards, whose writes and transactions span them:
-//!   prepared in each, decided in one, finished in all.
-//! * Every [`TransactionError`] has a kind that says what to do. A conflict names its key.
+//! * [`Database::run`] runs a closure in a [`Transaction`] and commits its writes. If any data that
+//!   the closure read has changed in the meantime, it is retried.
+//! * A [`Transaction`] reads at a single revision, sees its own writes, and buffers them until it
+//!   commits as one replicated entry. Its reads are validated at commit: keys by `mod_revision`,
+//!   and ranges by checking for any change since the read, which prevents phantoms.
+//! * [`SnapshotReads`] are reads within a transaction that are not checked for conflicts. A
+//!   [`Snapshot`] reads a consistent state outside a transaction. Pin it to keep reading for longer
+//!   than history is retained.
+//! * [`TransactionBuilder`] builds a transaction from expected revisions, or from comparisons and
+//!   the operations to run on success and on failure.
+//! * [`CrossShardStore`] combines many shards into one store that supports cross-shard writes and
+//!   transactions. They are prepared in each shard, decided in one, and then finished in all.
+//! * Every [`TransactionError`] has a kind that tells the caller how to react. A conflict error
+//!   includes the conflicting key.
 //!
-//! Architecture invariant: this crate depends on `aspen-core` and `aspen-sharding` only and knows
-//! no network and no disk.
+//! Architecture invariant: this crate depends only on `aspen-core` and `aspen-sharding`, and uses
+//! no network or disk.
 #![allow(
     clippy::result_large_err,
     reason = "a failure is rare and its error is handed on, not kept"
