@@ -15,7 +15,7 @@ pub enum SqlError {
     NotAllowed(String),
     /// The answer is too large.
     #[error(
-        "the answer exceeds the limit of {limit} bytes (SQL_REPLY_BYTES_MAX); select fewer columns \
+        "the result exceeds the limit of {limit} bytes (SQL_REPLY_BYTES_MAX); select fewer columns \
          or rows, or shorten values with substr()"
     )]
     TooManyBytes {
@@ -23,7 +23,7 @@ pub enum SqlError {
         limit: u64,
     },
     /// The query's time has passed.
-    #[error("the query did not end within {limit_ms} ms; narrow it, or give it more time")]
+    #[error("the query timed out after {limit_ms} ms; narrow it or increase the timeout")]
     TimedOut {
         /// The time that it had, in milliseconds.
         limit_ms: u64,

@@ -11,14 +11,14 @@ pub enum CoordinationError {
     /// What was held, or the place in the queue, is lost: its lease has ended, or the cluster could
     /// not be reached for so long that it may have. Another may hold it already. For a message: its
     /// time is over and it is, or will be, delivered again.
-    #[error("lost: the lease has ended, or may have")]
+    #[error("lease lost: it may have expired or been revoked")]
     LeaseLost,
     /// The caller's timeout has passed. Nothing is held; a place in the queue is given up, at the
     /// latest when its lease ends.
-    #[error("not within the time given")]
+    #[error("timed out")]
     DeadlinePassed,
     /// All members of the double barrier are already inside.
-    #[error("all {members} members are already there")]
+    #[error("the barrier is full: all {members} members have already entered")]
     Full {
         /// How many members there are.
         members: u32,

@@ -67,7 +67,7 @@ pub enum DirectoryError {
         path: Vec<String>,
     },
     /// The directories are of a version that this program must not touch, or not write.
-    #[error("the directories have version {found}; this program knows 1.0.0")]
+    #[error("unsupported directory layer version {found}; this build supports 1.0.0")]
     Version {
         /// The version found.
         found: String,

@@ -17,7 +17,7 @@ pub enum PackError {
     #[error("the tuple holds an incomplete versionstamp: pack it with the versionstamp")]
     Incomplete,
     /// It was to hold exactly one incomplete versionstamp.
-    #[error("the tuple holds {found} incomplete versionstamps where there must be 1")]
+    #[error("expected exactly 1 incomplete versionstamp in the tuple, found {found}")]
     VersionstampCount {
         /// How many it holds.
         found: usize,
@@ -49,7 +49,7 @@ impl From<PackError> for TransactionError {
 
 /// Bytes that are not the tuple asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no such tuple: at offset {offset}, {reason}")]
+#[error("cannot unpack tuple: at offset {offset}, {reason}")]
 pub struct UnpackError {
     /// Where, in the bytes given.
     pub offset: usize,

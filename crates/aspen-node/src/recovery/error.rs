@@ -14,7 +14,7 @@ pub enum RecoveryError {
     Files(#[from] StartError),
     /// It has not been a member of a cluster yet.
     #[error(
-        "the node in {} has not entered a cluster yet, so there is nothing to recover; start it",
+        "the node in {} has not joined a cluster yet, so there is nothing to recover; start it",
         path.display()
     )]
     NoMember {

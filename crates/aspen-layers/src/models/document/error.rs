@@ -39,7 +39,7 @@ pub enum DocumentError {
         bytes: usize,
     },
     /// An integer exceeds 64 bits, and would silently become a float.
-    #[error("the integer {digits} is beyond 64 bits; put it into a string to keep it")]
+    #[error("the integer {digits} does not fit in 64 bits; store it as a string instead")]
     IntegerOutOfRange {
         /// The integer, or its first digits.
         digits: String,

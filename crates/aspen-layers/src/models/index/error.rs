@@ -10,7 +10,7 @@ use crate::tuple::{PackError, UnpackError};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
     /// Another record has the same tuple in a unique index.
-    #[error("record {key} has {values} in the unique index `{index}`, as record {other} has")]
+    #[error("record {key}: duplicate value {values} in unique index `{index}` (used by {other})")]
     NotUnique {
         /// The index.
         index: String,
@@ -22,7 +22,7 @@ pub enum IndexError {
         other: String,
     },
     /// The record to be inserted exists already.
-    #[error("there is a record {key} already")]
+    #[error("record {key} already exists")]
     Exists {
         /// The key.
         key: String,
@@ -38,7 +38,7 @@ pub enum IndexError {
     },
     /// The collection's definition has another generation than the one this program opened: it has
     /// changed, or is being changed. Open the collection again.
-    #[error("the collection's definition has generation {stored}; this program knows {known}")]
+    #[error("the collection's definition is at generation {stored}, but it was opened at {known}")]
     OtherGeneration {
         /// The generation stored.
         stored: u64,
@@ -77,7 +77,7 @@ pub enum IndexError {
     #[error(transparent)]
     NoSuchField(#[from] NoSuchField),
     /// A record has several values for a column that takes one.
-    #[error("index `{index}` takes one value at `{path}`, and record {key} has {count} there")]
+    #[error("index `{index}` expects one value at `{path}`, but record {key} has {count}")]
     SeveralValues {
         /// The index.
         index: String,
@@ -89,7 +89,7 @@ pub enum IndexError {
         count: usize,
     },
     /// An extractor's tuple has another length than the index has columns.
-    #[error("index `{index}` has {columns} columns, and its extractor made a tuple of {found}")]
+    #[error("index `{index}` has {columns} columns, but its extractor returned {found}")]
     Columns {
         /// The index.
         index: String,

@@ -34,7 +34,7 @@ pub enum QueryError {
         horizon: Revision,
     },
     /// A record has several values in a field that the query is ordered by.
-    #[error("record {key} has {count} values at `{path}`, by which the query is ordered")]
+    #[error("cannot order by `{path}`: record {key} has {count} values for it")]
     OrderOfSeveral {
         /// The record.
         key: String,

@@ -9,7 +9,7 @@ use crate::tuple::PackError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeSeriesError {
     /// There is no such collection; it may have been removed while it was open.
-    #[error("no collection of time series {name:?}")]
+    #[error("time series collection {name:?} does not exist")]
     Missing {
         /// The name asked for.
         name: String,
