@@ -13,6 +13,7 @@ use crate::lease_ttls::{ASKED_AT_ONCE, ttl_of};
 use crate::{BackupError, BackupHeader, StoreShards};
 
 /// A state of a store that can be backed up. It stays readable while this value lives.
+#[doc(alias = "ConsistentSnapshot")]
 pub struct Moment {
     pub(crate) header: BackupHeader,
     /// Every lease that clients had then, with or without keys.

@@ -47,6 +47,7 @@ type KeyReaders = FuturesUnordered<BoxFuture<'static, Result<(), BackupError>>>;
 /// It waits for shards that cannot be reached; [`Progress::problem`] tells what is in the way. An
 /// error is final: begin another transfer, with a higher number. Dropped futures lose nothing; call
 /// the method again, and it goes on.
+#[doc(alias("resharding", "LiveMigration"))]
 pub struct Transfer {
     new: Arc<Loader>,
     old: Arc<OldShards>,

@@ -117,6 +117,7 @@ impl MemoryStore {
     }
 
     /// The oldest revision from which on all can be read.
+    #[doc(alias = "compaction_revision")]
     pub fn horizon(&self) -> Revision {
         self.contents.lock().history.horizon()
     }

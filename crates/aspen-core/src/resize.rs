@@ -16,6 +16,7 @@ bounded_by!(shards_bound, SHARDS_MAX);
 
 /// What an operator wants of the number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(alias = "resharding")]
 pub enum ResizeRequest {
     /// Begins to change it, and answers at once. While the same is under way, only its rate
     /// changes.
@@ -46,6 +47,7 @@ pub enum ResizePhase {
     /// The changes since then are copied, until few are missing.
     Following,
     /// The old shards are closed and hand over their last changes.
+    #[doc(alias = "cutover")]
     Switching,
     /// The new shards have taken over.
     Done,

@@ -94,6 +94,7 @@ impl Topology {
     ///
     /// # Errors
     /// When there is no node, one twice, or more than [`SHARD_REPLICAS_MAX`].
+    #[doc(alias = "bootstrap")]
     pub fn founding(count: ShardCount, nodes: &BTreeSet<NodeId>) -> Result<Self, InvalidTopology> {
         let shards = count.shards().map(|shard| ShardPlacement {
             shard,

@@ -45,6 +45,7 @@ const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 /// store that cannot be reached, or is being restored, is waited for, with warnings in the log.
 /// [`WatchError::Moved`] when the number of shards has changed: call it again with the new ones, of
 /// which it writes another base.
+#[doc(alias = "continuous_backup")]
 pub async fn follow(
     store: &StoreShards,
     directory: &Path,

@@ -15,6 +15,7 @@ use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
 
 /// A moment to go back to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias("PointInTime", "RecoveryTarget"))]
 pub enum PastMoment {
     /// The latest that there is.
     #[default]
@@ -142,6 +143,7 @@ impl PastState {
 ///
 /// # Errors
 /// As [`crate::restore`].
+#[doc(alias("point_in_time_recovery", "pitr"))]
 pub async fn restore_past(
     store: &StoreShards,
     state: &PastState,

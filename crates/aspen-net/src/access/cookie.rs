@@ -6,6 +6,7 @@ use std::fmt;
 /// derived from it. Draw it at random (32 characters or more): a process that poses as a node can
 /// test guesses of a short one offline.
 #[derive(Clone, PartialEq, Eq)]
+#[doc(alias = "ClusterSecret")]
 pub struct Cookie(String);
 
 /// A cookie with no characters.

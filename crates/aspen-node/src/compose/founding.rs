@@ -38,6 +38,7 @@ impl InvalidReplication {
 
 /// The options that are chosen once, when a cluster is founded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "bootstrap")]
 pub struct Founding {
     shards: ShardCount,
     replication: ReplicationFactor,

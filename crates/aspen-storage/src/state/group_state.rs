@@ -11,6 +11,7 @@ pub struct GroupState {
     /// The last change.
     pub revision: Revision,
     /// The oldest revision from which on all may be read; below it only those that are pinned.
+    #[doc(alias = "compaction_revision")]
     pub horizon: Revision,
     /// The group's clock: the latest time that a leader proposed, in Unix milliseconds.
     pub clock_ms: u64,

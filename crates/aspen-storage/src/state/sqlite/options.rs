@@ -21,6 +21,7 @@ pub struct StateOptions {
     /// runs. More makes a flush cheaper per change, because more changes share a page and a sync;
     /// less saves memory and leaves less log to replay after a crash. Ranges that were read are
     /// cached in what the changes leave of three times as many.
+    #[doc(alias = "memtable")]
     pub head_bytes_max: usize,
     /// The longest that a change waits for a flush, in milliseconds. Longer gathers larger flushes
     /// on a quiet group; shorter leaves less log to replay after a crash.
