@@ -12,11 +12,6 @@
 //! * A holder counts from when it *sent* its last successful keep-alive and stops before the TTL
 //!   has passed since; then no two holders overlap.
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/guide/leases.md")]
-struct Guide;
-
 mod guard;
 mod request;
 mod store;

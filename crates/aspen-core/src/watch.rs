@@ -14,11 +14,6 @@
 //! * *is-create*: [`WatchEvent::is_create`] tells a new key from a changed one;
 //! * *previous value*: on request, the state before the change, unless it is compacted.
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/guide/watches.md")]
-struct Guide;
-
 mod event;
 mod poll;
 mod shared_slice;

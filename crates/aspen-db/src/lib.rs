@@ -116,4 +116,22 @@ pub mod raw {
 mod pages {
     #[doc = include_str!("../README.md")]
     struct Readme;
+    #[doc = include_str!("../../../README.md")]
+    struct ProjectReadme;
+    #[doc = include_str!("../../../docs/embedding.md")]
+    struct Embedding;
+    #[doc = include_str!("../../../docs/guide/coordination.md")]
+    struct Coordination;
+    #[doc = include_str!("../../../docs/guide/documents.md")]
+    struct Documents;
+    #[doc = include_str!("../../../docs/guide/leases.md")]
+    struct Leases;
+    #[doc = include_str!("../../../docs/guide/sql.md")]
+    struct Sql;
+    #[doc = include_str!("../../../docs/guide/time-series.md")]
+    struct TimeSeries;
+    #[doc = include_str!("../../../docs/guide/transactions.md")]
+    struct Transactions;
+    #[doc = include_str!("../../../docs/guide/watches.md")]
+    struct Watches;
 }

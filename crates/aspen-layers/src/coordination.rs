@@ -15,11 +15,6 @@
 //! Every primitive has its keys in one partition of the key space: `PREFIX KIND/NAME 00 …`
 //! (`docs/format.md`).
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/guide/coordination.md")]
-struct Guide;
-
 mod barrier;
 mod coordinator;
 mod counter;

@@ -50,11 +50,6 @@
     reason = "a failure is rare and its error is handed on, not kept"
 )]
 
-/// The examples of the guide.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/guide/transactions.md")]
-pub mod guide {}
-
 mod backoff;
 mod builder;
 mod commit;

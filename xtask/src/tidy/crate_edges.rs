@@ -39,6 +39,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-backup",
             "aspen-layers",
             "aspen-layers-derive",
+            "aspen-storage",
             "aspen-client",
             "aspen-node",
         ],

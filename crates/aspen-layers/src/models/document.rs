@@ -38,11 +38,6 @@
 //! `f64`, exactly. If a name occurs twice in an object, the last value is kept. A JSON Patch or
 //! Merge Patch that removes a field moves the object's last field into its place.
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../../docs/guide/documents.md")]
-struct Guide;
-
 mod codec;
 mod collection;
 mod collections;

@@ -9,11 +9,6 @@
 //! * Of two points of one series at the same time the later write counts; points may come in any
 //!   order and as late as their bucket is kept.
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../../docs/guide/time-series.md")]
-struct Guide;
-
 mod aggregate;
 mod batch;
 mod bits;

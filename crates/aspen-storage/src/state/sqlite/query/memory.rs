@@ -1,10 +1,5 @@
 //! SQL over a `MemoryStore`, for programs that test themselves with one.
 
-/// The guide, whose examples are compiled and run as tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../../../../docs/guide/sql.md")]
-struct Guide;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 

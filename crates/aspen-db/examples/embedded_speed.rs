@@ -1,7 +1,7 @@
 //! Benchmark of an embedded node with one caller, beside SQLite with the same rows and durability.
 //! Both take turns; the table has the medians of the turns.
 //!
-//! `cargo run --release -p aspen-node --example embedded_speed -- [KEYS] [DIRECTORY] [ROW]`
+//! `cargo run --release -p aspen-db --example embedded_speed -- [KEYS] [DIRECTORY] [ROW]`
 
 use std::hint::black_box;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{Key, KeyRange, KeyValueStore, ScanRequest, Value, WriteCommand, runtime};
+use aspen_db::Aspen;
 use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DocumentId, DocumentIndex,
 };
@@ -39,6 +40,8 @@ const REST: Duration = Duration::from_secs(7);
 
 struct Comparison {
     store: Arc<dyn KeyValueStore>,
+    /// The same node through this crate.
+    db: Aspen,
     sqlite: Connection,
     keys: u64,
     /// Only rows whose name has this are measured.
@@ -55,7 +58,8 @@ async fn main() -> Outcome {
     let node = NodeBuilder::new(1, &dir).cookie("an example's secret").bootstrap().start().await?;
     node.wait_until_serving(Duration::from_secs(30)).await?;
     let (sqlite, wanted) = (open_sqlite(&dir)?, arguments.next().unwrap_or_default());
-    let measured = Comparison { store: node.store(), sqlite, keys, wanted }.run().await;
+    let db = Aspen::from(node.client());
+    let measured = Comparison { store: node.store(), db, sqlite, keys, wanted }.run().await;
     node.shutdown().await;
     std::fs::remove_dir_all(&dir)?;
     measured
@@ -100,6 +104,7 @@ impl Comparison {
         self.load_keys().await?;
         self.gets("get, any key", self.keys).await?;
         self.gets("get, hot keys", HOT_KEYS).await?;
+        self.facade_gets().await?;
         self.scans().await?;
         self.sets().await?;
         self.pages().await
@@ -158,6 +163,15 @@ impl Comparison {
             Ok(())
         };
         self.row(row, keys, aspen, sqlite).await
+    }
+
+    /// Compares `Aspen::get` with `Node::store()`, which takes SQLite's column.
+    async fn facade_gets(&self) -> Outcome {
+        let key = |number| name(number * (self.keys / HOT_KEYS));
+        let facade = async |number| expect(1, self.db.get(key(number)).await?.iter().len());
+        let store =
+            async |number| expect(1, self.store.get(Key::new(key(number))?).await?.iter().len());
+        self.row("facade / store", HOT_KEYS, facade, store).await
     }
 
     async fn scans(&self) -> Outcome {
