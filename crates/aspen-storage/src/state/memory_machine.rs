@@ -1,4 +1,4 @@
-//! A state machine in memory, for tests and simulation.
+//! A state machine in memory.
 
 mod disk;
 mod snapshot;
@@ -17,9 +17,10 @@ pub use disk::MemoryDisk;
 use disk::{DiskHandle, DiskState};
 
 use super::apply::{self, LogBatch, apply_log_batch};
+use super::sqlite::Versions;
 use super::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
-    SnapshotFile, StateError, StateMachine, Tables,
+    MemorySql, SnapshotFile, StateError, StateMachine, Tables, Version,
 };
 
 /// A [`StateMachine`] over [`MemoryTables`](super::MemoryTables).
@@ -30,6 +31,7 @@ use super::{
 pub struct MemoryStateMachine {
     handle: Arc<DiskHandle>,
     leases: LeaseFeed,
+    sql: MemorySql,
 }
 
 impl MemoryStateMachine {
@@ -41,7 +43,11 @@ impl MemoryStateMachine {
     /// The state machine of a disk. It takes the disk over from the machine that had it before,
     /// which stops like a crashed process.
     pub fn open(disk: &MemoryDisk) -> Arc<Self> {
-        Arc::new(Self { handle: Arc::new(disk.open()), leases: LeaseFeed::default() })
+        Arc::new(Self {
+            handle: Arc::new(disk.open()),
+            leases: LeaseFeed::default(),
+            sql: MemorySql::default(),
+        })
     }
 
     /// Its disk, to open again after a restart.
@@ -165,7 +171,16 @@ impl StateMachine for MemoryStateMachine {
 
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
-        Err(SqlError::Unsupported("a state in memory has no SQL; use one on SQLite".to_owned()))
+        let handle = self.handle.clone();
+        let copy = move || {
+            let tables = &handle.state()?.tables;
+            let each = |(key, versions): (&Key, &Vec<Version>)| {
+                versions.iter().map(|version| (key.clone(), version.clone())).collect::<Vec<_>>()
+            };
+            let (revision, horizon) = (tables.group().revision, tables.group().horizon);
+            Ok(Versions { revision, horizon, versions: tables.versions().flat_map(each).collect() })
+        };
+        self.sql.answer_over(request, copy).await
     }
 
     async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {

@@ -18,6 +18,8 @@ pub struct MemoryTables {
     keys: BTreeMap<Key, Vec<Version>>,
     /// Each lease with the keys attached to it.
     leased: BTreeMap<LeaseId, BTreeSet<Key>>,
+    /// The keys that each revision above the horizon has changed, so that a watch reads only those.
+    changed: BTreeMap<Revision, Vec<Key>>,
 }
 
 impl MemoryTables {
@@ -29,13 +31,17 @@ impl MemoryTables {
     /// Tables of these registers and keys, as a snapshot holds them; counts the keys of leases.
     pub(super) fn from_parts(mut group: GroupState, keys: BTreeMap<Key, Vec<Version>>) -> Self {
         let mut leased = BTreeMap::<LeaseId, BTreeSet<Key>>::new();
+        let mut changed = BTreeMap::<Revision, Vec<Key>>::new();
         for (key, versions) in &keys {
+            for version in versions.iter().filter(|version| version.mod_revision > group.horizon) {
+                changed.entry(version.mod_revision).or_default().push(key.clone());
+            }
             if let Some(lease) = lease_of(versions) {
                 leased.entry(lease).or_default().insert(key.clone());
                 group.leases.attach(lease, 1);
             }
         }
-        Self { group, keys, leased }
+        Self { group, keys, leased, changed }
     }
 
     /// Every key with its versions, oldest first.
@@ -81,18 +87,21 @@ impl MemoryTables {
         Ok(builder.complete(until))
     }
 
-    fn changes_after(
-        &self,
-        request: &ChangesRequest,
+    fn changes_after<'a>(
+        &'a self,
+        request: &'a ChangesRequest,
         until: Revision,
-    ) -> BTreeMap<(Revision, &Key), &Option<Live>> {
-        let keys = self.keys.range::<[u8], _>(request.range.bounds());
-        let versions = keys.flat_map(|(key, versions)| versions.iter().map(move |it| (key, it)));
-        versions
-            .filter(|(key, it)| !includes(&request.after, it.mod_revision, key))
-            .filter(|(_, it)| it.mod_revision <= until)
-            .map(|(key, it)| ((it.mod_revision, key), &it.live))
-            .collect()
+    ) -> impl Iterator<Item = ((Revision, &'a Key), &'a Option<Live>)> {
+        let revisions = self.changed.range(request.after.revision.min(until)..=until);
+        let keys = revisions.flat_map(|(revision, keys)| keys.iter().map(|key| (*revision, key)));
+        keys.filter(|(revision, key)| {
+            request.range.contains(key.as_bytes()) && !includes(&request.after, *revision, key)
+        })
+        .filter_map(|(revision, key)| {
+            let versions = self.keys.get(key)?;
+            let place = versions.binary_search_by_key(&revision, |version| version.mod_revision);
+            Some(((revision, key), &versions[place.ok()?].live))
+        })
     }
 
     /// Reads a page at the current revision, or at a past one.
@@ -242,6 +251,7 @@ impl Tables for MemoryTables {
         changes: BTreeMap<Key, Option<Live>>,
     ) -> Result<(), StateError> {
         for (key, live) in changes {
+            self.changed.entry(revision).or_default().push(key.clone());
             self.attach(&key, live.as_ref().and_then(|live| live.lease));
             self.keys.entry(key).or_default().push(Version { mod_revision: revision, live });
         }
@@ -260,6 +270,7 @@ impl Tables for MemoryTables {
     }
 
     fn compact(&mut self, horizon: Revision) -> Result<(), StateError> {
+        self.changed = self.changed.split_off(&horizon.next());
         let pins = &self.group.pins;
         self.keys.retain(|_, versions| {
             compact_versions(versions, horizon, pins);

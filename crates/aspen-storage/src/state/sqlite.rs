@@ -51,6 +51,7 @@ pub use body::integrity::check_dir;
 pub use body::schema::STATE_FORMAT;
 pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
+pub(crate) use query::Versions;
 pub use query::{MemorySql, QueriedShards, ShardedSql};
 
 use self::apply::applier::{Applier, ApplyJob};

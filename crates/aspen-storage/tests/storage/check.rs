@@ -2,7 +2,7 @@
 
 use aspen_core::{
     Access, Consistency, Cursor, ExpiringLease, Key, KeyRange, KeyValueStore, LeaseId, LogIndex,
-    ReadError, ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlQuery, SqlRequest,
+    ReadError, ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlQuery, SqlRequest,
     WatchEvent, WatchPosition, codec,
 };
 use aspen_storage::{
@@ -249,15 +249,12 @@ impl<S: Subject> Run<S> {
         }
     }
 
-    /// Compares what the tables of SQL hold, where the machine has them.
+    /// Compares what the tables of SQL hold.
     async fn check_sql(&self) {
         let store = self.model.store.clone().with_sql(MemorySql::default());
         for table in ["kv ORDER BY key", "kv_history ORDER BY key, revision", "kv_state"] {
             let request = SqlRequest::new(format!("SELECT * FROM {table}"));
-            let actual = match self.subject.machine().sql(request.clone()).await {
-                Err(SqlError::Unsupported(_)) => return,
-                actual => actual.unwrap(),
-            };
+            let actual = self.subject.machine().sql(request.clone()).await.unwrap();
             // A group looks for locks before it asks its machine.
             let request = SqlRequest { consistency: Consistency::Stale, ..request };
             assert_eq!(actual, store.sql(request).await.unwrap(), "{table}");

@@ -28,6 +28,7 @@ use futures_util::future::{Either, select};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use self::memory::MemorySql;
+pub(crate) use self::memory::Versions;
 pub use self::sharded::{QueriedShards, ShardedSql};
 
 use self::stop::StopSignal;

@@ -1,10 +1,10 @@
-//! SQL over a `MemoryStore`, for programs that test themselves with one.
+//! SQL over stores in memory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use aspen_core::{
-    GroupId, Key, KeyRange, KeyValue, MemoryStore, ReadError, ShardId, SqlEngine, SqlError,
+    GroupId, Key, KeyRange, MemoryStore, ReadError, Revision, ShardId, SqlEngine, SqlError,
     SqlReply, SqlRequest, WatchChange, WatchEvent,
 };
 use async_trait::async_trait;
@@ -46,45 +46,64 @@ pub struct MemorySql {
 #[async_trait]
 impl SqlEngine for MemorySql {
     async fn answer(&self, store: MemoryStore, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.answer_over(request, move || Versions::of_store(&store)).await
+    }
+}
+
+impl MemorySql {
+    /// Answers a query over the versions that `copy` returns on a blocking thread.
+    pub(crate) async fn answer_over(
+        &self,
+        request: SqlRequest,
+        copy: impl FnOnce() -> Result<Versions, ReadError> + Send + 'static,
+    ) -> Result<SqlReply, SqlError> {
         let limit_ms = request.timeout_ms;
-        self.permits.run_blocking(limit_ms, move |stop| run(&store, &request, stop)).await
+        let run = move |stop: &StopSignal| {
+            if stop.is_due() {
+                return Err(stop.error());
+            }
+            let versions = copy()?;
+            let revision = versions.revision;
+            let connection = body_of(versions).map_err(ReadError::from)?;
+            let views = restrict(&connection).map_err(store_error)?;
+            answer(connection, views, &request, revision, stop)
+        };
+        self.permits.run_blocking(limit_ms, run).await
     }
 }
 
-fn run(store: &MemoryStore, request: &SqlRequest, stop: &StopSignal) -> Result<SqlReply, SqlError> {
-    if stop.is_due() {
-        return Err(stop.error());
-    }
-    let horizon = store.horizon();
-    let kept = store.entries_at(horizon)?;
-    let changes = store.changes(&KeyRange::all(), horizon);
-    let changes = changes.map_err(|error| ReadError::Bug(error.to_string()))?;
-    let connection = body_of(store, kept, changes).map_err(ReadError::from)?;
-    let views = restrict(&connection).map_err(store_error)?;
-    answer(connection, views, request, store.revision(), stop)
+/// The versions of all keys of a store, those of each key oldest first.
+pub(crate) struct Versions {
+    pub(crate) revision: Revision,
+    pub(crate) horizon: Revision,
+    pub(crate) versions: Vec<(Key, Version)>,
 }
 
-/// The store as the body of a state machine holds it: the entries at the horizon, and the changes
-/// since.
-fn body_of(
-    store: &MemoryStore,
-    kept: Vec<KeyValue>,
-    changes: Vec<WatchEvent>,
-) -> Result<Connection, StateError> {
+impl Versions {
+    fn of_store(store: &MemoryStore) -> Result<Self, ReadError> {
+        let (revision, horizon) = (store.revision(), store.horizon());
+        let kept = store.entries_at(horizon)?;
+        let changes = store.changes(&KeyRange::all(), horizon);
+        let changes = changes.map_err(|error| ReadError::Bug(error.to_string()))?;
+        let kept = kept.iter().map(|entry| (entry.key.clone(), Version::of(entry)));
+        let changes = changes.iter().map(|event| (event.key().clone(), version_after(event)));
+        Ok(Self { revision, horizon, versions: kept.chain(changes).collect() })
+    }
+}
+
+/// Writes the versions as the body of a state machine holds them.
+fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connection, StateError> {
     let connection = schema::create(Path::new(":memory:"), GroupId::shard(ShardId::new(0)))?;
-    let (revision, horizon) = (store.revision(), store.horizon());
     Registers { revision, horizon, ..Registers::default() }.store(&connection)?;
     let mut rows = RowWriter::new(&connection)?;
     let mut newest = BTreeMap::<Key, StoredVersion>::new();
-    for entry in kept {
-        let stored = rows.store(entry.key.as_bytes(), &Version::of(&entry))?;
-        newest.insert(entry.key, stored);
-    }
-    for event in changes {
-        let (key, version) = (event.key().clone(), version_after(&event));
+    for (key, version) in versions {
         let stored = rows.store(key.as_bytes(), &version)?;
         let before = newest.insert(key.clone(), stored);
-        rows.undo(event.revision(), key.as_bytes(), event.is_delete(), before.as_ref())?;
+        if version.mod_revision > horizon {
+            let is_delete = version.live.is_none();
+            rows.undo(version.mod_revision, key.as_bytes(), is_delete, before.as_ref())?;
+        }
     }
     for (key, version) in &newest {
         rows.current(key.as_bytes(), version)?;
