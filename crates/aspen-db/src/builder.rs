@@ -31,6 +31,8 @@ impl Aspen {
 
     /// Creates an empty database in memory. Its data is lost when it is dropped.
     ///
+    /// It behaves like one on disk, but each SQL query first copies the data.
+    ///
     /// # Errors
     /// If its threads cannot be started.
     pub async fn memory() -> Result<Self> {

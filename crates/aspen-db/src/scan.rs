@@ -55,7 +55,11 @@ impl<T> fmt::Debug for Items<T> {
 #[derive(Clone)]
 pub(crate) enum Source {
     Latest(Aspen),
-    Snapshot(Aspen, Snapshot),
+    /// The handle keeps an embedded node running.
+    Snapshot {
+        snapshot: Snapshot,
+        _db: Aspen,
+    },
     Transaction(aspen_txn::Transaction),
 }
 
@@ -67,7 +71,7 @@ impl Source {
     ) -> Result<BoxStream<'static, Result<(Key, Value)>>> {
         let snapshot = match self {
             Self::Transaction(tx) => return Ok(tx.stream(query).err_into().boxed()),
-            Self::Snapshot(_, snapshot) => snapshot,
+            Self::Snapshot { snapshot, .. } => snapshot,
             Self::Latest(db) => db.database().snapshot_of(&range).await?,
         };
         Ok(snapshot.stream(query).map_ok(|entry| (entry.key, entry.value)).err_into().boxed())

@@ -65,7 +65,8 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         let snapshot = db.database().snapshot_of(&range).await?;
         let request = WatchRequest::new(range.clone());
         let changes = db.client().watch_after(request, snapshot.position()).await?;
-        let scan = Scan::new(Source::Snapshot(db.clone(), snapshot), Ok(range), decoder.clone());
+        let scan =
+            Scan::new(Source::Snapshot { snapshot, _db: db.clone() }, Ok(range), decoder.clone());
         Ok((scan, Self::new(db, changes, decoder)))
     }
 

@@ -260,3 +260,35 @@ async fn an_unfinished_restore_serves_only_stale_reads() {
     assert_eq!(client.list().await.unwrap(), []);
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_finished_restore_says_so_and_a_lease_of_one_shard_stays_renewable() {
+    let mut cluster = ProcessCluster::new(|_| vec!["--shards".to_owned(), "2".to_owned()]);
+    cluster.launch(1).await;
+    let (client, ticket) = (cluster.client().await, cluster.ticket());
+    let run = |arguments: &str| output(&mut shell::aspen(&ticket, arguments));
+    client.set(account(0), money(1)).await.unwrap();
+    let file = cluster.directory().join("backup").display().to_string();
+    run(&format!("backup {file}")).unwrap();
+    with("it has already finished", run(&format!("restore {file}")).unwrap_err()).unwrap();
+
+    // After a resize, a lease of one shard also exists at its home, where it must be renewed too.
+    let lease = aspen_core::LeaseId::new(7);
+    let home = client.sharded().await.unwrap().router().shard_for_lease(lease).get();
+    for shard in 0..2 {
+        run(&format!("lease grant --shard {shard} --id 7 600s")).unwrap();
+    }
+    let remaining = async || client.time_to_live(lease, false).await.unwrap().unwrap().remaining_ms;
+    // Only a renewal makes it grow.
+    let renewed = async {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            let before = remaining().await;
+            run(&format!("lease keep-alive --shard {} 7", 1 - home)).unwrap();
+            if remaining().await > before {
+                return;
+            }
+        }
+    };
+    tokio::time::timeout(shell::PATIENCE, renewed).await.expect("the home is renewed");
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{ControlRequest, NodeId, NodeRecord, Rights, Value};
+use aspen_core::{ControlRequest, GroupId, NodeId, NodeRecord, Rights, ShardId, Value};
 use aspen_net::Ticket;
 use aspen_node::compose::PeerSink;
 use async_trait::async_trait;
@@ -39,6 +39,24 @@ async fn composed_nodes_join_serve_and_leave() {
     assert_eq!(second.get("k").await, Some(Value::try_from("w").unwrap()));
     first.stop().await;
     second.stop().await;
+}
+
+/// The node's copy of the registry never shows its removal.
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn a_removed_leader_that_misses_the_registry_hands_its_shard_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let machines = machines(&dir);
+    let running = crate::sharding::start(&machines, 1).await;
+    let (removed, other) = (NodeId::new(1), NodeId::new(2));
+    let client = running[1].node.client();
+    for (group, to) in [(GroupId::META, other), (GroupId::shard(ShardId::new(0)), removed)] {
+        client.control(ControlRequest::TransferLeader { group, to }).await.unwrap();
+    }
+    *machines[0].net.cut_off.lock() = Some((removed, GroupId::META));
+    client.control(ControlRequest::RemoveNode { node: removed }).await.unwrap();
+    running[1].status_until(voters(&[2, 3])).await;
+    crate::sharding::stop(running).await;
 }
 
 #[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]

@@ -8,6 +8,7 @@ mod coordinator_crashes;
 mod forgetting;
 mod group;
 mod isolation;
+mod late_copies;
 mod link;
 mod lost_answers;
 mod random;
