@@ -13,8 +13,8 @@
 //! metrics.record(&cpu, now, 0.5).await?;
 //!
 //! let (minute, hour) = (Duration::from_secs(60), Duration::from_secs(3600));
-//! let all_hosts = Selector::metric("cpu");
-//! let peaks = metrics.aggregate(all_hosts, now - hour..now + minute, minute, Aggregate::Max).await?;
+//! let (all_hosts, times) = (Selector::metric("cpu"), now - hour..now + minute);
+//! let peaks = metrics.aggregate(all_hosts, times, minute, Aggregate::Max).await?;
 //! assert_eq!(peaks[0].1, 0.5);
 //! # Ok(())
 //! # }

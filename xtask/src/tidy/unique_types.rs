@@ -8,7 +8,8 @@ use syn::visit::{self, Visit};
 use syn::{Ident, Item};
 
 /// Public types that their users tell apart by module.
-const TOLD_APART: [&str; 2] = ["Collection", "Query"];
+const TOLD_APART: [&str; 6] =
+    ["Aspen", "Collection", "Query", "Table", "Transaction", "TransactionTable"];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut places: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();

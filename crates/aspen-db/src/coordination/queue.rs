@@ -29,7 +29,8 @@ impl Aspen {
 /// A work queue with at-least-once delivery. Cheap to clone.
 ///
 /// A received message is hidden from other consumers for the visibility timeout. Unless it is
-/// acknowledged by then, it is delivered again, and after its last attempt it becomes a dead letter.
+/// acknowledged by then, it is delivered again, and after its last attempt it becomes a dead
+/// letter.
 ///
 /// ```
 /// # #[tokio::main]
