@@ -1,6 +1,6 @@
 //! The checks of `cargo xtask test` and `cargo xtask verify`.
 
-use crate::exec::{cargo, is_installed, run};
+use crate::exec::{cargo, is_installed, output_within, run};
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
 use std::process::Command;
@@ -28,6 +28,7 @@ pub(crate) const CLIPPY: Check = Check { name: "clippy, examples and tests inclu
 pub(crate) const TIDY: Check = Check { name: "tidy", run: tidy };
 pub(crate) const DOCS: Check = Check { name: "documentation", run: docs };
 pub(crate) const PACKAGES: Check = Check { name: "packages", run: packages };
+pub(crate) const CLIENT_ONLY: Check = Check { name: "client-only build", run: client_only };
 pub(crate) const DENY: Check = Check { name: "licenses and sources of dependencies", run: deny };
 
 /// Runs `checks` in order, a heading each, and ends with a summary; stops at the first failure.
@@ -94,6 +95,21 @@ fn packages(_: &Scope) -> Outcome<Verdict> {
     let arguments =
         ["package", "--workspace", "--no-verify", "--allow-dirty", "--exclude-lockfile"];
     run(cargo(arguments).arg("--quiet")).map(|()| Verdict::Passed)
+}
+
+/// Checks that `aspen-db` builds without its default features, and then without a node's libraries.
+fn client_only(scope: &Scope) -> Outcome<Verdict> {
+    if !scope.includes("aspen-db") {
+        return Ok(Verdict::Skipped("aspen-db has not changed"));
+    }
+    let client = ["-p", "aspen-db", "--no-default-features", "--features", "blocking"];
+    let mut tree = cargo(["tree", "--edges", "normal", "--prefix", "none"]);
+    let tree = output_within(tree.args(client), Duration::from_secs(60))?;
+    let is_of_node = |line: &&str| line.starts_with("openraft") || line.contains("sqlite");
+    if let Some(line) = tree.lines().find(is_of_node) {
+        return Err(Failure::new(format!("a client-only build depends on {line}")));
+    }
+    run(cargo(["clippy"]).args(client).args(["--", "-D", "warnings"])).map(|()| Verdict::Passed)
 }
 
 fn deny(_: &Scope) -> Outcome<Verdict> {

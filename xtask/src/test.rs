@@ -2,7 +2,7 @@
 
 use crate::api::API;
 use crate::check::{
-    CLIPPY, Check, DENY, DOCS, FORMAT, PACKAGES, TIDY, Verdict, run_all, run_if_any,
+    CLIENT_ONLY, CLIPPY, Check, DENY, DOCS, FORMAT, PACKAGES, TIDY, Verdict, run_all, run_if_any,
 };
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::Outcome;
@@ -37,7 +37,7 @@ const QUICK: &[Check] = &[FORMAT, CLIPPY, TIDY, QUICK_TESTS];
 const DEFAULT: &[Check] = &[FORMAT, CLIPPY, TIDY, TESTS, DOC_TESTS];
 const EXTENDED: &[Check] = &[PROCESS_TESTS, SIMULATION, DOCS, PACKAGES, DENY];
 
-/// The targets with tests. Examples have none; clippy compiles them.
+/// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 const WITH_TESTS: [&str; 3] = ["--lib", "--bins", "--tests"];
 
 /// The tests of real clusters under faults, except for one that the default checks run.
@@ -56,7 +56,10 @@ pub(crate) fn run(arguments: &TestArguments) -> Outcome {
     if arguments.full {
         // Tests fail instead of skipping when they see it.
         exec::set_for_cargo("ASPEN_TEST_FULL", "1");
-        return run_all(&[&[TOOLS], DEFAULT, EXTENDED, &[IGNORED_TESTS, API]].concat(), &scope);
+        return run_all(
+            &[&[TOOLS], DEFAULT, EXTENDED, &[IGNORED_TESTS, CLIENT_ONLY, API]].concat(),
+            &scope,
+        );
     }
     let others = if arguments.extended { EXTENDED } else { DEFAULT };
     run_all(if arguments.quick { QUICK } else { others }, &scope)
