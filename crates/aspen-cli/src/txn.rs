@@ -10,12 +10,12 @@ mod words;
 use aspen_core::Transaction;
 
 /// Both formats, as `--help` shows them.
-pub(crate) const HELP: &str = r#"The file is a script, or JSON when it begins with {. Both say what to compare, what to do when
-all compares hold, and what to do otherwise.
+pub(crate) const HELP: &str = r#"The file is a script, or JSON if it starts with {. Either lists the compares, the operations
+to run if all of them hold, and those to run otherwise.
 
-Script: three sections with empty lines between; those at the end may be left out. An empty line
-first leaves out the compares. A line `then:` or `else:` begins a section as well.
-  # Comments begin so.
+Script: three sections separated by empty lines; trailing sections are optional. Start with an empty
+line to omit the compares. A line `then:` or `else:` also starts a section.
+  # This is a comment.
   value("stock") = "5"
   mod("order/1") = 0
 
@@ -29,16 +29,16 @@ operations: put KEY VALUE [--lease ID | --ttl TIME],
   del or get KEY | FROM TO | --prefix P | --from K, get … --limit N,
   add, max, min KEY NUMBER: a number that is text stays text, others have 64 bits (little-endian),
   bit_and, bit_or, bit_xor, byte_max, byte_min, append, compare_and_clear KEY VALUE.
-Words with spaces or quotes stand in "…", with \n, \t, \r, \0, \\, \", \' and \xHH.
+Put words with spaces or quotes in "…", with the escapes \n, \t, \r, \0, \\, \", \' and \xHH.
 
-JSON: one object; every part may be left out:
+JSON: one object; every part is optional:
   {
     "compare": [ {"key": "k", "target": "value", "op": "=", "value": "v"} ],
     "then":    [ {"put": {"key": "k", "value": "w"}} ],
     "else":    [ {"get": {"key": "k"}} ]
   }
 compare: target is value (a string), version, create_revision, mod_revision (numbers; 0 when absent)
-  or lease (its id, or null for none); value when left out. op: =, !=, <, >; = when left out.
+  or lease (its id, or null for none); the default is value. op: =, !=, <, >; the default is =.
 then, else: put {key, value} with an optional lease (its id, a number or text) or ttl_ms,
   delete {key}, delete_range {prefix} or {from, to}, get {key}, scan {prefix} or {from, to} with an
   optional limit, and the script's other operations with {key, value}, or {key, number} for add,

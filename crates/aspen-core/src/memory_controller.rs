@@ -173,7 +173,7 @@ impl ClusterController for MemoryController {
     async fn transfer_leader(&self, id: GroupId, to: NodeId) -> Result<(), ControlError> {
         self.as_leader(id, |group| {
             let is_voter = group.voters.contains(&to);
-            is_voter.then(|| group.elect(to)).ok_or_else(|| format!("{to} is no voter of {id}"))
+            is_voter.then(|| group.elect(to)).ok_or_else(|| format!("{to} is not a voter of {id}"))
         })
     }
 

@@ -133,7 +133,7 @@ impl FromStr for Position {
     fn from_str(text: &str) -> Result<Self, InvalidRequest> {
         let malformed = || {
             let forms = "a revision such as 17, or one of each shard such as 0:17,3:42";
-            InvalidRequest::new(format!("{text:?} is no position; it is {forms}"))
+            InvalidRequest::new(format!("{text:?} is not a position; expected {forms}"))
         };
         if let Ok(revision) = text.parse() {
             return Ok(Self::Sole(Revision::new(revision)));

@@ -1,4 +1,4 @@
-//! Workload `mixed`: all other workloads at once.
+//! Workload `mixed`: most other workloads at once.
 //!
 //! Invariant: workloads do not affect each other. All others run at once on their own prefixes,
 //! so that their transactions share log entries, pages, snapshots and compactions.

@@ -285,7 +285,7 @@ async fn process_what_needs_no_recovery_is_refused() {
     let (code, text) = recover(&cluster.node_directory(1), &["--yes"]);
     assert!(code == Some(1) && text.contains("needs no recovery"), "{text}");
     let (code, text) = recover(cluster.directory(), &["--yes"]);
-    assert!(code == Some(1) && text.contains("is no data directory of a node"), "{text}");
+    assert!(code == Some(1) && text.contains("is not a node's data directory"), "{text}");
     cluster.restart(1);
     cluster.wait_converged().await;
 }

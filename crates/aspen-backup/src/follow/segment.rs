@@ -117,7 +117,7 @@ impl SegmentReader {
         }
         let [.., a, b, c, d] = fixed;
         if fixed[..8] != MAGIC[..] || u32::from_le_bytes([a, b, c, d]) != SEGMENT_FORMAT {
-            return Err(damaged(path, "it is no segment of a format that this program reads"));
+            return Err(damaged(path, "it is not a segment in a format that this version reads"));
         }
         let header: SegmentHeader = match next_frame(&mut source, fixed.len() as u64, path)? {
             Ok(header) => header,

@@ -261,7 +261,7 @@ fn parse_placement(text: &str) -> Result<Placement, String> {
         None if text == "local" => Ok(Placement::default()),
         Some(("local", number)) => match number.parse() {
             Ok(partitions) => Ok(Placement::Local { partitions }),
-            Err(_) => Err(format!("{number:?} is no number of partitions")),
+            Err(_) => Err(format!("{number:?} is not a number of partitions")),
         },
         _ => Err("expected local, local:N or global".to_owned()),
     }

@@ -230,7 +230,7 @@ pub(crate) struct DropArgs {
 pub(crate) fn parse_width(text: &str) -> Result<i64, String> {
     match i64::try_from(parse_time(text)?.as_nanos()) {
         Ok(width) if width > 0 => Ok(width),
-        _ => Err("expected more than nothing, and less than 292 years".to_owned()),
+        _ => Err("expected a positive duration of less than 292 years".to_owned()),
     }
 }
 

@@ -110,7 +110,7 @@ impl Checkpoint {
         };
         let damaged = |detail: String| {
             CliError::Invalid(format!(
-                "{} is no state file of an import ({detail}); remove it to start over",
+                "{} is not an import's state file ({detail}); remove it to start over",
                 path.display()
             ))
         };

@@ -79,7 +79,7 @@ fn id_at(path: &FieldPath, document: &Json) -> Result<String, String> {
     match path.values(document)[..] {
         [Json::String(id)] => Ok(id.clone()),
         [Json::Number(id)] if !id.is_f64() => Ok(id.to_string()),
-        _ => Err(format!("the id field {path} is no text and no integer")),
+        _ => Err(format!("the id field {path} is neither a string nor an integer")),
     }
 }
 

@@ -59,7 +59,7 @@ impl Input {
         let is_file = file_bytes.is_some();
         let (bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
         let (encoding, mark_bytes) = encoding::detect(&bytes)
-            .map_err(|what| CliError::Invalid(format!("the input is no text but {what}")))?;
+            .map_err(|what| CliError::Invalid(format!("the input is not text but {what}")))?;
         let without_mark = Cursor::new(bytes[mark_bytes..].to_vec()).chain(source);
         let mut source: Source = match encoding {
             Encoding::Utf8 => Box::new(without_mark),

@@ -313,7 +313,7 @@ fn value(place: &str, word: &Word) -> Result<Value, TxnError> {
 
 fn number<T: std::str::FromStr>(place: &str, bytes: &[u8]) -> Result<T, TxnError> {
     let text = String::from_utf8_lossy(bytes);
-    text.parse().map_err(|_| error(place, format!("{text:?} is no number that fits here")))
+    text.parse().map_err(|_| error(place, format!("{text:?} is not a number in the allowed range")))
 }
 
 #[cfg(test)]

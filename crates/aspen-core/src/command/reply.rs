@@ -135,7 +135,7 @@ pub enum Rejection {
         limit: u64,
     },
     /// A lease of this id is granted already.
-    #[error("lease {lease} exists already")]
+    #[error("lease {lease} already exists")]
     LeaseExists {
         /// The id.
         lease: LeaseId,

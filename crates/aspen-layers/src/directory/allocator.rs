@@ -75,7 +75,7 @@ impl Allocator {
         tx.atomic(key.clone(), AtomicOperation::Add(one))?;
         let count = tx.snapshot().get(&key).await?.unwrap_or_default();
         let count = count.as_bytes().try_into().map(u64::from_le_bytes);
-        count.map_err(|_| DirectoryError::corrupt(key, "it is no number of 8 bytes"))
+        count.map_err(|_| DirectoryError::corrupt(key, "it is not an 8-byte number"))
     }
 
     /// Takes a free number of the window.

@@ -15,7 +15,7 @@ pub enum DirectoryError {
         path: Vec<String>,
     },
     /// There is such a directory already.
-    #[error("directory {} exists already", name_of(.path))]
+    #[error("directory {} already exists", name_of(.path))]
     Exists {
         /// The path asked for.
         path: Vec<String>,

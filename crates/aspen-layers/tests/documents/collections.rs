@@ -25,7 +25,7 @@ async fn paths_are_created_listed_and_opened() {
     assert_eq!(all, [vec!["shop", "orders"], vec!["users"]]);
     assert_eq!(collections.list(&tx, ["shop"]).await.unwrap(), [["shop", "orders"]]);
     let error = collections.create(&database, ["users"], default_options()).await.unwrap_err();
-    assert_eq!(error.to_string(), "collection users exists already");
+    assert_eq!(error.to_string(), "collection users already exists");
     let error = collections.open(&database, ["shop", "carts"]).await.unwrap_err();
     assert_eq!(error.to_string(), "no collection shop/carts");
     let error = collections.open(&database, ["other"]).await.unwrap_err();

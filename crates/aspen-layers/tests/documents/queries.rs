@@ -286,7 +286,7 @@ async fn a_unique_value_is_taken_once() {
     };
     insert("one", json!({"login": "alice"})).await.unwrap();
     let error = insert("two", json!({"login": "alice"})).await.unwrap_err();
-    let message = "the unique index `by_login` has (\"alice\") already, of document one";
+    let message = "duplicate value (\"alice\") in unique index `by_login` (used by document one)";
     assert_eq!(error.to_string(), message);
     assert!(matches!(error, DocumentError::NotUnique { .. }));
     // Any number of documents may lack the value.

@@ -44,7 +44,7 @@ async fn values_go_in_and_come_back() {
     assert!(matches!(users.insert(&tx, &nameless).await, Err(DocumentError::InvalidId { .. })));
     users.collection().insert(&tx, &id("odd"), &json!({"karma": -1})).await.unwrap();
     let error = users.get(&tx, &id("odd")).await.unwrap_err().to_string();
-    assert!(error.starts_with("the document odd is no ") && error.contains("User"), "{error}");
+    assert!(error.starts_with("cannot convert document odd ") && error.contains("User"), "{error}");
     assert!(matches!(
         users.update(&tx, &id("nobody"), |_| ()).await,
         Err(DocumentError::Missing { .. })

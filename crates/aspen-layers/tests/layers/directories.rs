@@ -74,7 +74,7 @@ async fn each_error_says_what_is_wrong() {
     let tx = database.begin();
     layer.create(&tx, ["a", "b"], b"v1").await.unwrap();
     let cases: Vec<(Result<Directory, DirectoryError>, &str)> = vec![
-        (layer.create(&tx, ["a", "b"], b"v1").await, "directory /a/b exists already"),
+        (layer.create(&tx, ["a", "b"], b"v1").await, "directory /a/b already exists"),
         (layer.open(&tx, ["a", "c"], b"").await, "no directory /a/c"),
         (layer.open(&tx, ["x", "b"], b"").await, "no directory /x/b"),
         (
@@ -88,7 +88,7 @@ async fn each_error_says_what_is_wrong() {
         (layer.move_to(&tx, ["a"], ["a", "c"]).await, "/a cannot move to /a/c, which is inside it"),
         (layer.move_to(&tx, ["a"], ["a"]).await, "/a cannot move to /a"),
         (layer.move_to(&tx, ["c"], ["d"]).await, "no directory /c"),
-        (layer.move_to(&tx, ["a", "b"], ["a"]).await, "directory /a exists already"),
+        (layer.move_to(&tx, ["a", "b"], ["a"]).await, "directory /a already exists"),
         (layer.move_to(&tx, ["a", "b"], ["c", "d"]).await, "no directory /c"),
         (layer.create(&tx, ["p"], b"partition").await, "directory /p is a partition"),
         (layer.create(&tx, ["x".repeat(8_200)], b"").await, "KEY_BYTES_MAX"),

@@ -62,7 +62,7 @@ impl SecretKey {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::create(path),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                Err(malformed(path, "it is no text"))
+                Err(malformed(path, "it is not text"))
             }
             Err(source) => Err(SecretKeyError::Io { path: path.to_owned(), source }),
         }
@@ -165,7 +165,7 @@ mod tests {
         }
         fs::write(&path, [0xff, 0xfe]).unwrap();
         let error = SecretKey::load_or_create(&path).unwrap_err().to_string();
-        assert!(error.contains("no text"), "{error}");
+        assert!(error.contains("not text"), "{error}");
     }
 
     #[test]

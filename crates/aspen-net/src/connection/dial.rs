@@ -109,7 +109,7 @@ impl Dialer {
         }
         let address = self
             .address_of(peer)
-            .ok_or_else(|| DialError::unreachable("the peer's key is no Ed25519 key"))?;
+            .ok_or_else(|| DialError::unreachable("the peer's key is not an Ed25519 key"))?;
         if address.is_empty() {
             let detail = match peer.relay() {
                 Some(relay) => {

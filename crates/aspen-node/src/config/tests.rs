@@ -140,7 +140,7 @@ fn the_directory_must_be_usable() {
     assert_eq!(refused(|config| config.dir = PathBuf::new()).0, "dir");
     let file = tempfile::NamedTempFile::new().unwrap();
     let (name, text) = refused(|config| config.dir = file.path().to_owned());
-    assert!(name == "dir" && text.contains("no directory"), "{text}");
+    assert!(name == "dir" && text.contains("not a directory"), "{text}");
     let (name, text) = refused(|config| config.dir = file.path().join("absent/node"));
     assert!(name == "dir" && text.contains("parent"), "{text}");
 }

@@ -54,7 +54,7 @@ impl Config {
             return Err(ConfigError::invalid("dir", detail));
         }
         if self.dir.exists() && !self.dir.is_dir() {
-            let detail = format!("is {}, which is no directory", self.dir.display());
+            let detail = format!("is {}, which is not a directory", self.dir.display());
             return Err(ConfigError::invalid("dir", detail));
         }
         let parent = self.dir.parent().filter(|parent| !parent.as_os_str().is_empty());

@@ -51,8 +51,9 @@ impl TryFrom<String> for AddressList {
 
     fn try_from(text: String) -> Result<Self, String> {
         let parse = |part: &str| {
-            part.parse::<SocketAddr>()
-                .map_err(|_| format!("`{part}` is no address with a port, such as 10.0.0.1:4000"))
+            part.parse::<SocketAddr>().map_err(|_| {
+                format!("`{part}` is not an address with a port, such as 10.0.0.1:4000")
+            })
         };
         list_items(&text).map(parse).collect::<Result<_, _>>().map(Self)
     }

@@ -92,7 +92,7 @@ pub enum DataDirError {
         path: PathBuf,
     },
     /// It holds no node.
-    #[error("{} is no data directory of a node: it has no identity.json", path.display())]
+    #[error("{} is not a node's data directory: it has no identity.json", path.display())]
     NoNode {
         /// The directory.
         path: PathBuf,

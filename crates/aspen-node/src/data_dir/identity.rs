@@ -160,7 +160,7 @@ impl Identity {
         let cluster_of = |hex: Option<String>, field: &str| match hex {
             Some(hex) => match ClusterId::from_hex(&hex) {
                 Some(cluster) => Ok(Some(cluster)),
-                None => Err(damaged(format!("`{field}` is no cluster id"))),
+                None => Err(damaged(format!("`{field}` is not a cluster id"))),
             },
             None => Ok(None),
         };

@@ -44,6 +44,6 @@ fn check_member(core: &Core, peer: &NodeRecord) -> Result<(), ControlError> {
     Err(ControlError::Invalid(match core.directory.node(id) {
         Some(known) if known.endpoint == peer.endpoint => return Ok(()),
         Some(known) => format!("node {id} has the key {}", known.endpoint),
-        None => format!("node {id} is no member; a new node joins with `aspen-node --peer`"),
+        None => format!("node {id} is not a member; a new node joins with `aspen-node --peer`"),
     }))
 }

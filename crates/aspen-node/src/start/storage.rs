@@ -89,7 +89,7 @@ impl Storage {
             close_state(group, &*state).await;
         }
         if let Err(error) = self.log.close().await {
-            tracing::warn!(%error, "log was not closed in order");
+            tracing::warn!(%error, "failed to close the log cleanly");
         }
     }
 
@@ -144,7 +144,7 @@ impl GroupSource for Storage {
 
 async fn close_state(group: GroupId, state: &dyn StateMachine) {
     if let Err(error) = state.close().await {
-        tracing::warn!(%group, %error, "state was not closed in order");
+        tracing::warn!(%group, %error, "failed to close the state cleanly");
     }
 }
 

@@ -100,7 +100,7 @@ impl ClusterController for RaftHost {
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), ControlError> {
         let group = self.leading(group)?;
         if !group.metrics().voters.contains(&to) {
-            return Err(ControlError::Invalid(format!("{to} is no voter of {}", group.id())));
+            return Err(ControlError::Invalid(format!("{to} is not a voter of {}", group.id())));
         }
         if to == self.node() {
             return Ok(());

@@ -13,7 +13,7 @@ use crate::{Epoch, InvalidTopology, ShardCount, ShardPlacement, ShardState, Topo
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NewGenerationError {
     /// Every node is away or is being drained.
-    #[error("no node can hold a replica: none answers and is not being drained")]
+    #[error("no node can hold a replica: every node is unreachable or draining")]
     NoNode,
     /// Group ids have no room for the generation.
     #[error(

@@ -79,7 +79,7 @@ async fn documents_are_put_read_changed_and_deleted() {
     let answer = lines(&store, &["doc", "get", "issues", "2"]).await;
     assert_eq!(answer[0]["document"]["priority"], 1);
     let (code, message) = refused(&store, &["doc", "insert", "issues", "{}", "--id", "1"]).await;
-    assert_eq!((code, message.as_str()), (3, "document 1 exists already"));
+    assert_eq!((code, message.as_str()), (3, "document 1 already exists"));
     let patched = ok(&store, &["doc", "patch", "issues", "2", r#"{"labels": null}"#]).await;
     assert_eq!(patched, "{\"title\":\"Wish\",\"state\":\"open\",\"priority\":1}\n");
     let test = r#"[{"op": "test", "path": "/priority", "value": 7}]"#;
@@ -179,7 +179,7 @@ async fn indexes_are_listed_checked_and_dropped() {
     let twice = ["doc", "insert", "issues", r#"{"title": "Wish"}"#];
     let (code, message) = refused(&store, &twice).await;
     assert_eq!(code, 3);
-    assert_eq!(message, "the unique index `title` has (\"Wish\") already, of document 2");
+    assert_eq!(message, "duplicate value (\"Wish\") in unique index `title` (used by document 2)");
     let report = ok(&store, &["index", "check", "issues", "title"]).await;
     assert_eq!(report, "3 documents and 3 entries compared, 0 differences, 0 repaired\n");
     ok(&store, &["index", "build", "issues", "title", "--again"]).await;
@@ -250,7 +250,7 @@ async fn lines_become_documents_and_bad_ones_are_named() {
     std::fs::write(&path, "{\"title\": \"a\"}\n{\"title\": \"b\"}\n{\"title\": \"a\"}\n").unwrap();
     let (code, message) = refused(&store, &import).await;
     assert_eq!(code, 3);
-    assert!(message.contains("line 3: the unique index `title`"), "{message}");
+    assert!(message.contains("line 3: duplicate value"), "{message}");
     assert_eq!(found(&store, &[r#"title in ["a", "b"]"#]).await.len(), 2);
     assert_eq!(
         refused(&store, &["import", file, "--format", "tsv", "--collection", "issues"]).await.0,

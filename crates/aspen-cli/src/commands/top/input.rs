@@ -115,7 +115,7 @@ fn edit(entry: KeyValue) -> Result<Mode, &'static str> {
     }
     let text = String::from_utf8(entry.value.as_bytes().to_vec()).ok();
     let line = text.filter(|it| it.len() <= EDITED_BYTES_MAX && !it.chars().any(char::is_control));
-    Ok(Mode::Edit(entry, line.ok_or("the value is no short line of text: use `aspen kv set`")?))
+    Ok(Mode::Edit(entry, line.ok_or("the value is not a short line of text: use `aspen kv set`")?))
 }
 
 fn unless_changed(shown: &KeyValue, operation: Operation) -> Effect {

@@ -128,7 +128,7 @@ fn errors_name_the_line() {
         ("\ndel \"\" b", "line 2: an empty prefix"),
         ("value(a) ~ 1", "line 1: unknown operator"),
         ("size(a) = 1", "line 1: cannot compare \"size\""),
-        ("version(a) = x", "line 1: \"x\" is no number"),
+        ("version(a) = x", "line 1: \"x\" is not a number"),
         ("version(\"\") = 1", "line 1: key is empty"),
         ("version(\"a) = 1", "line 1: a quote (\") is not closed"),
         ("\nput a 1\nfrob a", "line 3: unknown operation; expected put, del, get, add"),
@@ -143,7 +143,7 @@ fn errors_name_the_line() {
         ("\nput a 1 --lease", "line 2: --lease needs a value"),
         ("\nget a --limit 1", "line 2: --limit goes with a range"),
         ("\ndel a b c", "line 2: del needs KEY, FROM TO"),
-        ("\nadd n x", "line 2: \"x\" is no number"),
+        ("\nadd n x", "line 2: \"x\" is not a number"),
         ("\nmax n -1", "line 2: -1 is out of range for max"),
         ("\nappend n", "line 2: append needs KEY and VALUE"),
     ] {

@@ -62,7 +62,7 @@ pub enum DocumentError {
         problem: String,
     },
     /// The document to be inserted exists already.
-    #[error("document {id} exists already")]
+    #[error("document {id} already exists")]
     Exists {
         /// Its id.
         id: DocumentId,
@@ -74,7 +74,7 @@ pub enum DocumentError {
         id: DocumentId,
     },
     /// Another document has the same values in a unique index.
-    #[error("the unique index `{index}` has {values} already, of document {other}")]
+    #[error("duplicate value {values} in unique index `{index}` (used by document {other})")]
     NotUnique {
         /// The index.
         index: String,
@@ -113,7 +113,7 @@ pub enum DocumentError {
         found: String,
     },
     /// The document does not have the Rust type.
-    #[error("the document{} is no {type_name}: {problem}", named(.id))]
+    #[error("cannot convert document{} to or from {type_name}: {problem}", named(.id))]
     OtherType {
         /// The document's id, if it has one.
         id: Option<DocumentId>,
@@ -129,7 +129,7 @@ pub enum DocumentError {
         name: String,
     },
     /// The collection to be created exists already.
-    #[error("collection {name} exists already")]
+    #[error("collection {name} already exists")]
     CollectionExists {
         /// Its path, or the prefix of its keys.
         name: String,

@@ -154,7 +154,7 @@ fn selected(id: String, fields: Vec<Element>) -> Result<(DocumentId, Vec<Value>)
     };
     let values = fields.iter().map(|field| match field {
         Element::String(text) => serde_json::from_str(text).map_err(|error| damaged(&error)),
-        _ => Err(damaged(&"it is no JSON text")),
+        _ => Err(damaged(&"it is not JSON")),
     });
     let values = values.collect::<Result<_, _>>()?;
     let known = DocumentId::new(id.as_str()).map_err(|error| damaged(&error))?;

@@ -42,7 +42,7 @@ impl Document {
     pub fn value(&self) -> Result<Value, DocumentError> {
         match serde_json::from_slice(&self.text) {
             Ok(value @ Value::Object(_)) => Ok(value),
-            Ok(_) => Err(self.damaged("it is no object")),
+            Ok(_) => Err(self.damaged("it is not an object")),
             Err(error) => Err(self.damaged(error)),
         }
     }

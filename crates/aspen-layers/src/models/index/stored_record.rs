@@ -42,7 +42,7 @@ impl FirstPart {
                 let parts = u32::from_be_bytes([rest[0], rest[1], rest[2], rest[3]]);
                 Ok(Self { parts, bytes: bytes.slice(HEADER_BYTES_MAX..) })
             }
-            _ => Err(IndexError::corrupt(key, "the value is no record's")),
+            _ => Err(IndexError::corrupt(key, "the value is not a record")),
         }
     }
 

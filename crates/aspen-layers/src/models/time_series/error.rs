@@ -15,7 +15,7 @@ pub enum TimeSeriesError {
         name: String,
     },
     /// There is such a collection already.
-    #[error("the collection of time series {name:?} exists already")]
+    #[error("the collection of time series {name:?} already exists")]
     Exists {
         /// The name asked for.
         name: String,
