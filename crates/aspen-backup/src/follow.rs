@@ -14,6 +14,7 @@ mod follower;
 mod inspection;
 mod metrics;
 mod options;
+mod past_leases;
 mod past_state;
 mod prune;
 mod recorder;

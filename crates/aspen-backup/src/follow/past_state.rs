@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, LoadEntry, ShardId, runtime};
+use aspen_core::{InvalidRequest, KeyRange, LoadEntry, ShardId, runtime};
 
 use super::catalog::Catalog;
 use super::directory::BaseFile;
+use super::past_leases::leases_with_keys;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
 use super::utc;
 use crate::loader::Loader;
@@ -52,7 +53,7 @@ pub struct PastState {
     pub time_ms: u64,
     /// The revision of each shard.
     pub revisions: Revisions,
-    base: BaseFile,
+    pub(super) base: BaseFile,
     /// The segments to read, each up to a length in bytes.
     pub(super) segments: Vec<(PathBuf, u64)>,
     warnings: Vec<String>,
@@ -131,6 +132,20 @@ impl PastState {
         Ok(())
     }
 
+    /// Returns the changes of a range that these records add to the base, in order.
+    pub(super) fn changes(&self, records: Vec<ChangeRecord>, range: &KeyRange) -> Vec<LoadEntry> {
+        let mut changes = Vec::new();
+        for record in records {
+            if let ChangeRecord::Changes { shard, entries, .. } = record {
+                let belongs = |entry: &LoadEntry| {
+                    self.adds(shard, entry) && range.contains(entry.key().as_bytes())
+                };
+                changes.extend(entries.into_iter().filter(belongs));
+            }
+        }
+        changes
+    }
+
     /// Whether a change of a shard belongs to the state and not to its base.
     fn adds(&self, shard: ShardId, entry: &LoadEntry) -> bool {
         let of = |revisions: &Revisions| revisions.get(&shard).copied().unwrap_or_default();
@@ -156,8 +171,11 @@ pub async fn restore_past(
     if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
         return Ok(finished);
     }
+    let (owned, range) = (state.clone(), options.range.clone());
+    let leases = runtime::spawn_blocking(move || leases_with_keys(&owned, &range)).await;
+    let leases = leases.map_err(BackupError::io("cannot read the backup"))??;
     let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
-    let mut writer = RestoreWriter::new(loader);
+    let mut writer = RestoreWriter::new(loader).with_only(leases);
     load_blocks(&mut writer, reader, &options.range, progress).await?;
     for (path, len_bytes) in &state.segments {
         load_changes(&mut writer, path, *len_bytes, state, options).await?;
@@ -184,13 +202,6 @@ async fn load_changes(
         let (next, records) = read.await.map_err(BackupError::io("cannot read the changes"))?;
         reader = next;
         let Some(records) = records? else { return Ok(()) };
-        for record in records {
-            if let ChangeRecord::Changes { shard, mut entries, .. } = record {
-                entries.retain(|entry| {
-                    state.adds(shard, entry) && options.range.contains(entry.key().as_bytes())
-                });
-                writer.changes(entries).await?;
-            }
-        }
+        writer.changes(state.changes(records, &options.range)).await?;
     }
 }

@@ -14,6 +14,8 @@ const ROUND_BYTES: usize = 4 * 1024 * 1024;
 
 pub(crate) struct RestoreWriter {
     loader: Arc<Loader>,
+    /// The only leases to load, if not all.
+    wanted: Option<BTreeSet<LeaseId>>,
     /// Leases that their home has, or is about to get.
     homed: BTreeSet<LeaseId>,
     /// Those that it is about to get.
@@ -26,11 +28,21 @@ pub(crate) struct RestoreWriter {
 impl RestoreWriter {
     pub(crate) fn new(loader: Arc<Loader>) -> Self {
         let (homed, homeless, changed, changed_bytes) = Default::default();
-        Self { loader, homed, homeless, changed, changed_bytes }
+        Self { loader, wanted: None, homed, homeless, changed, changed_bytes }
+    }
+
+    /// Loads no other leases. Later changes must replace or delete the keys of the others.
+    pub(crate) fn with_only(self, leases: BTreeSet<LeaseId>) -> Self {
+        Self { wanted: Some(leases), ..self }
+    }
+
+    fn is_wanted(&self, lease: LeaseId) -> bool {
+        self.wanted.as_ref().is_none_or(|wanted| wanted.contains(&lease))
     }
 
     /// Loads leases into their homes.
-    pub(crate) async fn leases(&mut self, leases: Vec<LeaseGrant>) -> Result<(), BackupError> {
+    pub(crate) async fn leases(&mut self, mut leases: Vec<LeaseGrant>) -> Result<(), BackupError> {
+        leases.retain(|grant| self.is_wanted(grant.lease));
         for grant in leases.into_iter().filter(|grant| self.homed.insert(grant.lease)) {
             let home = self.loader.store.router().shard_for_lease(grant.lease);
             let waiting = self.homeless.entry(home).or_default();
@@ -43,7 +55,14 @@ impl RestoreWriter {
     }
 
     /// Loads keys in ascending order, each of which comes once.
-    pub(crate) async fn keys(&mut self, entries: Vec<LoadEntry>) -> Result<(), BackupError> {
+    pub(crate) async fn keys(&mut self, mut entries: Vec<LoadEntry>) -> Result<(), BackupError> {
+        for entry in &mut entries {
+            if let LoadEntry::Put { entry, ttl_ms } = entry
+                && entry.lease.take_if(|lease| !self.is_wanted(*lease)).is_some()
+            {
+                *ttl_ms = None;
+            }
+        }
         self.leases(entries.iter().filter_map(shared_lease).collect()).await?;
         self.loader.add_all(entries).await
     }

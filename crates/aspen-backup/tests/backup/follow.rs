@@ -10,7 +10,8 @@ use aspen_backup::{
 };
 use aspen_core::runtime;
 use aspen_core::{
-    Consistency, ErrorKind, KeyRange, KeyValue, KeyValueStore, Revision, ScanRequest, ShardId,
+    Consistency, ErrorKind, KeyRange, KeyValue, KeyValueStore, LeaseId, Leases, Revision,
+    ScanRequest, ShardId,
 };
 
 use crate::round_trip::{Step, run};
@@ -100,6 +101,30 @@ async fn every_recorded_moment_can_be_restored() {
     assert!(latest.revisions.values().ge(statuses.last().unwrap().revisions.values()));
     let metrics = std::fs::read_to_string(directory.path().join("aspen_backup.prom")).unwrap();
     assert!(metrics.contains("aspen_backup_revision{shard=\"2\"}"), "{metrics}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leases_that_have_ended_are_not_restored() {
+    let (store, directory) = (Shards::new(3), tempfile::tempdir().unwrap());
+    let options = FollowOptions::default();
+    run(&store, Step::SetLeased(100, 7)).await;
+    run(&store, Step::Grant(8)).await;
+    followed(&store, directory.path(), &options, 2).await.unwrap();
+    run(&store, Step::SetLeased(101, 9)).await;
+    run(&store, Step::SetLeased(102, 10)).await;
+    followed(&store, directory.path(), &options, 2).await.unwrap();
+    for lease in 7..=9 {
+        store.whole.revoke(LeaseId::new(lease)).await.unwrap();
+    }
+    let statuses = followed(&store, directory.path(), &options, 2).await.unwrap();
+    check(&store, directory.path(), &statuses[1..]).await;
+
+    let state = PastState::find(directory.path(), &PastMoment::Latest).unwrap();
+    let restored = Shards::new(2);
+    restore_past(&restored.shards, &state, &Default::default(), &Default::default()).await.unwrap();
+    // The background writes use the leases 1 to 3.
+    let leases = restored.leases().into_keys().map(LeaseId::get).filter(|lease| *lease > 3);
+    assert_eq!(Vec::from_iter(leases), [10]);
 }
 
 /// A crash leaves half a frame. What follows goes on where the last whole one ended.
