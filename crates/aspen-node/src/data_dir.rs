@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord};
+use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Revision};
 
 pub(crate) use atomic_file::write_atomically;
 pub use error::DataDirError;
@@ -81,17 +81,23 @@ impl DataDir {
             cluster: Some(cluster),
             stage,
             replaces: None,
+            above: None,
             ..self.identity.clone()
         })
     }
 
     /// Begins to leave the directory's cluster for a new one, durably. From here on no node starts
-    /// in it, until [`DataDir::enter`] completes that.
-    pub(crate) fn begin_recovery(&mut self, next: ClusterId) -> Result<(), DataDirError> {
+    /// in it, until [`DataDir::enter`] completes that. A rerun finds `above` again.
+    pub(crate) fn begin_recovery(
+        &mut self,
+        next: ClusterId,
+        above: Option<Revision>,
+    ) -> Result<(), DataDirError> {
         self.become_identity(Identity {
             cluster: Some(next),
             stage: Stage::Recovering,
-            replaces: self.identity.cluster,
+            replaces: self.identity.replaces.or(self.identity.cluster),
+            above,
             ..self.identity.clone()
         })
     }

@@ -13,7 +13,7 @@
 //! 6. The files that name the old cluster's nodes go.
 //! 7. `identity.json` says that the node is a member of the new cluster.
 //!
-//! Every step may be repeated, so a recovery that was interrupted begins again at the second one.
+//! Every step may be repeated, so a recovery that was interrupted begins again at the first one.
 //! The next start finds ordinary logs: each group elects this node and applies its log to the end.
 //!
 //! Since the cluster has a new id, old nodes and old tickets are refused, whatever the cookie: both
@@ -103,7 +103,7 @@ impl Recovery {
         let log = open_log(&dir).await?;
         match survey::survey(&dir, &log, left).await {
             Ok(Survey { own, replicas, change, generations, report }) => {
-                let (above, revisions) = (None, BTreeMap::new());
+                let (above, revisions) = (dir.identity().above, BTreeMap::new());
                 Ok(Self {
                     dir,
                     log,
@@ -135,14 +135,15 @@ impl Recovery {
     }
 
     /// Continues the revisions above `revision`, or above the node's highest if that is higher. By
-    /// default they continue [`REVISION_MARGIN`] above the node's highest, as after a restore.
+    /// default they continue [`REVISION_MARGIN`] above the node's highest, as after a restore. The
+    /// value of an interrupted recovery is kept, and can only be raised.
     ///
     /// # Errors
     /// When `revision` is not below [`LOAD_REVISION_MAX`].
     pub fn set_above(&mut self, revision: Revision) -> Result<(), InvalidRequest> {
         let first = revision.get().saturating_add(1);
         InvalidRequest::check_limit("LOAD_REVISION_MAX", LOAD_REVISION_MAX.get(), first)?;
-        self.above = Some(revision);
+        self.above = self.dir.identity().above.max(Some(revision));
         Ok(())
     }
 
@@ -188,9 +189,7 @@ impl Recovery {
 
     async fn take(&mut self, step: Step) -> Result<(), StartError> {
         match step {
-            // It is begun already when an earlier recovery was interrupted.
-            Step::Begin if self.report.is_begun => {}
-            Step::Begin => self.dir.begin_recovery(self.outcome.cluster)?,
+            Step::Begin => self.dir.begin_recovery(self.outcome.cluster, self.above)?,
             Step::Separate(group) => self.separate(group).await?,
             Step::ReadRevisions => self.read_revisions().await?,
             Step::Fill => {

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use aspen_core::capability::Capabilities;
-use aspen_core::{ClusterId, NodeId, runtime};
+use aspen_core::{ClusterId, NodeId, Revision, runtime};
 use serde::{Deserialize, Serialize};
 
 use super::{DataDirError, write_atomically};
@@ -49,6 +49,8 @@ pub(crate) struct Identity {
     pub(crate) stage: Stage,
     /// The cluster that it leaves while it is recovered.
     pub(crate) replaces: Option<ClusterId>,
+    /// The revision above which that recovery continues, if one was given.
+    pub(crate) above: Option<Revision>,
     /// When the directory was made, in Unix milliseconds.
     pub(crate) created_ms: u64,
     /// The capabilities that a binary needs to open the directory.
@@ -64,6 +66,8 @@ struct StoredIdentity {
     stage: Stage,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     replaces: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    above: Option<u64>,
     created_ms: u64,
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     capabilities: Capabilities,
@@ -96,6 +100,7 @@ impl Identity {
             cluster: None,
             stage: Stage::New,
             replaces: None,
+            above: None,
             created_ms: runtime::unix_time_ms(),
             capabilities: Capabilities::default(),
         };
@@ -127,6 +132,7 @@ impl Identity {
             cluster: self.cluster.map(|cluster| cluster.to_string()),
             stage: self.stage,
             replaces: self.replaces.map(|cluster| cluster.to_string()),
+            above: self.above.map(Revision::get),
             created_ms: self.created_ms,
             capabilities: self.capabilities.clone(),
         };
@@ -169,6 +175,7 @@ impl Identity {
             cluster: cluster_of(stored.cluster, "cluster")?,
             stage: stored.stage,
             replaces: cluster_of(stored.replaces, "replaces")?,
+            above: stored.above.map(Revision::new),
             created_ms: stored.created_ms,
             capabilities: stored.capabilities,
         };

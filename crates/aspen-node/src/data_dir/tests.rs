@@ -144,7 +144,7 @@ fn a_directory_keeps_the_released_format_until_a_capability_is_enabled() {
     assert_eq!(format(&Capabilities::default()), 1);
     assert_eq!(format(&Capabilities::supported()), 3);
     // A replica that lags behind must not lower it again, and neither must a recovery.
-    DataDir::open(dir.path(), NODE).unwrap().begin_recovery(ClusterId::new([8; 16])).unwrap();
+    DataDir::open(dir.path(), NODE).unwrap().begin_recovery(ClusterId::new([8; 16]), None).unwrap();
     assert_eq!(format(&Capabilities::default()), 3);
 
     format(&Capabilities::from_iter(["of-a-later-release"]));

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use aspen_core::{ClusterStatus, Key, NodeId, Rights, Value, runtime};
+use aspen_core::{ClusterStatus, Key, NodeId, Revision, Rights, Value, runtime};
 
 use super::Recovery;
 use crate::{Node, NodeBuilder, RecoveryError, check_dir};
@@ -98,6 +98,7 @@ async fn serves_everything(node: &Node) {
 /// completes the first.
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_recovery_may_be_interrupted_after_every_step() {
+    const ABOVE: Revision = Revision::new(500 * aspen_backup::REVISION_MARGIN);
     let root = tempfile::tempdir().unwrap();
     lose_first_of_two(root.path()).await;
     let (left, dir) = (root.path().join("left"), root.path().join("2"));
@@ -106,6 +107,7 @@ async fn process_a_recovery_may_be_interrupted_after_every_step() {
     loop {
         copy(&left, &dir);
         let mut recovery = prepare(&dir).await;
+        recovery.set_above(ABOVE).unwrap();
         let steps = recovery.steps();
         for step in &steps[..done] {
             recovery.take(*step).await.unwrap();
@@ -130,6 +132,8 @@ async fn process_a_recovery_may_be_interrupted_after_every_step() {
         let node = builder(root.path(), 2).start().await.unwrap();
         assert_eq!(node.cluster(), cluster);
         serves_everything(&node).await;
+        let revision = node.store().set(key(0), Value::default()).await.unwrap().revision;
+        assert_eq!(revision > ABOVE, done > 0, "the rerun keeps `above`");
         node.shutdown().await;
         std::fs::remove_dir_all(&dir).unwrap();
         done += 1;
