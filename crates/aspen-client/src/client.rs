@@ -1,6 +1,7 @@
 //! The client: a cluster as a key-value store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
@@ -20,6 +21,9 @@ use crate::shards::write_unsent;
 use crate::shared::Shared;
 use crate::topology_cache::{CachedTopology, TopologyCache};
 use crate::{Channel, ClientOptions};
+
+/// How long closing waits for transactions to finish. Nodes resolve the rest after a few seconds.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cluster as a [`KeyValueStore`]. Cloning gives another handle of the same client; use one
 /// client from many tasks, so that their concurrent requests are batched.
@@ -127,7 +131,13 @@ impl Client {
     }
 
     /// Closes every handle: requests in flight end at their next attempt, later ones fail.
+    ///
+    /// It first waits up to a second for acknowledged cross-shard transactions to release their
+    /// locks.
     pub async fn close(&self) {
+        if let Some(topology) = self.shards.latest() {
+            let _ = runtime::timeout(FINISH_TIMEOUT, topology.cross_shard().finish_commits()).await;
+        }
         self.shared.close();
         self.shared.channel.close().await;
     }

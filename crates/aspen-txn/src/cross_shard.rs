@@ -148,6 +148,12 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.resolver.resolve_all(shard, held).await
     }
 
+    /// Waits until acknowledged cross-shard transactions have been applied in all their shards.
+    /// A process that exits earlier loses nothing, but leaves keys locked for a few seconds.
+    pub async fn finish_commits(&self) {
+        self.coordinator.finisher.idle().await;
+    }
+
     /// The former name of [`CrossShardStore::resolve`].
     #[deprecated(note = "renamed to `resolve`")]
     pub async fn settle(&self, shard: ShardId, held: Vec<LockHeld>) -> usize {

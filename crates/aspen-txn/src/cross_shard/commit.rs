@@ -31,7 +31,7 @@ pub(super) type Results = BTreeMap<ShardId, Vec<OperationResult>>;
 /// Coordinates transactions over a participant for each shard.
 pub(super) struct Coordinator<S: ?Sized> {
     resolver: Resolver<S>,
-    finisher: Finisher<S>,
+    pub(super) finisher: Finisher<S>,
     options: CommitOptions,
     /// The highest floor that a shard has reported. Transactions that began at or before it are
     /// refused, so the next one must begin later.

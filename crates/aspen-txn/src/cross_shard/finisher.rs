@@ -68,6 +68,11 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
         self.run(released).await;
     }
 
+    /// Waits until nothing runs in the background.
+    pub(super) async fn idle(&self) {
+        let _ = self.permits.acquire_many(BACKGROUND_MAX as u32).await;
+    }
+
     async fn run(&self, work: impl Future<Output = ()> + Send + 'static) {
         match self.permits.clone().try_acquire_owned() {
             Ok(permit) => {

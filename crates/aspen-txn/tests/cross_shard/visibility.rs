@@ -38,6 +38,21 @@ fn reads_wait_for_what_is_acknowledged() {
 }
 
 #[test]
+fn a_process_can_wait_until_its_commits_hold_no_locks() {
+    in_virtual_time(async {
+        let cluster = Cluster::new(4);
+        let keys = cluster.key_in_each();
+        let client = cluster.client(Faults { delay_ms_max: 50, ..Faults::default() }, 5);
+        let pairs = keys.iter().map(|key| (key.clone(), value("new"))).collect();
+        client.store.write(aspen_core::WriteCommand::SetMulti { pairs }).await.unwrap();
+        client.store.finish_commits().await;
+        for key in &keys {
+            assert_eq!(cluster.stored(key).await.as_deref(), Some("new"));
+        }
+    });
+}
+
+#[test]
 fn scans_and_lease_reads_wait_too() {
     in_virtual_time(async {
         let cluster = Cluster::new(4);
