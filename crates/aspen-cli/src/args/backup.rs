@@ -77,7 +77,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
     /// Restore only this document collection, with its schema and indexes. The cluster may contain
-    /// other collections.
+    /// other collections. Needs a backup file, not a `--follow` directory.
     #[arg(long, value_name = "COLLECTION", conflicts_with = "prefix")]
     pub(crate) collection: Option<String>,
     /// Abandon an interrupted restore and reopen the cluster. Data that was already restored is

@@ -10,7 +10,7 @@ use aspen_backup::{
     BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards, give_up_restore, restore,
 };
 use aspen_client::Client;
-use aspen_client::txn::{Database, Transaction};
+use aspen_client::txn::{Database, RangeQuery, Transaction};
 use aspen_core::{KeyRange, Revision};
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
 use aspen_layers::document::DocumentError;
@@ -127,10 +127,33 @@ async fn adopt(database: &Database, directory: &Directory) -> Result<(), CliErro
             Err(DirectoryError::Missing { .. }) => {
                 directories.adopt(&tx, path, layer, prefix.clone()).await.map(drop)
             }
+            Err(DirectoryError::OtherLayer { found, .. }) if found.is_empty() => {
+                replace_parent(&tx, directory).await
+            }
             Err(error) => Err(error),
         }
     };
     Ok(database.run(adopt).await.map_err(DocumentError::from)?)
+}
+
+/// Replaces the plain directory that was created as the parent of a nested collection, and keeps
+/// its subdirectories.
+async fn replace_parent(tx: &Transaction, directory: &Directory) -> Result<(), DirectoryError> {
+    let (directories, path) = (DirectoryLayer::new(), directory.path());
+    let plain = directories.open(tx, path, b"").await?;
+    let keys = RangeQuery::new(KeyRange::prefix(plain.subspace().prefix().clone())).limit(1);
+    if !tx.get_range(keys).await?.entries.is_empty() {
+        return Err(DirectoryError::Exists { path: path.to_vec() });
+    }
+    // The name exists only within this transaction.
+    let aside = [format!("restoring {}", path.join("/"))];
+    directories.move_to(tx, path, &aside).await?;
+    let children = directories.list(tx, &aside).await?;
+    directories.adopt(tx, path, directory.layer(), directory.subspace().prefix().clone()).await?;
+    for child in &children {
+        directories.move_to(tx, [&aside[0], child], path.iter().chain([child])).await?;
+    }
+    directories.remove(tx, &aside).await
 }
 
 fn summary(
@@ -155,4 +178,33 @@ fn summary(
         false => "",
     };
     output.line(format!("restored {keys} keys; revisions go on above {revision}{continued}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aspen_core::MemoryStore;
+    use aspen_layers::document::Collections;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_collection_is_restored_after_one_that_is_nested_in_it() {
+        let [from, to] = [(); 2].map(|()| Database::new(Arc::new(MemoryStore::new())));
+        let open = async |database: &Database, name: &str| {
+            let open = async |tx| DirectoryLayer::new().open(&tx, names(name), b"").await;
+            database.run(open).await.unwrap()
+        };
+        for name in ["shop", "shop/sub"] {
+            Collections::default().create(&from, names(name), Default::default()).await.unwrap();
+        }
+        for name in ["shop/sub", "shop"] {
+            adopt(&to, &open(&from, name).await).await.unwrap();
+        }
+        for name in ["shop", "shop/sub"] {
+            let (restored, original) = (open(&to, name).await, open(&from, name).await);
+            assert_eq!(restored.subspace().prefix(), original.subspace().prefix());
+            assert_eq!(restored.layer(), original.layer());
+        }
+    }
 }
