@@ -1,12 +1,11 @@
 //! Backup to a file, and restore from one.
 
 use std::fs::File;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_backup::{
-    BackupError, BackupReader, Moment, NewFile, RestoreOptions, StoreShards, back_up, restore,
-};
+use aspen_backup::{BackupReader, Moment, NewFile, RestoreOptions, StoreShards, back_up, restore};
 use aspen_core::ErrorKind;
 
 use crate::files::with_file;
@@ -25,7 +24,7 @@ impl Aspen {
             Ok((new, sink))
         })
         .await?;
-        let store = StoreShards::new(self.client().sharded().await?);
+        let store = StoreShards::new(self.if_open()?.client().sharded().await?);
         let moment = Moment::newest(&store).await?;
         let written = back_up(&store, &moment, sink, &Arc::default()).await;
         moment.release().await;
@@ -42,14 +41,17 @@ impl Aspen {
     pub async fn restore(&self, path: impl AsRef<Path>) -> Result<u64> {
         let path = path.as_ref();
         let verified = with_file(path, |path| {
+            if path.is_dir() {
+                let hint = "is a directory; restore a continuous backup with `aspen restore`";
+                return Err(io::Error::new(io::ErrorKind::IsADirectory, hint));
+            }
             let (first, second) = (File::open(path)?, File::open(path)?);
-            let verified = BackupReader::open(first).and_then(BackupReader::verify);
-            Ok(verified.and_then(|_| BackupReader::open(second)))
+            Ok(open_verified(first, second))
         });
         let in_file =
-            |error: BackupError| Error::new(error.kind(), format!("{}: {error}", path.display()));
+            |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
         let reader = verified.await?.map_err(in_file)?;
-        let store = StoreShards::new(self.client().sharded().await?);
+        let store = StoreShards::new(self.if_open()?.client().sharded().await?);
         match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
             Ok(summary) => Ok(summary.keys),
             Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
@@ -58,4 +60,10 @@ impl Aspen {
             Err(error) => Err(Error::from(error).applied_if(true)),
         }
     }
+}
+
+/// Reads one handle of a file to its end, and opens the other.
+fn open_verified(first: File, second: File) -> Result<BackupReader<File>> {
+    BackupReader::open(first)?.verify()?;
+    Ok(BackupReader::open(second)?)
 }

@@ -112,6 +112,7 @@ impl Aspen {
             key: impl AsRef<[u8]>, expected: impl AsRef<[u8]>, value: impl AsRef<[u8]>
         ) -> bool;
         fn delete(key: impl AsRef<[u8]>) -> bool;
+        fn delete_prefix(prefix: impl AsRef<[u8]>) -> ();
         fn sql(query: impl Into<String>) -> Rows;
         fn backup(path: impl AsRef<Path>) -> u64;
         fn restore(path: impl AsRef<Path>) -> u64;

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aspen_core::{ErrorKind, runtime};
-use aspen_node::{DataDirError, MemoryNode, Node, NodeBuilder, ReachSetting, StartError};
+use aspen_node::{DataDirError, Firewall, MemoryNode, Node, NodeBuilder, ReachSetting, StartError};
+use tokio::sync::oneshot;
 
-use crate::embedded::{EmbeddedNode, is_any_stopping};
+use crate::embedded::{EmbeddedNode, StoppingOnDrop, is_any_stopping};
 use crate::files::with_file;
 use crate::{Aspen, Error, Result};
 
@@ -100,13 +101,16 @@ impl Builder {
     pub fn listen(self, address: SocketAddr, cookie: impl Into<String>) -> Self {
         let is_local = address.ip().is_loopback();
         let reach = if is_local { ReachSetting::Loopback } else { ReachSetting::Lan };
-        Self { node: self.node.listen(address).cookie(cookie).reach(reach), listens: true, ..self }
+        // The firewall blocks nothing; it frees the port while closed handles still exist.
+        let node = self.node.listen(address).reach(reach).firewall(&Firewall::default());
+        Self { node: node.cookie(cookie), listens: true, ..self }
     }
 
     /// Joins the ticket's cluster if the directory is new. This needs [`Builder::listen`].
     ///
     /// `node_id` must never have been used in the cluster; the first node has id 1. A directory
-    /// keeps its id and cluster, so restarts work with or without this call.
+    /// keeps its id and cluster, so restarts work with or without this call; another id or
+    /// cluster is an error.
     pub fn join(self, node_id: u64, ticket: impl Into<String>) -> Self {
         let node = self.node.join(ticket).configure(|config| config.id = node_id);
         Self { node, joins: true, ..self }
@@ -127,22 +131,38 @@ impl Builder {
         if self.joins && !self.listens {
             return Err(Error::invalid("`Builder::join` needs `Builder::listen`"));
         }
+        if self.dir.as_os_str().is_empty() {
+            return Err(Error::invalid("the path of the directory is empty"));
+        }
+        // In a task, so that a caller who gives up leaves no half-started node behind.
+        let (opened, result) = oneshot::channel();
+        let abandoned = StoppingOnDrop::default();
+        let running = abandoned.share();
+        runtime::spawn(async move {
+            let db = self.open_node(|| opened.is_closed()).await;
+            drop(opened.send(db));
+            drop(running);
+        });
+        result.await.map_err(|_| Error::new(ErrorKind::Unavailable, "the runtime has stopped"))?
+    }
+
+    async fn open_node(self, is_abandoned: impl Fn() -> bool) -> Result<Aspen> {
         let create_parent = |dir: &Path| dir.parent().map_or(Ok(()), std::fs::create_dir_all);
         with_file(&self.dir, create_parent).await?;
-        let node = self.start().await?;
+        let node = self.start(is_abandoned).await?;
         let is_serving = node.wait_until_serving(SERVING_TIMEOUT).await.is_ok();
         serving(EmbeddedNode::handle(node.client(), !self.listens, node.shutdown()), is_serving)
             .await
     }
 
-    async fn start(&self) -> Result<Node> {
+    async fn start(&self, is_abandoned: impl Fn() -> bool) -> Result<Node> {
         let mut node = if self.joins { self.node.clone() } else { self.node.clone().bootstrap() };
         if !self.listens {
             node = node.offline();
         }
         let deadline = runtime::now() + LOCK_RETRY_TIMEOUT;
         loop {
-            let may_retry = is_any_stopping() && runtime::now() < deadline;
+            let may_retry = is_any_stopping() && !is_abandoned() && runtime::now() < deadline;
             // Boxed: the future is large, and callers hold it in theirs.
             match Box::pin(node.clone().start()).await {
                 Err(StartError::DataDir(DataDirError::InUse { .. })) if may_retry => {
@@ -150,6 +170,14 @@ impl Builder {
                 }
                 Err(StartError::DataDir(DataDirError::OtherNode { found, .. })) if !self.joins => {
                     node = node.configure(|config| config.id = found.get());
+                }
+                Err(StartError::DataDir(DataDirError::InUse { process, .. }))
+                    if process == std::process::id().to_string() =>
+                {
+                    let dir = self.dir.display();
+                    return Err(Error::invalid(format!(
+                        "{dir} is already in use in this process; clone its handle instead"
+                    )));
                 }
                 started => return Ok(started?),
             }

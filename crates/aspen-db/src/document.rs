@@ -56,7 +56,8 @@ impl Aspen {
     /// documents violate a new unique index.
     pub async fn collection<T: DocumentType>(&self, name: &str) -> Result<Collection<T>> {
         let collections = Collections::default();
-        let stored = collections.create_or_open(self.database(), [name], T::options()).await?;
+        let stored =
+            collections.create_or_open(self.if_open()?.database(), [name], T::options()).await?;
         let existing = stored.indexes().await?;
         for index in T::indexes() {
             match existing.iter().find(|(other, _)| other.name == index.name) {
@@ -139,6 +140,7 @@ impl<T: DocumentType + 'static> Collection<T> {
 
     /// Counts the documents that match.
     pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
+        self.db.if_open()?;
         Ok(self.raw().count(&self.raw().snapshot().await?, query).await?)
     }
 
@@ -174,14 +176,14 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
 
     /// Inserts a document and returns its id; see [`Collection::insert`].
     pub async fn insert(&self, document: &T) -> Result<DocumentId> {
-        Ok(self.documents.insert(self.tx.raw(), document).await?)
+        Ok(self.documents.insert(self.tx.raw(), readable(document)?).await?)
     }
 
     /// Inserts or replaces a document, which must have an id field.
     pub async fn put(&self, document: &T) -> Result<()> {
         let message = "`put` needs a field with `#[document(id)]`; use `insert` or `update`";
         let id = document.id()?.ok_or_else(|| Error::invalid(message))?;
-        Ok(self.documents.upsert(self.tx.raw(), &id, document).await.map(drop)?)
+        Ok(self.documents.upsert(self.tx.raw(), &id, readable(document)?).await.map(drop)?)
     }
 
     /// Changes a document and returns the result, or `None` if it does not exist.
@@ -198,7 +200,7 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
         if document.id()?.is_some_and(|changed| changed != id) {
             return Err(Error::invalid(format!("an update cannot change the id of document {id}")));
         }
-        self.documents.replace(self.tx.raw(), &id, &document).await?;
+        self.documents.replace(self.tx.raw(), &id, readable(&document)?).await?;
         Ok(Some(document))
     }
 
@@ -217,6 +219,14 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
 impl<T> fmt::Debug for TransactionCollection<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionCollection").finish_non_exhaustive()
+    }
+}
+
+/// Refuses a document that could not be read back.
+fn readable<T: DocumentType>(document: &T) -> Result<&T> {
+    match crate::json::encode::<T>(document) {
+        Ok(_) => Ok(document),
+        Err(error) => Err(Error::invalid(format!("cannot store the document as JSON: {error}"))),
     }
 }
 

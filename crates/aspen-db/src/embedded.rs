@@ -1,7 +1,7 @@
 //! The lifetime of a node that a handle owns.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use aspen_client::Client;
 use aspen_core::runtime::{self, watch};
@@ -31,6 +31,22 @@ impl Stopping {
 impl Drop for Stopping {
     fn drop(&mut self) {
         STOPPING.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Counts towards [`STOPPING`] from when it is dropped until what it has shared is dropped too.
+#[derive(Default)]
+pub(crate) struct StoppingOnDrop(Arc<OnceLock<Stopping>>);
+
+impl StoppingOnDrop {
+    pub(crate) fn share(&self) -> Arc<dyn Send + Sync> {
+        self.0.clone()
+    }
+}
+
+impl Drop for StoppingOnDrop {
+    fn drop(&mut self) {
+        self.0.get_or_init(Stopping::new);
     }
 }
 

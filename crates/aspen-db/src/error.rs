@@ -49,8 +49,7 @@ impl Error {
     /// Returns whether the error is temporary and nothing was written, so that the same call can
     /// safely be repeated later.
     pub fn is_retryable(&self) -> bool {
-        let is_temporary =
-            matches!(self.kind, ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable);
+        let is_temporary = matches!(self.kind, ErrorKind::Retry | ErrorKind::Unavailable);
         is_temporary && !self.may_have_applied
     }
 
@@ -60,6 +59,8 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, cause: impl Into<Cause>) -> Self {
+        // The client follows redirects itself, so one that gets here means that it has given up.
+        let kind = if kind == ErrorKind::Refresh { ErrorKind::Unavailable } else { kind };
         Self { kind, may_have_applied: false, cause: cause.into() }
     }
 
@@ -153,8 +154,10 @@ impl From<aspen_node::StartError> for Error {
         let kind = match &error {
             _ if error.may_pass() => ErrorKind::Unavailable,
             StartError::DataDir(DataDirError::InUse { .. }) => ErrorKind::Unavailable,
+            StartError::Log(aspen_storage::LogError::Incompatible(_)) => ErrorKind::Invalid,
             StartError::DataDir(DataDirError::Damaged { .. })
             | StartError::Log(_)
+            | StartError::Open(_)
             | StartError::State { .. } => ErrorKind::Corrupt,
             _ => ErrorKind::Invalid,
         };

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_client::Client;
 use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) database: Database,
     pub(crate) coordinator: Coordinator,
+    pub(crate) is_closed: AtomicBool,
     #[cfg(feature = "node")]
     pub(crate) node: Option<crate::embedded::EmbeddedNode>,
 }
@@ -34,6 +36,7 @@ impl Shared {
             client,
             database: Database::new(store.clone()),
             coordinator: Coordinator::new(store),
+            is_closed: AtomicBool::new(false),
             #[cfg(feature = "node")]
             node: None,
         }
@@ -66,7 +69,7 @@ impl Aspen {
             return Err(Error::invalid(message));
         }
         let request = ControlRequest::Ticket { rights: Some(rights), ttl_ms: None };
-        match self.shared.client.control(request).await? {
+        match self.if_open()?.client().control(request).await? {
             ControlResponse::Ticket(ticket) => Ok(ticket),
             other => Err(Error::new(ErrorKind::Bug, format!("unexpected response {other:?}"))),
         }
@@ -78,12 +81,21 @@ impl Aspen {
     /// This is optional: acknowledged writes are durable without it. It makes the next start
     /// faster, and frees dropped locks without waiting for their TTL.
     pub async fn close(self) {
+        self.shared.is_closed.store(true, Ordering::Relaxed);
         #[cfg(feature = "node")]
         if let Some(node) = &self.shared.node {
             return node.stop().await;
         }
         crate::coordination::wait_for_releases(&self.shared.coordinator).await;
         self.shared.client.close().await;
+    }
+
+    /// Returns this handle unless it is closed. A closed client would fail as if it timed out.
+    pub(crate) fn if_open(&self) -> Result<&Self> {
+        if self.shared.is_closed.load(Ordering::Relaxed) {
+            return Err(Error::invalid("the database is closed"));
+        }
+        Ok(self)
     }
 
     /// Returns the underlying client, for leases, revisions, stale reads and cluster operations.

@@ -15,7 +15,7 @@ use crate::{Aspen, KeyBounds, Result, Scan};
 impl Aspen {
     /// Returns the value of a key, or `None` if it does not exist.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        let mut reply = self.shared.client.read(ReadRequest::one(to_key(key)?)).await?;
+        let mut reply = self.if_open()?.client().read(ReadRequest::one(to_key(key)?)).await?;
         Ok(reply.values.pop().flatten().map(|entry| entry.value.into_bytes()))
     }
 
@@ -26,7 +26,7 @@ impl Aspen {
     }
 
     /// Sets a key that is deleted after `ttl`, which is at least one second. It never expires
-    /// early, but a failover or restart begins the TTL again.
+    /// early, but a failover, restart or resize begins the TTL again, and adds up to 3 seconds.
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -66,6 +66,11 @@ impl Aspen {
         Ok(matches!(outcome.results[..], [OperationResult::Deleted { count: 1.. }]))
     }
 
+    /// Deletes every key that starts with a prefix, atomically; at most 100,000 of each shard.
+    pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
+        self.write(WriteCommand::DeleteRange { range: prefix_range(prefix) }).await.map(drop)
+    }
+
     /// Reads the keys in a range, such as `"a".."m"`, with their values.
     pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Scan<Bytes, Bytes> {
         Scan::bytes(Source::Latest(self.clone()), byte_range(range))
@@ -78,7 +83,7 @@ impl Aspen {
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome> {
-        Ok(self.shared.client.write(command).await?)
+        Ok(self.if_open()?.client().write(command).await?)
     }
 }
 

@@ -77,6 +77,7 @@ mod embedded;
 mod error;
 mod files;
 mod handle;
+mod json;
 mod keys;
 mod scan;
 mod sql;

@@ -21,9 +21,13 @@ pub struct Items<T> {
     _db: Aspen,
 }
 
-impl<T> Items<T> {
+impl<T: 'static> Items<T> {
     pub(crate) fn new(db: &Aspen, stream: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
-        Self { stream: stream.fuse().boxed(), _db: db.clone() }
+        let stream = match db.if_open() {
+            Ok(_) => stream.fuse().boxed(),
+            Err(closed) => stream::iter([closed]).map(Err).boxed(),
+        };
+        Self { stream, _db: db.clone() }
     }
 
     /// Returns the next result, or `None` after the last one.
@@ -72,7 +76,7 @@ impl Source {
         let snapshot = match self {
             Self::Transaction(tx) => return Ok(tx.stream(query).err_into().boxed()),
             Self::Snapshot { snapshot, .. } => snapshot,
-            Self::Latest(db) => db.database().snapshot_of(&range).await?,
+            Self::Latest(db) => db.if_open()?.database().snapshot_of(&range).await?,
         };
         Ok(snapshot.stream(query).map_ok(|entry| (entry.key, entry.value)).err_into().boxed())
     }

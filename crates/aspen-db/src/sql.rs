@@ -34,7 +34,7 @@ impl Aspen {
     /// # async fn main() -> aspen_db::Result<()> {
     /// # let db = aspen_db::Aspen::memory().await?;
     /// db.put("users/1", r#"{"age": 36}"#).await?;
-    /// let result = db.sql("SELECT max(value ->> 'age') FROM kv WHERE key LIKE 'users/%'").await?;
+    /// let result = db.sql("SELECT max(value ->> 'age') FROM kv WHERE key GLOB 'users/*'").await?;
     /// assert_eq!(result.rows(), [[36.into()]]);
     /// # Ok(())
     /// # }
@@ -42,10 +42,10 @@ impl Aspen {
     ///
     /// # Errors
     /// If the query is invalid, takes more than 5 seconds, or returns more than 10,000 rows or
-    /// 4 MiB.
+    /// 4 MiB. For another timeout, pass an `SqlRequest` to [`Aspen::client`].
     pub async fn sql(&self, query: impl Into<String>) -> Result<Rows> {
         let request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
-        let reply = self.client().sql(request).await?;
+        let reply = self.if_open()?.client().sql(request).await?;
         if reply.truncated {
             return Err(Error::invalid(format!(
                 "the query returns more than {SQL_ROWS_MAX} rows (SQL_ROWS_MAX); add a LIMIT"

@@ -101,6 +101,11 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
         self.db.delete(self.codec.encode_key(key)?).await
     }
 
+    /// Deletes all entries, atomically; at most 100,000 of each shard.
+    pub async fn clear(&self) -> Result<()> {
+        self.db.delete_prefix(self.codec.all().start).await
+    }
+
     /// Reads all entries.
     #[doc(alias = "iter")]
     pub fn scan(&self) -> Scan<K, V> {

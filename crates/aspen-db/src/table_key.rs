@@ -3,8 +3,9 @@
 use aspen_layers::tuple::{PackElement, UnpackElement, Uuid};
 use bytes::Bytes;
 
-/// A key type of a [`Table`](crate::Table): a string, bytes, an integer, a float, a `bool`, a
-/// [`Uuid`], or a tuple of up to six of them. Keys sort as their values do.
+/// A key type of a [`Table`](crate::Table): a string, bytes, an integer other than `usize` and
+/// `isize`, a float, a `bool`, a [`Uuid`], or a tuple of up to six of them.
+/// Keys sort as their values do.
 ///
 /// For a type of your own, implement [`PackElement`], [`UnpackElement`] and `AsKey<Self>`.
 pub trait TableKey: UnpackElement + 'static {}

@@ -35,7 +35,7 @@ use crate::{Aspen, Error, Result};
 impl Aspen {
     /// Opens a collection of time series, creating it if needed. A new one keeps all its points.
     pub async fn time_series(&self, name: &str) -> Result<TimeSeries> {
-        let layer = TimeSeriesLayer::new(self.database());
+        let layer = TimeSeriesLayer::new(self.if_open()?.database());
         let series = match layer.open(name).await {
             Err(TimeSeriesError::Missing { .. }) => {
                 match layer.create(name, TimeSeriesOptions::default()).await {
@@ -45,7 +45,7 @@ impl Aspen {
             }
             opened => opened,
         };
-        Ok(TimeSeries { series: series?, _db: self.clone() })
+        Ok(TimeSeries { series: series?, db: self.clone() })
     }
 }
 
@@ -53,8 +53,7 @@ impl Aspen {
 #[derive(Clone, Debug)]
 pub struct TimeSeries {
     series: layer::TimeSeries,
-    /// Keeps an embedded node running.
-    _db: Aspen,
+    db: Aspen,
 }
 
 impl TimeSeries {
@@ -81,7 +80,7 @@ impl TimeSeries {
             let may_have_applied = is_many || error.may_have_applied();
             error.applied_if(may_have_applied)
         };
-        match self.series.ingest(batch).await.map_err(|error| partly(error.into()))?.too_old {
+        match self.if_open()?.ingest(batch).await.map_err(|error| partly(error.into()))?.too_old {
             0 => Ok(()),
             count => Err(partly(Error::invalid(format!(
                 "{count} points are older than the collection's retention and were not stored"
@@ -100,7 +99,7 @@ impl TimeSeries {
     ) -> Result<Vec<(SystemTime, f64)>> {
         let times = to_nanos(times.start)..to_nanos(times.end);
         let found =
-            self.series.points(&Selector::of_series(series), times, READ_POINTS_MAX).await?;
+            self.if_open()?.points(&Selector::of_series(series), times, READ_POINTS_MAX).await?;
         // The selector also matches series that have more tags.
         let found = found.into_iter().find(|(other, _)| other == series);
         let points = found.map(|(_, points)| points).unwrap_or_default();
@@ -123,7 +122,8 @@ impl TimeSeries {
     ) -> Result<Vec<(SystemTime, f64)>> {
         let query = Query::new(selector, to_nanos(times.start), to_nanos(times.end));
         let query = query.windows(saturating_nanos(window)).aggregates([aggregate]);
-        let windows = self.series.query(&query).await?.into_iter().flat_map(|group| group.windows);
+        let windows =
+            self.if_open()?.query(&query).await?.into_iter().flat_map(|group| group.windows);
         let result =
             |window: layer::Window| Some((to_time(window.start_ns), (*window.values.first()?)?));
         Ok(windows.filter_map(result).collect())
@@ -132,6 +132,10 @@ impl TimeSeries {
     /// Returns the underlying collection, for grouping by tag, retention and removal.
     pub fn raw(&self) -> &layer::TimeSeries {
         &self.series
+    }
+
+    fn if_open(&self) -> Result<&layer::TimeSeries> {
+        self.db.if_open().map(|_| &self.series)
     }
 }
 

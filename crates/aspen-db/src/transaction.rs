@@ -16,8 +16,9 @@ impl Aspen {
     /// The closure runs again if something that it read has changed in the meantime, so it must
     /// have no side effects outside the transaction. If it returns an error, nothing is written.
     ///
-    /// Write it as `async |tx| { .. }`, which borrows what it uses. An `async move` closure does
-    /// not compile, because it would give its captures away in the first attempt.
+    /// Write it as `async |tx| { .. }`, which borrows what it uses. A closure that is `async move`,
+    /// or that mutates a captured variable, does not compile; return results instead. To use `?` on
+    /// an error of your own, map it with [`Error::custom`](crate::Error::custom).
     ///
     /// ```
     /// use aspen_db::Error;
@@ -42,14 +43,15 @@ impl Aspen {
     /// ```
     ///
     /// # Errors
-    /// The closure's error, or that of the commit. Conflicts are returned only when retrying has
-    /// timed out.
+    /// The closure's error, or that of the commit. An attempt that takes more than 5 seconds is
+    /// retried like a conflict, and retries stop after 30 seconds. For other limits, use
+    /// [`Aspen::database`] with `Database::with_options`.
     #[doc(alias = "txn", alias = "transaction", alias = "batch")]
     pub async fn transact<T, F>(&self, mut body: impl FnMut(Transaction) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        self.database().run(|tx| body(Transaction { tx, db: self.clone() })).await
+        self.if_open()?.database().run(|tx| body(Transaction { tx, db: self.clone() })).await
     }
 }
 

@@ -54,7 +54,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         range: KeyRange,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<Self> {
-        Ok(Self::new(db, db.client().watch(WatchRequest::new(range)).await?, decoder))
+        Ok(Self::new(db, db.if_open()?.client().watch(WatchRequest::new(range)).await?, decoder))
     }
 
     pub(crate) async fn after_snapshot(
@@ -62,7 +62,7 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         range: KeyRange,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<(Scan<K, V>, Self)> {
-        let snapshot = db.database().snapshot_of(&range).await?;
+        let snapshot = db.if_open()?.database().snapshot_of(&range).await?;
         let request = WatchRequest::new(range.clone());
         let changes = db.client().watch_after(request, snapshot.position()).await?;
         let scan =
@@ -92,7 +92,7 @@ fn decode<K, V>(decoder: &dyn Decoder<K, V>, event: WatchEvent) -> Result<Change
     Ok(Change { key, value })
 }
 
-impl<K, V> Watch<K, V> {
+impl<K: 'static, V: 'static> Watch<K, V> {
     /// Waits for the next change. Returns `None` only after an error has ended the watch.
     /// Cancelling the future loses no change.
     pub async fn try_next(&mut self) -> Result<Option<Change<K, V>>> {

@@ -110,6 +110,7 @@ impl NodeBuilder {
     }
 
     /// Passes messages to other nodes through a firewall, with which tests create partitions.
+    /// Such a node also frees its port at shutdown while clones of its client still exist.
     #[must_use]
     pub fn firewall(self, firewall: &Firewall) -> Self {
         Self { network: NetworkMode::Filtered(firewall.clone()), ..self }

@@ -45,6 +45,7 @@ pub(crate) struct Started {
     dir: DataDir,
     storage: Option<Arc<Storage>>,
     net: Option<Arc<NodeNet>>,
+    filtered: Option<Arc<RestrictedNet>>,
     running: Option<Arc<Running>>,
 }
 
@@ -64,7 +65,16 @@ impl Started {
         if dir.identity().stage == Stage::Recovering {
             return Err(recovery::interrupted(dir.path()).into());
         }
-        Ok(Self { config, open, network, dir, storage: None, net: None, running: None })
+        Ok(Self {
+            config,
+            open,
+            network,
+            dir,
+            storage: None,
+            net: None,
+            filtered: None,
+            running: None,
+        })
     }
 
     /// Brings everything else up, in order.
@@ -116,7 +126,7 @@ impl Started {
         #[cfg(feature = "discovery")]
         discovery::start_lookups(&self.config, net.clone()).await?;
         if let NetworkMode::Filtered(firewall) = &self.network {
-            let net = Arc::new(RestrictedNet::Filtered(net, firewall.clone()));
+            let net = self.filtered.insert(RestrictedNet::filtered(net, firewall.clone())).clone();
             return Ok((net.clone(), net));
         }
         Ok((net.clone(), net.transport()))
@@ -169,6 +179,9 @@ impl Started {
     async fn stop_in_order(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop().await;
+        }
+        if let Some(filtered) = self.filtered.take() {
+            filtered.disconnect();
         }
         if let Some(net) = self.net.take() {
             net.close().await;

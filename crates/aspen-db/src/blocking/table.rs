@@ -57,6 +57,7 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
         fn put_with_ttl<W>(key: impl AsKey<K>, value: &W, ttl: Duration) -> ();
         fn put_if_absent<W>(key: impl AsKey<K>, value: &W) -> bool;
         fn delete(key: impl AsKey<K>) -> bool;
+        fn clear() -> ();
     }
 
     scans!();

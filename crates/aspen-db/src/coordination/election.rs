@@ -39,12 +39,14 @@ pub struct Election {
 impl Election {
     /// Waits until this candidate leads. `value` is what others see of it, such as its address.
     pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leadership> {
+        self.db.if_open()?;
         let leadership = self.election.campaign(to_value(value)?).await?;
         Ok(Leadership { leadership, _db: self.db.clone() })
     }
 
     /// Returns the value of the current leader, or `None` if there is no candidate.
     pub async fn leader(&self) -> Result<Option<Bytes>> {
+        self.db.if_open()?;
         Ok(self.election.leader().await?.map(|leader| leader.value.into_bytes()))
     }
 

@@ -22,22 +22,32 @@ impl Aspen {
     /// ```
     #[doc(alias = "mutex")]
     pub async fn lock(&self, name: impl AsRef<[u8]>) -> Result<LockGuard> {
-        Ok(self.guard(self.coordinator().lock(name)?.lock().await?))
+        Ok(self.guard(self.if_open()?.coordinator().lock(name)?.lock().await?))
     }
 
     /// Takes the lock if it is free, or returns `None`.
     pub async fn try_lock(&self, name: impl AsRef<[u8]>) -> Result<Option<LockGuard>> {
-        Ok(self.coordinator().lock(name)?.try_lock().await?.map(|guard| self.guard(guard)))
+        Ok(self
+            .if_open()?
+            .coordinator()
+            .lock(name)?
+            .try_lock()
+            .await?
+            .map(|guard| self.guard(guard)))
     }
 
-    /// Waits for the lock for at most `timeout`, or returns `None`.
+    /// Takes the lock if it is free. Otherwise waits for at most `timeout`, or returns `None`.
     pub async fn lock_timeout(
         &self,
         name: impl AsRef<[u8]>,
         timeout: Duration,
     ) -> Result<Option<LockGuard>> {
-        let guard = self.coordinator().lock(name)?.lock_within(timeout).await;
-        Ok(none_if_timed_out(guard)?.map(|guard| self.guard(guard)))
+        let lock = self.if_open()?.coordinator().lock(name)?;
+        let guard = match lock.try_lock().await? {
+            None => none_if_timed_out(lock.lock_within(timeout).await)?,
+            free => free,
+        };
+        Ok(guard.map(|guard| self.guard(guard)))
     }
 
     fn guard(&self, guard: Guard) -> LockGuard {

@@ -55,34 +55,40 @@ impl Queue {
     /// Appends a message.
     #[doc(alias = "enqueue", alias = "push")]
     pub async fn send(&self, body: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.queue.enqueue(to_value(body)?).await.map(drop)?)
+        Ok(self.if_open()?.enqueue(to_value(body)?).await.map(drop)?)
     }
 
-    /// Waits for the oldest available message.
+    /// Waits for the oldest available message. Cancelling the future may use up one delivery of a
+    /// message; prefer [`Queue::receive_timeout`] to a timeout around it.
     #[doc(alias = "dequeue", alias = "pop")]
     pub async fn receive(&self) -> Result<Message> {
-        Ok(self.message(self.queue.dequeue().await?))
+        Ok(self.message(self.if_open()?.dequeue().await?))
     }
 
     /// Returns the oldest available message, or `None` if there is none.
     pub async fn try_receive(&self) -> Result<Option<Message>> {
-        Ok(self.queue.try_dequeue().await?.map(|message| self.message(message)))
+        Ok(self.if_open()?.try_dequeue().await?.map(|message| self.message(message)))
     }
 
     /// Waits for a message for at most `timeout`, or returns `None`.
     pub async fn receive_timeout(&self, timeout: Duration) -> Result<Option<Message>> {
-        let message = none_if_timed_out(self.queue.dequeue_within(timeout).await)?;
+        let message = none_if_timed_out(self.if_open()?.dequeue_waiting(timeout).await)?;
         Ok(message.map(|message| self.message(message)))
     }
 
-    /// Counts the messages that are ready, in flight and dead.
+    /// Counts the messages that are ready, in flight and dead. A message that has used up its
+    /// attempts counts as in flight until a consumer next looks for a message.
     pub async fn status(&self) -> Result<QueueStatus> {
-        Ok(self.queue.status().await?)
+        Ok(self.if_open()?.status().await?)
     }
 
     /// Returns the underlying queue, which lists, revives and discards dead letters.
     pub fn raw(&self) -> &layer::Queue {
         &self.queue
+    }
+
+    fn if_open(&self) -> Result<&layer::Queue> {
+        self.db.if_open().map(|_| &self.queue)
     }
 
     fn message(&self, message: layer::Message) -> Message {

@@ -66,12 +66,7 @@ impl<K, V> TableCodec<K, V> {
 impl<K, V: DeserializeOwned> TableCodec<K, V> {
     pub(super) fn encode_value(&self, value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>> {
         let failed = |error| self.error(format_args!("cannot store the value as JSON: {error}"));
-        let json = serde_json::to_vec(value).map_err(failed)?;
-        // JSON turns NaN and infinity into null. Refuse a value that could not be read back.
-        if json.windows(4).any(|text| text == b"null") {
-            serde_json::from_slice::<V>(&json).map_err(failed)?;
-        }
-        Ok(json)
+        crate::json::encode::<V>(value).map_err(failed)
     }
 
     pub(super) fn decode_value(&self, key: &[u8], json: &[u8]) -> Result<V> {

@@ -21,6 +21,7 @@ async fn process_nodes_are_stopped_partitioned_and_restarted() -> Result<()> {
     let mut cluster = TestCluster::start(3).await?;
     let db = cluster.connect().await?;
     db.put("key", "1").await?;
+    let _outliving = [cluster.node(1)?, cluster.node(2)?, cluster.node(3)?];
     let stopped = cluster.stop_leader().await?;
     assert!(cluster.node(stopped).is_err() && cluster.stop(4).await.is_err());
     assert_ne!(cluster.leader().await?, stopped);

@@ -18,6 +18,17 @@ async fn a_dropped_handle_loses_nothing_and_frees_its_directory() -> Result<()> 
     Ok(())
 }
 
+#[tokio::test]
+async fn an_open_can_be_cancelled() -> Result<()> {
+    for delay_ms in [0, 5, 20, 80] {
+        let dir = tempfile::tempdir().unwrap();
+        let delay = std::time::Duration::from_millis(delay_ms);
+        drop(aspen_db::raw::core::runtime::timeout(delay, Aspen::open(dir.path())).await);
+        Aspen::open(dir.path()).await?.close().await;
+    }
+    Ok(())
+}
+
 #[test]
 fn a_runtime_that_ends_loses_nothing() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
@@ -36,7 +47,10 @@ async fn a_directory_has_one_user_and_a_closed_handle_fails() -> Result<()> {
     assert!(db.ticket(Rights::Read).await.unwrap_err().to_string().contains("listen"));
     db.put("key", "value").await?;
     db.clone().close().await;
-    assert!(db.get("key").await.is_err() && db.put("key", "late").await.is_err());
+    let late = db.transact(async |tx| tx.put("key", "late")).await;
+    for error in [db.get("key").await.unwrap_err(), late.unwrap_err()] {
+        assert!(!error.is_retryable() && error.to_string().contains("closed"), "{error}");
+    }
     assert_eq!(Aspen::open(dir.path()).await?.get("key").await?.unwrap(), "value");
     Ok(())
 }
@@ -57,7 +71,8 @@ async fn a_directory_becomes_the_first_node_of_a_cluster() -> Result<()> {
     let reader = Aspen::connect(&ticket).await?;
     assert_eq!(reader.put("key", "denied").await.unwrap_err().kind(), ErrorKind::Denied);
 
-    second.close().await;
+    // What outlives the node must not keep its port.
+    second.clone().close().await;
     let refused = Aspen::open(dir(2)).await.unwrap_err();
     assert!(refused.to_string().contains("several nodes"), "{refused}");
     node(2).open().await?.put("key", "after a restart").await?;

@@ -62,8 +62,10 @@ pub(crate) async fn ranges(db: Aspen) -> Result<()> {
     db.transact(async |tx| (0..1_200).try_for_each(|number| tx.put(key(number), "v"))).await?;
     let mut pages = db.prefix("r2/");
     pages.try_next().await?;
-    db.transact(async |tx| tx.delete_prefix("r2/")).await?;
+    db.delete_prefix("r2/").await?;
     assert_eq!(pages.all().await?.len(), 1_199);
+    db.transact(async |tx| tx.delete_prefix("r/")).await?;
+    assert_eq!(values(db.prefix("r")).await?, "");
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 const BRIEFLY: Duration = Duration::from_millis(50);
 
 pub(crate) async fn locks(db: Aspen) -> Result<()> {
-    let first = db.lock("report").await?;
+    let first = db.lock_timeout("report", Duration::ZERO).await?.unwrap();
     assert!(first.is_held() && db.try_lock("report").await?.is_none());
     assert!(db.lock_timeout("report", BRIEFLY).await?.is_none());
     let token = first.token();
@@ -35,7 +35,7 @@ pub(crate) async fn queues(db: Aspen) -> Result<()> {
     let jobs = db.queue("jobs")?;
     assert!(jobs.receive_timeout(BRIEFLY).await?.is_none());
     jobs.send("job").await?;
-    let first = jobs.receive().await?;
+    let first = jobs.receive_timeout(Duration::ZERO).await?.unwrap();
     assert!(jobs.try_receive().await?.is_none());
     first.nack().await?;
     let second = jobs.receive().await?;
@@ -82,6 +82,19 @@ pub(crate) async fn documents(db: Aspen) -> Result<()> {
     assert_eq!(aborted.await.unwrap_err().to_string(), "undo");
     assert!(users.delete(3).await?);
     assert_eq!((users.get(2).await?, users.count(Query::all()).await?), (Some(user(2)), 2));
+    Ok(())
+}
+
+pub(crate) async fn unreadable_documents(db: Aspen) -> Result<()> {
+    #[derive(Debug, Serialize, Deserialize, DocumentType)]
+    struct Reading {
+        value: f64,
+    }
+    let readings = db.collection("readings").await?;
+    readings.insert(&Reading { value: f64::NAN }).await.unwrap_err();
+    let id = readings.insert(&Reading { value: 1.0 }).await?;
+    readings.update(&id, |reading| reading.value /= 0.0).await.unwrap_err();
+    assert_eq!(readings.find(Query::all()).all().await?.len(), 1);
     Ok(())
 }
 

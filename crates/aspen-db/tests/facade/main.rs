@@ -29,7 +29,7 @@ async fn suite(db: Aspen) {
     run!(keys::writes, keys::limits, keys::ranges, keys::transactions, keys::watches, keys::sql);
     run!(tables::order, tables::isolation, tables::type_errors, tables::counters, tables::cache);
     run!(layers::locks, layers::elections, layers::queues, layers::documents, layers::new_indexes);
-    run!(layers::time_series, keys::backup);
+    run!(layers::unreadable_documents, layers::time_series, keys::backup);
     db.close().await;
 }
 

@@ -40,6 +40,9 @@ pub(crate) async fn isolation(db: Aspen) -> Result<()> {
     for name in &names[1..] {
         assert_eq!(values(db.table::<String, String>(name).scan()).await?, [*name]);
     }
+    first.put("key", "again").await?;
+    first.clear().await?;
+    assert_eq!(first.scan().all().await?, []);
     // The stored form is part of the format.
     assert_eq!(db.get(b"table/i%2Fj/\x02key\0").await?.unwrap(), r#""i/j""#);
     Ok(())

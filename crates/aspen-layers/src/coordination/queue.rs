@@ -7,6 +7,7 @@ mod options;
 
 use std::time::Duration;
 
+use aspen_core::runtime::{self, Instant};
 use aspen_core::{Key, Projection, ScanRequest, Value, WatchFilter};
 use aspen_txn::{RangeQuery, Transaction, TransactionError};
 
@@ -94,6 +95,19 @@ impl Queue {
     /// # Errors
     /// As [`Queue::try_dequeue`].
     pub async fn dequeue(&self) -> Result<Message, CoordinationError> {
+        self.dequeue_until(None).await
+    }
+
+    /// Like [`Queue::dequeue_within`], but the timeout limits only the wait for a message. An
+    /// attempt to take one always completes, so none is taken and then dropped.
+    ///
+    /// # Errors
+    /// As [`Queue::dequeue`]; [`CoordinationError::DeadlinePassed`] if no message arrived.
+    pub async fn dequeue_waiting(&self, timeout: Duration) -> Result<Message, CoordinationError> {
+        self.dequeue_until(runtime::now().checked_add(timeout)).await
+    }
+
+    async fn dequeue_until(&self, deadline: Option<Instant>) -> Result<Message, CoordinationError> {
         let claims = MessageClaims { keyspace: &self.keyspace, options: &self.options };
         loop {
             match claims.claim().await? {
@@ -101,7 +115,13 @@ impl Queue {
                 ClaimOutcome::DeadLetter => {}
                 ClaimOutcome::Empty(revision) => {
                     let available = self.keyspace.availability();
-                    self.keyspace.wait_for_change(available, WatchFilter::All, revision).await?;
+                    let changed =
+                        self.keyspace.wait_for_change(available, WatchFilter::All, revision);
+                    match deadline.map(|at| at.saturating_duration_since(runtime::now())) {
+                        Some(Duration::ZERO) => return Err(CoordinationError::DeadlinePassed),
+                        Some(left) => with_timeout(left, changed).await?,
+                        None => changed.await?,
+                    }
                 }
             }
         }

@@ -85,10 +85,10 @@ impl Config {
     pub(crate) fn founding(&self) -> Result<Founding, ConfigError> {
         let shards = ShardCount::new(self.shards.unwrap_or(ShardCount::ONE.get()));
         let shards = shards
-            .map_err(|error| ConfigError::invalid("shards", format!("cannot be: {error}")))?;
+            .map_err(|error| ConfigError::invalid("shards", format!("is invalid: {error}")))?;
         let replication = self.replication.unwrap_or_else(|| Founding::default().replication());
         Founding::new(shards, replication)
-            .map_err(|error| ConfigError::invalid("replication", format!("cannot be: {error}")))
+            .map_err(|error| ConfigError::invalid("replication", format!("is invalid: {error}")))
     }
 
     fn validate_zone(&self) -> Result<(), ConfigError> {

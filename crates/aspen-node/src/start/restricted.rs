@@ -46,49 +46,51 @@ pub(crate) enum NetworkMode {
 }
 
 /// [`Links`] and [`Transport`] that reach only some peers, or none.
-pub(crate) enum RestrictedNet {
-    Offline(NodeRecord),
-    Filtered(Arc<NodeNet>, Firewall),
+pub(crate) struct RestrictedNet {
+    /// This node while it has no network.
+    offline: NodeRecord,
+    net: RwLock<Option<Arc<NodeNet>>>,
+    firewall: Firewall,
 }
 
 impl RestrictedNet {
     pub(crate) fn offline(id: NodeId, endpoint: EndpointKey) -> Arc<Self> {
-        Arc::new(Self::Offline(NodeRecord { id, endpoint, addresses: Vec::new() }))
+        let offline = NodeRecord { id, endpoint, addresses: Vec::new() };
+        Arc::new(Self { offline, net: RwLock::default(), firewall: Firewall::default() })
+    }
+
+    pub(crate) fn filtered(net: Arc<NodeNet>, firewall: Firewall) -> Arc<Self> {
+        Arc::new(Self { offline: net.record(), net: RwLock::new(Some(net)), firewall })
+    }
+
+    /// Lets go of the network, so that clients that outlive the node do not keep its port.
+    pub(crate) fn disconnect(&self) {
+        self.net.write().unwrap_or_else(PoisonError::into_inner).take();
+    }
+
+    fn net(&self) -> Option<Arc<NodeNet>> {
+        self.net.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the network, unless the peer is blocked.
-    fn to(&self, is_peer: impl Fn(NodeId, EndpointKey) -> bool) -> Option<&NodeNet> {
-        match self {
-            Self::Filtered(net, firewall) if !firewall.blocks(is_peer) => Some(net),
-            _ => None,
-        }
+    fn to(&self, is_peer: impl Fn(NodeId, EndpointKey) -> bool) -> Option<Arc<NodeNet>> {
+        self.net().filter(|_| !self.firewall.blocks(is_peer))
     }
 
-    fn to_address(&self, peer: &PeerAddress) -> Result<&NodeNet, String> {
+    fn to_address(&self, peer: &PeerAddress) -> Result<Arc<NodeNet>, String> {
         self.to(|_, key| key == peer.endpoint).ok_or_else(|| UNREACHABLE.to_owned())
-    }
-
-    fn net(&self) -> Option<&NodeNet> {
-        self.to(|_, _| false)
     }
 }
 
 #[async_trait]
 impl Links for RestrictedNet {
     fn record(&self) -> NodeRecord {
-        match self {
-            Self::Offline(record) => record.clone(),
-            Self::Filtered(net, _) => net.record(),
-        }
+        self.net().map_or_else(|| self.offline.clone(), |net| net.record())
     }
 
     fn peer_online(&self, peer: NodeId) -> bool {
-        match self {
-            Self::Offline(record) => record.id == peer,
-            Self::Filtered(..) => {
-                self.to(|node, _| node == peer).is_some_and(|net| net.peer_online(peer))
-            }
-        }
+        peer == self.offline.id
+            || self.to(|node, _| node == peer).is_some_and(|net| net.peer_online(peer))
     }
 
     fn set_peers(&self, peers: Vec<NodeRecord>) {
@@ -109,7 +111,8 @@ impl Links for RestrictedNet {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        self.to_address(peer).map_err(CallError::Unreachable)?.call(peer, request, timeout).await
+        let net = self.to_address(peer).map_err(CallError::Unreachable)?;
+        net.call(peer, request, timeout).await
     }
 
     async fn request(
@@ -118,7 +121,8 @@ impl Links for RestrictedNet {
         request: EncodedRequest,
         timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
-        self.to_address(peer).map_err(CallError::Unreachable)?.request(peer, request, timeout).await
+        let net = self.to_address(peer).map_err(CallError::Unreachable)?;
+        net.request(peer, request, timeout).await
     }
 
     async fn join(
@@ -127,7 +131,8 @@ impl Links for RestrictedNet {
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
-        self.to_address(peer).map_err(JoinError::Unreachable)?.join(peer, request, timeout).await
+        let net = self.to_address(peer).map_err(JoinError::Unreachable)?;
+        net.join(peer, request, timeout).await
     }
 
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown> {
@@ -135,7 +140,7 @@ impl Links for RestrictedNet {
     }
 
     fn metrics(&self) -> NetMetrics {
-        self.net().map(NodeNet::metrics).unwrap_or_default()
+        self.net().map(|net| net.metrics()).unwrap_or_default()
     }
 
     fn is_relayed(&self, node: NodeId) -> bool {
@@ -143,7 +148,7 @@ impl Links for RestrictedNet {
     }
 
     fn rate_limited(&self) -> RateLimited {
-        self.net().map(NodeNet::rate_limited).unwrap_or_default()
+        self.net().map(|net| net.rate_limited()).unwrap_or_default()
     }
 }
 
