@@ -89,7 +89,7 @@ mod tests {
             let lines = HELP[start..end].lines();
             lines.map(str::trim_start).collect::<Vec<_>>().join("\n")
         };
-        for text in [part("{\n", "\ncompare:"), part("# Comments", "\ncompares:")] {
+        for text in [part("{\n", "\ncompare:"), part("# This is", "\ncompares:")] {
             let transaction = parse(text.as_bytes()).unwrap();
             assert!(!transaction.compares.is_empty(), "{text}");
             assert!(!transaction.success.is_empty(), "{text}");

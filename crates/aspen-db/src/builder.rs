@@ -179,6 +179,13 @@ impl Builder {
                         "{dir} is already in use in this process; clone its handle instead"
                     )));
                 }
+                // The directory's lock is free, so these are threads of a node whose runtime ended.
+                Err(error @ (StartError::Log(_) | StartError::State { .. }))
+                    if error.to_string().contains("in use by another process")
+                        && runtime::now() < deadline =>
+                {
+                    runtime::sleep(LOCK_RETRY_PAUSE).await;
+                }
                 started => return Ok(started?),
             }
         }

@@ -14,8 +14,12 @@ use crate::cluster::{
 };
 
 fn copy(from: &Path, to: &Path) {
-    let _ = std::fs::remove_dir_all(to);
-    assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
+    // SQLite removes its write-ahead logs shortly after a shutdown, which can fail a copy.
+    let is_copied = (0..5).any(|_| {
+        let _ = std::fs::remove_dir_all(to);
+        Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success()
+    });
+    assert!(is_copied);
 }
 
 async fn count(client: &Client) -> Option<u64> {
