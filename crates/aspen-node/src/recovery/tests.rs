@@ -30,7 +30,12 @@ fn key(number: u32) -> Key {
 }
 
 fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
+    // SQLite removes its write-ahead logs shortly after a shutdown, which can fail a copy.
+    let is_copied = (0..5).any(|_| {
+        let _ = std::fs::remove_dir_all(to);
+        Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success()
+    });
+    assert!(is_copied);
 }
 
 /// Whether both nodes have all that each of the three groups holds.
