@@ -276,7 +276,7 @@ async fn process_a_finished_restore_says_so_and_a_lease_of_one_shard_stays_renew
     let lease = aspen_core::LeaseId::new(7);
     let home = client.sharded().await.unwrap().router().shard_for_lease(lease).get();
     for shard in 0..2 {
-        run(&format!("lease grant --shard {shard} --id 7 600s")).unwrap();
+        run(&format!("lease --shard {shard} grant --id 7 600s")).unwrap();
     }
     let remaining = async || client.time_to_live(lease, false).await.unwrap().unwrap().remaining_ms;
     // Only a renewal makes it grow.
@@ -284,7 +284,7 @@ async fn process_a_finished_restore_says_so_and_a_lease_of_one_shard_stays_renew
         loop {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             let before = remaining().await;
-            run(&format!("lease keep-alive --shard {} 7", 1 - home)).unwrap();
+            run(&format!("lease --shard {} keep-alive 7", 1 - home)).unwrap();
             if remaining().await > before {
                 return;
             }
