@@ -62,6 +62,7 @@ impl Aspen {
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) tx: aspen_txn::Transaction,
+    #[cfg_attr(not(feature = "documents"), expect(dead_code, reason = "only queries use it"))]
     pub(crate) db: Aspen,
 }
 
