@@ -145,15 +145,19 @@ async fn replace_parent(tx: &Transaction, directory: &Directory) -> Result<(), D
     if !tx.get_range(keys).await?.entries.is_empty() {
         return Err(DirectoryError::Exists { path: path.to_vec() });
     }
-    // The name exists only within this transaction.
-    let aside = [format!("restoring {}", path.join("/"))];
-    directories.move_to(tx, path, &aside).await?;
-    let children = directories.list(tx, &aside).await?;
+    // The plain directory may have the very prefix that is needed, so it goes first. The names
+    // that hold its children meanwhile exist only within this transaction.
+    let aside = |child: &str| [format!("restoring {}/{child}", path.join("/"))];
+    let children = directories.list(tx, path).await?;
+    for child in &children {
+        directories.move_to(tx, path.iter().chain([child]), aside(child)).await?;
+    }
+    directories.remove(tx, path).await?;
     directories.adopt(tx, path, directory.layer(), directory.subspace().prefix().clone()).await?;
     for child in &children {
-        directories.move_to(tx, [&aside[0], child], path.iter().chain([child])).await?;
+        directories.move_to(tx, aside(child), path.iter().chain([child])).await?;
     }
-    directories.remove(tx, &aside).await
+    Ok(())
 }
 
 fn summary(
@@ -190,6 +194,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_collection_is_restored_after_one_that_is_nested_in_it() {
+        // Prefixes are drawn from 64, so some rounds give the plain parent the one that is needed.
+        for _ in 0..300 {
+            restore_nested_first().await;
+        }
+    }
+
+    async fn restore_nested_first() {
         let [from, to] = [(); 2].map(|()| Database::new(Arc::new(MemoryStore::new())));
         let open = async |database: &Database, name: &str| {
             let open = async |tx| DirectoryLayer::new().open(&tx, names(name), b"").await;
