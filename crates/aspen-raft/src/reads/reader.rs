@@ -13,6 +13,7 @@ use aspen_core::{
     ReadRequest, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation,
     runtime,
 };
+use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
 use crate::reads::lock_wait::{check_locks, wait_for_ranges};
@@ -24,13 +25,14 @@ pub(crate) struct Reader {
     replica: Arc<Replica>,
     linearizable: ReadRounds,
     lease: ReadRounds,
+    sql: ShardedSql,
 }
 
 impl Reader {
     pub(crate) fn start(replica: Arc<Replica>) -> Self {
         let linearizable = ReadRounds::start(replica.clone(), false);
         let lease = ReadRounds::start(replica.clone(), true);
-        Self { replica, linearizable, lease }
+        Self { replica, linearizable, lease, sql: ShardedSql::default() }
     }
 
     /// Reads; the same order, one result per request.
@@ -109,7 +111,10 @@ impl Reader {
         self.run_rounds(needed).await.of(request.consistency)?;
         let all = [Access::read_range(&KeyRange::all())];
         wait_for_ranges(&self.replica, request.consistency, &all).await?;
-        self.replica.state.sql(request).await
+        match self.replica.group.shard_id() {
+            Some(shard) => self.sql.run_on_shard(shard, &self.replica.state, request).await,
+            None => self.replica.state.sql(request).await,
+        }
     }
 
     /// Checks that nothing of what was read has changed, or is locked to be changed.

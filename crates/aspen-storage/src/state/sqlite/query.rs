@@ -13,7 +13,9 @@
 
 mod allowed;
 mod errors;
+mod math;
 mod memory;
+mod percentile;
 mod run;
 mod sharded;
 mod stop;

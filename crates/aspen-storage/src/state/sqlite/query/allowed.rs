@@ -205,3 +205,20 @@ fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
         _ => Some("anything but SELECT".to_owned()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_allowed_function_exists() {
+        let connection = rusqlite::Connection::open_in_memory().unwrap();
+        super::super::run::configure(&connection).unwrap();
+        let mut find = connection.prepare("SELECT 1 FROM pragma_function_list WHERE name = ?");
+        let is_missing = |name: &&&str| !find.as_mut().unwrap().exists([name]).unwrap();
+        assert_eq!(FUNCTIONS.iter().filter(is_missing).collect::<Vec<_>>(), [""; 0].each_ref());
+        for name in TABLE_FUNCTIONS {
+            connection.prepare(&format!("SELECT * FROM {name}('[]')")).unwrap();
+        }
+    }
+}

@@ -10,11 +10,11 @@ use aspen_core::{
 use async_trait::async_trait;
 use rusqlite::Connection;
 
-use super::QueryPermits;
 use super::errors::store_error;
 use super::run::{answer, configure};
 use super::stop::StopSignal;
 use super::views::{self, Views};
+use super::{QueryPermits, ShardedSql};
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema;
@@ -41,12 +41,17 @@ use crate::state::{StateError, Version};
 #[derive(Debug, Default)]
 pub struct MemorySql {
     permits: QueryPermits,
+    with_shard_column: ShardedSql,
 }
 
 #[async_trait]
 impl SqlEngine for MemorySql {
     async fn answer(&self, store: MemoryStore, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        self.answer_over(request, move || Versions::of_store(&store)).await
+        let copied = store.clone();
+        let result = self.answer_over(request.clone(), move || Versions::of_store(&copied)).await;
+        // This copy of the store has no engine, and the history is read by SQL.
+        let store = store.with_sql(Self::default());
+        self.with_shard_column.retry_in_memory(result, store, request).await
     }
 }
 

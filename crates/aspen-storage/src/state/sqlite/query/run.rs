@@ -16,6 +16,7 @@ use super::allowed::{self, Refused};
 use super::errors::{query_error, store_error};
 use super::stop::StopSignal;
 use super::views::{self, Views};
+use super::{math, percentile};
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::{from_sql, revision_out};
 use crate::state::sqlite::core::StateCore;
@@ -109,7 +110,7 @@ fn open(path: &Path) -> Result<(Connection, Views), StateError> {
     Ok((connection, views))
 }
 
-/// Sets the limits of a connection for one query.
+/// Sets the limits of a connection for one query, and adds the functions that SQLite lacks.
 pub(super) fn configure(connection: &Connection) -> rusqlite::Result<()> {
     // What spills goes to files, so that memory stays bounded whatever a query sorts or collects.
     connection.execute_batch(&format!(
@@ -126,7 +127,8 @@ pub(super) fn configure(connection: &Connection) -> rusqlite::Result<()> {
     ] {
         connection.set_limit(limit, i32::try_from(max).unwrap_or(i32::MAX))?;
     }
-    Ok(())
+    math::register(connection)?;
+    percentile::register(connection)
 }
 
 /// Restricts the connection to SELECT over the views, within the time limit.

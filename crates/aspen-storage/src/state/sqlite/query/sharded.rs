@@ -4,12 +4,15 @@
 //! the shards for the ranges that the query's conditions leave (`plan`, `wanted`), each at a
 //! revision that the first range fixes (`session`), and read ahead from all shards at once
 //! (`pages`, `history`, `rows`). SQLite checks every condition again, so that a table may answer
-//! more than was asked for, never less.
+//! more than was asked for, never less (`pushdown`).
 
+mod cache;
 mod cursor;
 mod history;
+mod one_shard;
 mod pages;
 mod plan;
+mod pushdown;
 mod rows;
 mod session;
 mod shard_sql;
@@ -25,6 +28,7 @@ use aspen_core::{
 use async_trait::async_trait;
 use rusqlite::{Connection, OpenFlags};
 
+use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use super::QueryPermits;
 use super::errors::store_error;
@@ -32,8 +36,7 @@ use super::run::{answer, configure};
 use super::stop::StopSignal;
 use super::views::{self, Views};
 
-/// How many times a query begins at most: it begins again when it needs more than the state that it
-/// has fixed, or when compaction overtakes it.
+/// How many times compaction may overtake a query before it fails.
 const RUNS_MAX: usize = 4;
 
 /// The shards that a query reads, wherever they are.
@@ -62,7 +65,7 @@ pub trait QueriedShards: Send + Sync + 'static {
 }
 
 /// Answers SQL over several shards, with the limits that a query of one shard has.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct ShardedSql {
     permits: QueryPermits,
 }
@@ -92,22 +95,25 @@ fn run(
     request: &SqlRequest,
     stop: &StopSignal,
 ) -> Result<SqlReply, SqlError> {
-    let mut scope = Scope::FirstRange;
-    let mut overtaken = None;
-    for _ in 0..RUNS_MAX {
-        let session = QuerySession::new(shards.clone(), request.consistency, stop.clone(), scope);
+    let (mut scope, mut pushdown) = (Scope::FirstRange, Pushdown::of(&request.query));
+    let mut overtaken = 0;
+    // The scope widens at most once, and an optimization that is turned off stays off.
+    loop {
+        let consistency = request.consistency;
+        let session = QuerySession::new(shards.clone(), consistency, stop.clone(), pushdown, scope);
         let result = run_once(&session, request, stop);
         match session.take_failure() {
             None => return result,
             Some(Failure::BeyondScope) => scope = Scope::AllKeys,
-            Some(Failure::Error(SqlError::Read(error @ ReadError::Compacted { .. }))) => {
-                overtaken = Some(error);
+            Some(Failure::Replan(fewer)) => pushdown = fewer,
+            Some(Failure::Error(SqlError::Read(ReadError::Compacted { .. })))
+                if overtaken + 1 < RUNS_MAX =>
+            {
+                overtaken += 1;
             }
             Some(Failure::Error(error)) => return Err(error),
         }
     }
-    let detail = || ReadError::Bug(format!("a query has begun {RUNS_MAX} times"));
-    Err(overtaken.unwrap_or_else(detail).into())
 }
 
 fn run_once(

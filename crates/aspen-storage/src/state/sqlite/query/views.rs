@@ -69,14 +69,15 @@ pub(super) fn none(connection: &Connection) -> rusqlite::Result<Views> {
 }
 
 /// Keys and values are bytes. As blobs they would equal no text, so `kv` calls them text, whose
-/// bytes stay as they are; the order is the same.
+/// bytes stay as they are; the order is the same. The other casts give each column the affinity
+/// that it has in a cross-shard query.
 ///
 /// The history holds every version that can be read at the horizon or later, and the deletions
 /// above it; those below may be gone already, depending on how far compaction has come.
 const DEFINITIONS: &str = "
     CREATE TEMP VIEW kv_raw{suffix} AS
-        SELECT c.key, iif(c.large IS NULL, c.value,
-                   (SELECT l.value FROM main.large_value l WHERE l.id = c.large)) AS value,
+        SELECT c.key, CAST(iif(c.large IS NULL, c.value,
+                   (SELECT l.value FROM main.large_value l WHERE l.id = c.large)) AS BLOB) AS value,
                c.version, c.create_revision, c.mod_revision, c.lease
         FROM main.current c WHERE c.version > 0;
     CREATE TEMP VIEW kv{suffix} AS
@@ -89,10 +90,10 @@ const DEFINITIONS: &str = "
         SELECT CAST(h.key AS TEXT) AS key, h.mod_revision AS revision,
                CAST(iif(h.large IS NULL, h.value,
                    (SELECT l.value FROM main.large_value l WHERE l.id = h.large)) AS TEXT) AS value,
-               h.version, nullif(h.create_revision, 0) AS create_revision, h.lease,
-               h.superseded_at
+               h.version, CAST(nullif(h.create_revision, 0) AS INTEGER) AS create_revision,
+               h.lease, h.superseded_at
         FROM (SELECT key, mod_revision, create_revision, version, lease, large, value,
-                     NULL AS superseded_at FROM main.current
+                     CAST(NULL AS INTEGER) AS superseded_at FROM main.current
               UNION ALL
               SELECT key, mod_revision, create_revision, version, lease, large, value,
                      revision FROM main.undo

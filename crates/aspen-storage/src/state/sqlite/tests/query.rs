@@ -3,6 +3,9 @@
 
 mod answers;
 mod concurrency;
+mod differential;
+mod functions;
+mod generator;
 mod limits;
 mod refusals;
 mod several_shards;

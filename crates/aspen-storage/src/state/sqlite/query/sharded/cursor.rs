@@ -8,10 +8,12 @@ use rusqlite::Error;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
+use super::cache::Recording;
 use super::pages::KeyVersion;
 use super::plan::{Condition, Table, TablePlan};
+use super::pushdown::Pushdown;
 use super::rows::{Row, Rows};
-use super::session::QuerySession;
+use super::session::{Failure, QuerySession};
 use super::wanted::{KeyType, Wanted};
 
 /// A cursor. SQLite keeps its own part of it first.
@@ -23,12 +25,13 @@ pub(super) struct ShardCursor {
     rows: Rows,
     /// The row where the cursor is; `None` after the last.
     row: Option<Row>,
+    recording: Option<Recording>,
 }
 
 impl ShardCursor {
     pub(super) fn new(table: Table, session: Arc<QuerySession>) -> Self {
         let base = sqlite3_vtab_cursor::default();
-        Self { base, table, session, rows: Rows::Counted(0), row: None }
+        Self { base, table, session, rows: Rows::Counted(0), row: None, recording: None }
     }
 
     fn key_type(&self) -> KeyType {
@@ -108,10 +111,23 @@ unsafe impl VTabCursor for ShardCursor {
         conditions: Option<&str>,
         values: &Filters<'_>,
     ) -> rusqlite::Result<()> {
-        let conditions = Condition::named(conditions.unwrap_or_default()).zip(values.iter());
-        let wanted = Wanted::by(conditions, self.key_type());
+        let conditions = || Condition::named(conditions.unwrap_or_default()).zip(values.iter());
+        let pushdown = self.session.pushdown;
+        let mut lookups = conditions().filter(|(condition, _)| *condition == Condition::Lookup);
+        if !lookups.all(|(_, value)| pushdown.is_exact_lookup(value)) {
+            return Err(self
+                .session
+                .fail(Failure::Replan(Pushdown { lookups: false, ..pushdown })));
+        }
+        let wanted = Wanted::by(conditions(), self.key_type());
+        let recording = Recording::new(self.table, number, wanted.clone());
+        let cached = self.session.cache.lock().get(&recording);
+        if let Some(rows) = cached {
+            (self.rows, self.recording) = (Rows::Listed(rows, 0), None);
+            return self.next();
+        }
         // What an earlier search has not read is not needed any more.
-        self.rows = Rows::Counted(0);
+        (self.rows, self.recording) = (Rows::Counted(0), Some(recording));
         let rows = Rows::read(&self.session, self.table, TablePlan::of_number(number), wanted);
         self.rows = rows.map_err(|failure| self.session.fail(failure))?;
         self.next()
@@ -120,6 +136,9 @@ unsafe impl VTabCursor for ShardCursor {
     fn next(&mut self) -> rusqlite::Result<()> {
         let row = self.rows.next(&self.session);
         self.row = row.map_err(|failure| self.session.fail(failure))?;
+        if let Some(recording) = self.recording.take() {
+            self.recording = self.session.cache.lock().record(recording, self.row.as_ref());
+        }
         Ok(())
     }
 
@@ -130,6 +149,10 @@ unsafe impl VTabCursor for ShardCursor {
     fn column(&self, context: &mut Context, column: c_int) -> rusqlite::Result<()> {
         match self.value(column) {
             Some(value) => context.set_result(ToSqlOutput::Borrowed(value)),
+            None if matches!(self.row, Some(Row::Counted)) => {
+                let pushdown = Pushdown { counts: false, ..self.session.pushdown };
+                Err(self.session.fail(Failure::Replan(pushdown)))
+            }
             None => {
                 let error = ReadError::Bug(format!("column {column} was not read"));
                 Err(self.session.fail(SqlError::from(error).into()))

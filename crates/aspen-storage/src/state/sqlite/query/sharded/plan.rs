@@ -3,10 +3,13 @@
 use std::ffi::{CStr, c_int};
 
 use aspen_core::{Projection, ScanOrder};
+use rusqlite::types::ValueRef;
 use rusqlite::vtab::{IndexConstraintOp, IndexFlags, IndexInfo};
 
+use super::pushdown::Pushdown;
+
 /// A virtual table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Table {
     /// The keys that exist, as text.
     Kv,
@@ -113,6 +116,8 @@ impl Table {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Equal,
+    /// `Equal`, with a value that is not known when the query is planned.
+    Lookup,
     Above,
     From,
     Below,
@@ -123,8 +128,9 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Equal,
+        Self::Lookup,
         Self::Above,
         Self::From,
         Self::Below,
@@ -184,8 +190,8 @@ impl TablePlan {
 }
 
 /// Chooses how a query that uses columns, or only counts, reads a table.
-pub(super) fn choose(table: Table, info: &mut IndexInfo, uses_columns: bool) {
-    let conditions = usable(table, info);
+pub(super) fn choose(table: Table, info: &mut IndexInfo, pushdown: Pushdown, uses_columns: bool) {
+    let conditions = usable(table, info, pushdown);
     for (argument, (place, _)) in (1..).zip(&conditions) {
         info.constraint_usage(*place).set_argv_index(argument);
     }
@@ -194,7 +200,7 @@ pub(super) fn choose(table: Table, info: &mut IndexInfo, uses_columns: bool) {
     let order = order(table, info);
     info.set_order_by_consumed(order.is_some());
     let projection = match info.col_used() {
-        _ if table.is_by_key() && !uses_columns => Projection::CountOnly,
+        _ if table.is_by_key() && pushdown.counts && !uses_columns => Projection::CountOnly,
         used if used & (1 << table.value_column()) == 0 => Projection::KeysOnly,
         _ => Projection::Full,
     };
@@ -203,13 +209,24 @@ pub(super) fn choose(table: Table, info: &mut IndexInfo, uses_columns: bool) {
 }
 
 /// The conditions that narrow the rows, with their places. Only those that compare byte by byte.
-fn usable(table: Table, info: &IndexInfo) -> Vec<(usize, Condition)> {
+fn usable(table: Table, info: &IndexInfo, pushdown: Pushdown) -> Vec<(usize, Condition)> {
     let usable = info.constraints().enumerate().filter(|(_, constraint)| constraint.is_usable());
     let conditions = usable.filter_map(|(place, constraint)| {
-        Some((place, table.condition(constraint.column(), &constraint.operator())?))
+        let condition = table.condition(constraint.column(), &constraint.operator())?;
+        info.collation(place).ok().filter(|name| name.eq_ignore_ascii_case("BINARY"))?;
+        let constant = info.rhs_value(place).ok()?;
+        let condition = match (condition, constant) {
+            (Condition::Shard | Condition::Glob | Condition::Like, _) => Some(condition),
+            // Neither affinity nor collation applies to blobs.
+            _ if table == Table::KvRaw => Some(condition),
+            (_, Some(ValueRef::Integer(_) | ValueRef::Real(_))) => None,
+            (_, Some(_)) => Some(condition),
+            (Condition::Equal, None) => pushdown.lookups.then_some(Condition::Lookup),
+            (_, None) => pushdown.text_stays_text.then_some(condition),
+        };
+        Some((place, condition?))
     });
-    let is_binary = |place| info.collation(place).is_ok_and(|it| it.eq_ignore_ascii_case("BINARY"));
-    conditions.filter(|(place, _)| is_binary(*place)).collect()
+    conditions.collect()
 }
 
 /// The order of the keys that the query asks for first. Keys are unique, so whatever it orders by
@@ -229,15 +246,17 @@ fn estimate(table: Table, info: &mut IndexInfo, conditions: &[(usize, Condition)
     let has = |wanted: &[Condition]| conditions.iter().any(|(_, it)| wanted.contains(it));
     let rows: u32 = match table {
         Table::KvState => 10,
-        Table::Kv | Table::KvRaw if has(&[Condition::Equal]) => 1,
-        Table::KvHistory if has(&[Condition::Equal]) => 10,
+        Table::Kv | Table::KvRaw if has(&[Condition::Equal, Condition::Lookup]) => 1,
+        Table::KvHistory if has(&[Condition::Equal, Condition::Lookup]) => 10,
         _ if has(&[Condition::Glob, Condition::Like]) => 10_000,
         _ if has(&[Condition::Above, Condition::From, Condition::Below, Condition::UpTo]) => 50_000,
         _ => 1_000_000,
     };
     info.set_estimated_rows(rows.into());
     info.set_estimated_cost(f64::from(rows) + 300.0);
-    if rows == 1 {
+    // Not for a lookup, which may turn out to match several keys: SQLite skips an unused LEFT JOIN
+    // that it believes to be unique, and then the lookup is never checked.
+    if rows == 1 && has(&[Condition::Equal]) {
         info.set_idx_flags(IndexFlags::SQLITE_INDEX_SCAN_UNIQUE);
     }
 }

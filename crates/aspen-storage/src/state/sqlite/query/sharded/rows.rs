@@ -23,6 +23,7 @@ const HISTORIES_READ_MAX: usize = READ_AHEAD_BYTES / (2 * SQL_REPLY_BYTES_MAX);
 const _: () = assert!(HISTORIES_READ_MAX > 0);
 
 /// One row.
+#[derive(Clone)]
 pub(super) enum Row {
     /// A key's present or past state.
     Version { version: KeyVersion, shard: ShardId },
@@ -40,8 +41,8 @@ pub(super) enum Rows {
     ByShard { begun: VecDeque<ShardVersions>, rest: VecDeque<HistoryPages> },
     /// So many rows without columns.
     Counted(u64),
-    /// The shards' states.
-    States(std::vec::IntoIter<Row>),
+    /// Rows in memory, and the index of the next.
+    Listed(Arc<[Row]>, usize),
 }
 
 impl Rows {
@@ -97,7 +98,10 @@ impl Rows {
                 *count -= 1;
                 Ok(Some(Row::Counted))
             }
-            Self::States(states) => Ok(states.next()),
+            Self::Listed(rows, next) => {
+                *next += 1;
+                Ok(rows.get(*next - 1).cloned())
+            }
         }
     }
 }
@@ -190,5 +194,5 @@ fn states(session: &QuerySession, shards: Vec<(ShardId, Revision)>) -> Result<Ro
         };
         try_join_all(shards.into_iter().map(state)).await
     })?;
-    Ok(Rows::States(states.into_iter()))
+    Ok(Rows::Listed(states.into(), 0))
 }

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::super::stop::StopSignal;
+use super::cache::RowCache;
+use super::pushdown::Pushdown;
 use super::{QueriedShards, shard_sql};
 
 /// How long the shards may take to tell their newest state without that counting as the query's
@@ -31,6 +33,8 @@ pub(super) enum Scope {
 pub(super) enum Failure {
     /// It needs keys beyond its [`Scope`]: it has to begin again.
     BeyondScope,
+    /// It has to begin again with these fewer optimizations.
+    Replan(Pushdown),
     /// An error of the query.
     Error(SqlError),
 }
@@ -46,6 +50,8 @@ pub(super) struct QuerySession {
     pub(super) shards: Arc<dyn QueriedShards>,
     pub(super) consistency: Consistency,
     pub(super) stop: StopSignal,
+    pub(super) pushdown: Pushdown,
+    pub(super) cache: Mutex<RowCache>,
     scope: Scope,
     snapshot: OnceLock<Snapshot>,
     failure: Mutex<Option<Failure>>,
@@ -80,10 +86,11 @@ impl QuerySession {
         shards: Arc<dyn QueriedShards>,
         consistency: Consistency,
         stop: StopSignal,
+        pushdown: Pushdown,
         scope: Scope,
     ) -> Arc<Self> {
-        let (snapshot, failure) = (OnceLock::new(), Mutex::new(None));
-        Arc::new(Self { shards, consistency, stop, scope, snapshot, failure })
+        let (cache, snapshot, failure) = (Mutex::default(), OnceLock::new(), Mutex::new(None));
+        Arc::new(Self { shards, consistency, stop, pushdown, cache, scope, snapshot, failure })
     }
 
     /// The owners of a range, and the revision at which each is read.

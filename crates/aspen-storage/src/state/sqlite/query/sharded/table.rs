@@ -58,7 +58,8 @@ unsafe impl VTab<'_> for ShardTable {
     }
 
     fn best_index(&self, info: &mut IndexInfo) -> rusqlite::Result<bool> {
-        plan::choose(self.table, info, self.uses_columns.load(Ordering::Relaxed));
+        let uses_columns = self.uses_columns.load(Ordering::Relaxed);
+        plan::choose(self.table, info, self.session.pushdown, uses_columns);
         Ok(true)
     }
 

@@ -47,9 +47,11 @@ impl Wanted {
             }
             (_, ValueRef::Text(key)) if keys == KeyType::Text => self.compare(condition, key),
             (_, ValueRef::Blob(key)) if keys == KeyType::Blob => self.compare(condition, key),
-            (Condition::Equal, ValueRef::Text(_) | ValueRef::Blob(_)) => {
+            // Only a blob equals a blob.
+            (Condition::Equal | Condition::Lookup, ValueRef::Blob(_)) => {
                 self.end_before(Bytes::new());
             }
+            (Condition::Equal, _) if keys == KeyType::Blob => self.end_before(Bytes::new()),
             // SQLite may convert a number before it compares.
             _ => {}
         }
@@ -59,7 +61,9 @@ impl Wanted {
         let exact = || Bytes::copy_from_slice(key);
         let successor = || Bytes::from([key, b"\0"].concat());
         match condition {
-            Condition::Equal => self.within(&KeyRange::half_open(exact(), successor())),
+            Condition::Equal | Condition::Lookup => {
+                self.within(&KeyRange::half_open(exact(), successor()));
+            }
             Condition::Above => self.start_from(successor()),
             Condition::From => self.start_from(exact()),
             Condition::Below => self.end_before(exact()),
@@ -85,9 +89,12 @@ impl Wanted {
     }
 }
 
-/// The bytes of a pattern before the first that stands for others, or ends it.
+/// The bytes of a pattern before the first that stands for others, or ends it. SQLite reads invalid
+/// UTF-8 and two noncharacters as U+FFFD, so those stand for other bytes too.
 fn prefix(pattern: &[u8], special: &[u8]) -> Vec<u8> {
-    pattern.iter().copied().take_while(|byte| !special.contains(byte)).collect()
+    let valid = pattern.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let exact = valid.split(['\u{fffd}', '\u{fffe}', '\u{ffff}']).next().unwrap_or_default();
+    exact.bytes().take_while(|byte| !special.contains(byte)).collect()
 }
 
 /// The keys that begin with a prefix in any case of its ASCII letters, and some between them.

@@ -106,6 +106,17 @@ async fn the_last_keys_are_found_without_reading_the_others() {
     assert!(read <= 4 * 500, "{read} of 2000 keys asked for");
 }
 
+#[tokio::test]
+async fn a_small_inner_table_is_read_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let shards = forty(dir.path()).await;
+    let join = "SELECT count(*) FROM kv a JOIN kv b USING (value)";
+    assert_eq!(lines(&shards, join).await, ["1600"]);
+    let scans = shards.inner.scans.lock().len();
+    // Each side counts on four shards, and then reads them; without the cache, once per row.
+    assert!(scans <= 4 * 4, "{scans} pages were read");
+}
+
 /// The first table needs one shard only, the second all of them.
 #[tokio::test]
 async fn a_query_that_needs_more_than_it_began_with_begins_again() {
