@@ -22,15 +22,15 @@ x-node: &node
 services:
   node1:
     <<: *node
-    command: [--id=1, --bootstrap]
+    command: [--id=1, "--advertise=node1:7400", --bootstrap]
     volumes: ["node1:/data"]
   node2:
     <<: *node
-    command: [--id=2]
+    command: [--id=2, "--advertise=node2:7400"]
     volumes: ["node2:/data"]
   node3:
     <<: *node
-    command: [--id=3]
+    command: [--id=3, "--advertise=node3:7400"]
     volumes: ["node3:/data"]
 
 volumes:

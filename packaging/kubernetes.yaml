@@ -49,14 +49,16 @@ spec:
             - -ec
             - |
               id=${POD##*-}
-              address=$(getent ahostsv4 "$POD-peer" | head -n 1 | cut -d ' ' -f 1)
               origin=--join-file=/secrets/ticket
               if [ "$id" = 1 ] && [ ! -e /secrets/ticket ]; then origin=--bootstrap; fi
-              exec aspen-node --id "$id" --advertise "$address:7400" "$origin"
+              exec aspen-node --id "$id" --advertise "$POD.aspen.$NAMESPACE.svc:7400" "$origin"
           env:
             - name: POD
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
             - {name: ASPEN_COOKIE_FILE, value: /secrets/cookie}
             - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
             - {name: ASPEN_OPS_PUBLIC, value: "true"}
@@ -107,6 +109,7 @@ spec:
   selector:
     matchLabels: {app: aspen}
 ---
+# Gives each pod a DNS name that outlives its IP address.
 apiVersion: v1
 kind: Service
 metadata:
@@ -116,35 +119,5 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: aspen}
   ports:
+    - {name: quic, port: 7400, protocol: UDP}
     - {name: ops, port: 9800}
----
-# A service for each node gives it an address that outlives its pod, so that tickets stay valid.
-apiVersion: v1
-kind: Service
-metadata:
-  name: aspen-1-peer
-spec:
-  publishNotReadyAddresses: true
-  selector: {statefulset.kubernetes.io/pod-name: aspen-1}
-  ports:
-    - {name: quic, port: 7400, protocol: UDP}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: aspen-2-peer
-spec:
-  publishNotReadyAddresses: true
-  selector: {statefulset.kubernetes.io/pod-name: aspen-2}
-  ports:
-    - {name: quic, port: 7400, protocol: UDP}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: aspen-3-peer
-spec:
-  publishNotReadyAddresses: true
-  selector: {statefulset.kubernetes.io/pod-name: aspen-3}
-  ports:
-    - {name: quic, port: 7400, protocol: UDP}

@@ -112,10 +112,9 @@ impl ClientOptions {
             return Reach::Relay { url: Some(url) };
         }
         let mut sockets = ticket.peers.iter().flat_map(PeerAddress::sockets);
-        match sockets.all(|address| address.ip().is_loopback()) {
-            true => Reach::Loopback,
-            false => Reach::Lan,
-        }
+        let has_names = ticket.peers.iter().any(|peer| !peer.names().is_empty());
+        let is_local = !has_names && sockets.all(|address| address.ip().is_loopback());
+        if is_local { Reach::Loopback } else { Reach::Lan }
     }
 
     /// Less than the session's window, beyond which the group would refuse writes.

@@ -24,8 +24,8 @@ pub struct NodeRecord {
     pub id: NodeId,
     /// Its public key.
     pub endpoint: EndpointKey,
-    /// Its socket addresses (`ip:port`) and the URL of its relay server, if it has one; at most
-    /// [`NODE_ADDRESSES_MAX`].
+    /// Its socket addresses (`ip:port`), its host names (`host:port`) and the URL of its relay
+    /// server, if it has one; at most [`NODE_ADDRESSES_MAX`].
     #[serde(with = "addresses_bound")]
     pub addresses: Vec<String>,
 }

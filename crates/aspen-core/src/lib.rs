@@ -112,7 +112,7 @@ pub use memory_controller::MemoryController;
 pub use memory_store::{MemoryStore, SqlEngine};
 pub use node_report::{GroupLoad, LatencyCounts, NodeReport};
 pub use participant::{Participant, ReadAt, Shards, Validation};
-pub use peer_text::InvalidPeer;
+pub use peer_text::{InvalidPeer, is_host_and_port};
 pub use pin::{PIN_COUNT_MAX, Pins};
 pub use position::Position;
 pub use protocol::{

@@ -23,7 +23,9 @@ impl FromStr for NodeRecord {
         let endpoint = key.ok_or(InvalidPeer("the key has 64 hexadecimal digits"))?;
         let addresses: Vec<String> = fields.map(str::to_owned).collect();
         if addresses.is_empty() || !addresses.iter().all(|address| can_be_called(address)) {
-            return Err(InvalidPeer("the address is an IP address and a port, as 10.0.0.1:4700"));
+            return Err(InvalidPeer(
+                "the address is a host name or IP address and a port, as 10.0.0.1:4700",
+            ));
         }
         Ok(Self { id, endpoint, addresses })
     }
@@ -32,8 +34,22 @@ impl FromStr for NodeRecord {
 fn can_be_called(address: &str) -> bool {
     match address.parse::<SocketAddr>() {
         Ok(socket) => socket.port() != 0 && !socket.ip().is_unspecified(),
+        Err(_) if is_host_and_port(address) => true,
         Err(_) => address.starts_with("https://") || address.starts_with("http://"),
     }
+}
+
+/// Returns whether an address is a host name with a port other than 0, such as `node1:7400`.
+pub fn is_host_and_port(address: &str) -> bool {
+    let Some((host, port)) = address.rsplit_once(':') else { return false };
+    let host = host.strip_suffix('.').unwrap_or(host);
+    // Container names may have underscores.
+    let is_in_label = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_in_label);
+    // A mistyped IP address is not a name.
+    let is_numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let has_port = port.parse::<std::num::NonZeroU16>().is_ok();
+    has_port && host.len() <= 253 && host.split('.').all(is_label) && !is_numeric
 }
 
 impl fmt::Display for NodeRecord {
@@ -50,7 +66,9 @@ mod tests {
     #[test]
     fn a_peer_is_read_as_it_is_written_and_errors_name_the_field() {
         let key = "ab".repeat(32);
-        let text = format!("2@{key}@10.0.0.2:4700@[fd00::2]:4700@https://relay.example.org/");
+        let text = format!(
+            "2@{key}@10.0.0.2:4700@[fd00::2]:4700@db_2.lan.:4700@https://relay.example.org/"
+        );
         assert_eq!(text.parse::<NodeRecord>().unwrap().to_string(), text);
         for (text, field) in [
             (format!("0@{key}@10.0.0.2:4700"), "the id"),
@@ -58,6 +76,9 @@ mod tests {
             (format!("2@{key}"), "the address"),
             (format!("2@{key}@10.0.0.2"), "the address"),
             (format!("2@{key}@0.0.0.0:4700"), "the address"),
+            (format!("2@{key}@10.0.0.256:4700"), "the address"),
+            (format!("2@{key}@node2"), "the address"),
+            (format!("2@{key}@node..2:4700"), "the address"),
         ] {
             assert!(text.parse::<NodeRecord>().unwrap_err().to_string().contains(field), "{text}");
         }

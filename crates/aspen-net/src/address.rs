@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use aspen_core::{EndpointKey, NodeRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::relay_address;
+use crate::{host_names, relay_address};
 
 /// How many socket addresses of one peer are tried. A host has few; more would only let a hostile
 /// ticket make this process send packets to third parties.
@@ -17,7 +17,8 @@ pub struct PeerAddress {
     /// Who it is; a process with another key at the same address is not it.
     pub endpoint: EndpointKey,
     /// Where to try, all at once; at most [`ADDRESSES_PER_PEER_MAX`] are used. Those in `100::/64`
-    /// encode [`PeerAddress::relay`]; [`PeerAddress::sockets`] leaves them out.
+    /// encode [`PeerAddress::relay`] and [`PeerAddress::names`]; [`PeerAddress::sockets`] leaves
+    /// them out.
     pub addresses: Vec<SocketAddr>,
 }
 
@@ -39,7 +40,27 @@ impl PeerAddress {
         let relay = relay_address::to_addresses(url);
         let sockets: Vec<SocketAddr> =
             self.sockets().take(ADDRESSES_PER_PEER_MAX - relay.len()).collect();
-        Self { addresses: [relay, sockets].concat(), ..self }
+        let names = host_names::to_addresses(self.names());
+        Self { addresses: [relay, sockets, names].concat(), ..self }
+    }
+
+    /// Returns the peer's host names, as `host:port`. They are resolved for every new connection.
+    pub fn names(&self) -> Vec<String> {
+        host_names::from_addresses(&self.addresses)
+    }
+
+    /// Replaces the peer's host names. Those that are not `host:port`, or that exceed
+    /// [`HOST_NAMES_BYTES_MAX`](crate::HOST_NAMES_BYTES_MAX), are left out.
+    #[must_use]
+    pub fn with_names(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.addresses.retain(|address| !host_names::is_name_piece(address));
+        self.addresses.extend(host_names::to_addresses(names));
+        self
+    }
+
+    /// Returns all sockets, host names and the relay, as text.
+    pub fn texts(&self) -> Vec<String> {
+        host_names::format_addresses(&self.addresses).into_iter().chain(self.relay()).collect()
     }
 }
 
@@ -48,7 +69,7 @@ impl From<&NodeRecord> for PeerAddress {
     fn from(record: &NodeRecord) -> Self {
         let parsed = record.addresses.iter().filter_map(|text| text.parse().ok());
         let addresses = parsed.take(ADDRESSES_PER_PEER_MAX).collect();
-        let peer = Self { endpoint: record.endpoint, addresses };
+        let peer = Self { endpoint: record.endpoint, addresses }.with_names(&record.addresses);
         match record.addresses.iter().find(|text| relay_address::is_url(text)) {
             Some(url) => peer.with_relay(url),
             None => peer,

@@ -8,5 +8,6 @@ pub(crate) mod endpoint;
 pub(crate) mod frame;
 pub(crate) mod receive_window;
 pub(crate) mod registry;
+pub(crate) mod resolver;
 pub(crate) mod rpc;
 pub(crate) mod slot;

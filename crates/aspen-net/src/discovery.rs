@@ -3,6 +3,7 @@
 //! What is found is a hint: keys, cookies and grants are checked as on any other connection.
 
 mod announcement;
+mod browser;
 mod lan;
 mod lookups;
 

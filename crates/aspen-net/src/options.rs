@@ -102,7 +102,8 @@ pub struct NodeNetOptions {
     /// Where to listen. Port 0 lets the operating system choose; an unspecified address
     /// (`0.0.0.0`) listens on loopback only under [`Reach::Loopback`].
     pub listen: SocketAddr,
-    /// The addresses to advertise; empty for those that the machine is found to have.
+    /// The addresses to advertise; empty for those that the machine is found to have. Use
+    /// [`parse_addresses`](crate::parse_addresses) to include host names.
     pub advertise: Vec<SocketAddr>,
     /// Who can reach it.
     pub reach: Reach,

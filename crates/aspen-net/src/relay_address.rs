@@ -13,7 +13,7 @@ pub const RELAY_URL_BYTES_MAX: usize = PIECES_MAX * PIECE_BYTES;
 /// How many addresses a URL takes at most. A peer has no more than
 /// [`ADDRESSES_PER_PEER_MAX`](crate::ADDRESSES_PER_PEER_MAX), and some are for its sockets.
 const PIECES_MAX: usize = 10;
-const PIECE_BYTES: usize = 8;
+pub(crate) const PIECE_BYTES: usize = 8;
 
 /// The scheme of almost every relay's URL.
 const USUAL_SCHEME: &str = "https://";
@@ -36,11 +36,7 @@ pub(crate) fn fits(url: &str) -> bool {
 /// The addresses that encode a URL; none when it is too long.
 pub(crate) fn to_addresses(url: &str) -> Vec<SocketAddr> {
     let pieces = shortened(url).as_bytes().chunks(PIECE_BYTES);
-    let numbered = (1_u16..).zip(pieces).map(|(number, piece)| {
-        let mut octets = Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 0).octets();
-        octets[PIECE_BYTES..][..piece.len()].copy_from_slice(piece);
-        SocketAddr::from((octets, number))
-    });
+    let numbered = (1_u16..).zip(pieces).map(|(number, bytes)| piece(number, bytes));
     if fits(url) { numbered.collect() } else { Vec::new() }
 }
 
@@ -51,14 +47,29 @@ pub(crate) fn from_addresses(addresses: &[SocketAddr]) -> Option<String> {
         if piece.port() != number {
             break;
         }
-        let IpAddr::V6(ip) = piece.ip() else { break };
-        text.extend(ip.octets()[PIECE_BYTES..].iter().take_while(|byte| **byte != 0));
+        text.extend(piece_bytes(piece));
     }
     let text = String::from_utf8(text).ok().filter(|text| !text.is_empty())?;
     Some(if is_url(&text) { text } else { format!("{USUAL_SCHEME}{text}") })
 }
 
-/// Whether an address is a piece of a URL, not a socket's.
+/// Encodes up to [`PIECE_BYTES`] bytes as an address.
+pub(crate) fn piece(port: u16, bytes: &[u8]) -> SocketAddr {
+    let mut octets = Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 0).octets();
+    octets[PIECE_BYTES..][..bytes.len()].copy_from_slice(bytes);
+    SocketAddr::from((octets, port))
+}
+
+/// Returns the bytes that a piece encodes.
+pub(crate) fn piece_bytes(piece: &SocketAddr) -> impl Iterator<Item = u8> + use<> {
+    let octets = match piece.ip() {
+        IpAddr::V6(ip) => ip.octets(),
+        IpAddr::V4(_) => [0; 16],
+    };
+    octets.into_iter().skip(PIECE_BYTES).take_while(|byte| *byte != 0)
+}
+
+/// Whether an address is a piece of a URL or of host names, not a socket's.
 pub(crate) fn is_piece(address: &SocketAddr) -> bool {
     matches!(address.ip(), IpAddr::V6(ip) if ip.segments()[..4] == [0x100, 0, 0, 0])
 }

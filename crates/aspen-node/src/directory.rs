@@ -78,12 +78,14 @@ impl Directory {
         if counts { introduced.records.clone() } else { Vec::new() }
     }
 
-    /// As many peers as a ticket holds, `first` among them.
+    /// As many peers as a ticket holds, `first` among them. Their host names are left out, because
+    /// Aspen 0.1.1 cannot read a ticket that has any.
     pub(crate) fn ticket_peers(&self, first: NodeId) -> Vec<PeerAddress> {
         let records = self.records.read();
         let others = records.values().filter(|record| record.id != first);
         let ordered = records.get(&first).into_iter().chain(others);
-        ordered.map(PeerAddress::from).take(TICKET_PEERS_MAX).collect()
+        let unnamed = |record| PeerAddress::from(record).with_names([""; 0]);
+        ordered.map(unnamed).take(TICKET_PEERS_MAX).collect()
     }
 
     /// Fills in where the leader is: the registry is newer than what a group's membership holds.

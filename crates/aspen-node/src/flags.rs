@@ -50,7 +50,14 @@ impl Flags {
     pub(crate) fn parse(
         arguments: impl IntoIterator<Item = OsString>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
-        let matches = program().get_matches_from(arguments);
+        let matches = program().try_get_matches_from(arguments).unwrap_or_else(|error| {
+            let redacted = aspen_net::Ticket::redact(&error.to_string());
+            if redacted == error.to_string() {
+                error.exit()
+            }
+            eprint!("{redacted}");
+            std::process::exit(error.exit_code())
+        });
         let command = match matches.subcommand() {
             Some(("check", check)) => {
                 Command::Check { dir: path(check, "dir").unwrap_or_default() }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use aspen_core::runtime::worker_threads;
+use aspen_net::Ticket;
 use aspen_node::{Layers, NodeOptions, check_dir, flush_traces};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -21,7 +22,7 @@ pub(crate) type Failure = Box<dyn std::error::Error>;
 pub(crate) fn run_program() -> ExitCode {
     let outcome = Flags::parse(std::env::args_os()).and_then(run);
     outcome.unwrap_or_else(|error| {
-        eprintln!("aspen-node: {error}");
+        eprintln!("aspen-node: {}", Ticket::redact(&error.to_string()));
         ExitCode::from(FAILED)
     })
 }

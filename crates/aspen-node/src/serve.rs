@@ -1,5 +1,6 @@
 //! Main loop of the program: runs a node until a signal, and restarts it after a failure.
 
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,6 +14,9 @@ use crate::signals::Signals;
 /// How long a node that failed waits before it starts again. Longer spares a disk that has no room
 /// yet; shorter serves again sooner.
 const START_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+/// How often a new node checks whether its ticket file has been written.
+const TICKET_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reason why a node has stopped serving.
 enum ServiceEnd {
@@ -35,7 +39,7 @@ pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
             name = signals.next() => return Ok(stopped_while_down(name)),
         };
         match started {
-            Ok(node) => match serve_once(node, &mut signals).await {
+            Ok(node) => match serve_once(node, &options.config().dir, &mut signals).await {
                 ServiceEnd::Signal(code) => return Ok(code),
                 ServiceEnd::Failure => has_served = true,
             },
@@ -66,13 +70,25 @@ fn stopped_while_down(signal: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-async fn serve_once(node: Node, signals: &mut Signals) -> ServiceEnd {
-    // Not only once the groups have leaders: the first node of a cluster that restarts has none
-    // until the others are started.
-    notify_systemd(NotifyState::Ready);
+/// Tells systemd that the node is ready once its ticket file exists, which units that start after
+/// it may read. A restarted node writes the file without waiting for leaders: the first node of a
+/// cluster that restarts has none until the others are started.
+async fn notify_when_ready(ticket_file: PathBuf) -> std::convert::Infallible {
+    loop {
+        let file = ticket_file.clone();
+        if runtime::spawn_blocking(move || file.exists()).await.unwrap_or(false) {
+            notify_systemd(NotifyState::Ready);
+            return std::future::pending().await;
+        }
+        runtime::sleep(TICKET_CHECK_INTERVAL).await;
+    }
+}
+
+async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd {
     let reason = tokio::select! {
         biased;
         name = signals.next() => Some(name),
+        never = notify_when_ready(dir.join("ticket")) => match never {},
         group = node.failed() => {
             tracing::error!(%group, "a replica has stopped by itself; the node will start again");
             None

@@ -15,6 +15,7 @@ use crate::connection::close::CloseCode;
 use crate::connection::dial::Dialer;
 use crate::connection::endpoint;
 use crate::connection::registry::Connections;
+use crate::connection::resolver::Resolver;
 use crate::connection::slot::ConnectionSlot;
 use crate::protocol::Protocol;
 use crate::{BindError, CallError, ClientNetOptions, NetMetrics, PeerAddress, SecretKey, Ticket};
@@ -47,6 +48,7 @@ impl ClientNet {
             connections: Arc::clone(&connections),
             members: Arc::default(),
             hints: Mutex::default(),
+            resolver: Resolver::default(),
             identity: Identity::Client { cluster: ticket.cluster, grant: ticket.grant.clone() },
         });
         Ok(Arc::new(Self { endpoint, connections, batchers: Batchers::new(dialer) }))

@@ -7,7 +7,7 @@ use aspen_core::{EndpointKey, runtime};
 use iroh::endpoint::{
     ConnectError, ConnectOptions, ConnectingError, Connection, ConnectionError, QuicTransportConfig,
 };
-use iroh::{Endpoint, EndpointAddr, RelayUrl};
+use iroh::{Endpoint, EndpointAddr, RelayUrl, TransportAddr};
 use parking_lot::Mutex;
 
 use crate::access::hello::{Credential, Hello, Identity, say_hello};
@@ -15,6 +15,7 @@ use crate::access::members::Members;
 use crate::connection::close::{CloseCode, close_cause};
 use crate::connection::endpoint::{endpoint_addr, endpoint_key};
 use crate::connection::registry::Connections;
+use crate::connection::resolver::Resolver;
 use crate::protocol::Protocol;
 use crate::{CallError, NetTimings, PeerAddress};
 
@@ -35,6 +36,7 @@ pub(crate) struct Dialer {
     pub(crate) identity: Identity,
     /// Addresses at which to try a key, beside those that the caller knows.
     pub(crate) hints: Mutex<BTreeMap<EndpointKey, PeerAddress>>,
+    pub(crate) resolver: Resolver,
 }
 
 /// A connection that could not be opened.
@@ -93,7 +95,7 @@ impl Dialer {
         };
         let connection = runtime::timeout(self.timings.connect_timeout(), attempt)
             .await
-            .map_err(|_| self.timed_out())??;
+            .map_err(|_| self.timed_out(peer))??;
         self.connections.track(&connection, protocol);
         Ok(connection)
     }
@@ -107,15 +109,17 @@ impl Dialer {
         if peer.endpoint == endpoint_key(self.endpoint.id()) {
             return Err(DialError::unreachable("that is this process itself"));
         }
-        let address = self
+        let (address, unresolved) = self
             .address_of(peer)
+            .await
             .ok_or_else(|| DialError::unreachable("the peer's key is not an Ed25519 key"))?;
         if address.is_empty() {
-            let detail = match peer.relay() {
-                Some(relay) => {
+            let detail = match (unresolved, peer.relay()) {
+                (Some(unresolved), _) => unresolved,
+                (None, Some(relay)) => {
                     format!("the peer is only at the relay {relay}, and none is used here")
                 }
-                None => "no address of the peer is known".to_owned(),
+                (None, None) => "no address of the peer is known".to_owned(),
             };
             return Err(DialError::Unreachable(detail));
         }
@@ -136,10 +140,21 @@ impl Dialer {
         self.hints.lock().insert(peer.endpoint, peer);
     }
 
-    fn address_of(&self, peer: &PeerAddress) -> Option<EndpointAddr> {
+    /// Returns every address at which to try the peer, and the reason if a name has none.
+    async fn address_of(&self, peer: &PeerAddress) -> Option<(EndpointAddr, Option<String>)> {
         let relay = self.relay.as_ref();
-        let hint = self.hints.lock().get(&peer.endpoint).and_then(|it| endpoint_addr(it, relay));
-        Some(endpoint_addr(peer, relay)?.with_addrs(hint.into_iter().flat_map(|hint| hint.addrs)))
+        let hint = self.hints.lock().get(&peer.endpoint).cloned();
+        let hinted = hint.iter().filter_map(|hint| endpoint_addr(hint, relay));
+        let address = endpoint_addr(peer, relay)?.with_addrs(hinted.flat_map(|hint| hint.addrs));
+        let names: Vec<String> = hint.iter().chain([peer]).flat_map(PeerAddress::names).collect();
+        let found = self.resolver.resolve(&names, self.timings.connect_timeout() / 2).await;
+        let unresolved = names.iter().zip(&found).find(|(_, found)| found.addresses.is_empty());
+        let unresolved = unresolved.map(|(name, found)| {
+            let reason = found.error.as_deref().unwrap_or("the resolver has not answered yet");
+            format!("cannot resolve {name}: {reason}")
+        });
+        let resolved = found.into_iter().flat_map(|found| found.addresses).map(TransportAddr::Ip);
+        Some((address.with_addrs(resolved), unresolved))
     }
 
     async fn handshake(
@@ -176,9 +191,14 @@ impl Dialer {
         }
     }
 
-    fn timed_out(&self) -> DialError {
-        let timeout_ms = self.timings.connect_timeout_ms;
-        DialError::unreachable(format_args!("no answer within {timeout_ms} ms"))
+    fn timed_out(&self, peer: &PeerAddress) -> DialError {
+        let resolved = peer.names().into_iter().flat_map(|name| self.resolver.known(&name));
+        let mut tried = peer.texts();
+        for socket in resolved.map(|socket| socket.to_string()) {
+            tried.extend((!tried.contains(&socket)).then_some(socket));
+        }
+        let (timeout_ms, tried) = (self.timings.connect_timeout_ms, tried.join(", "));
+        DialError::unreachable(format_args!("no answer within {timeout_ms} ms at {tried}"))
     }
 }
 

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use aspen_core::{EndpointKey, runtime};
 use futures_util::future::BoxFuture;
+use iroh::dns::DnsResolver;
 use iroh::endpoint::{
     BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
 };
+use iroh::tls::CaTlsConfig;
 use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, RelayUrl, TransportAddr};
 
 use crate::address::ADDRESSES_PER_PEER_MAX;
@@ -43,6 +45,7 @@ pub(crate) fn builder(
     listen: SocketAddr,
     reach: &Reach,
     timings: &NetTimings,
+    roots: &CaTlsConfig,
 ) -> Result<Builder, BindError> {
     timings.validate()?;
     let address = bind_address(listen, reach)?;
@@ -53,6 +56,9 @@ pub(crate) fn builder(
     };
     let builder = Endpoint::builder(presets::Minimal)
         .relay_mode(relay)
+        // By default, iroh asks public resolvers when those of the system fail.
+        .dns_resolver(DnsResolver::builder().with_system_defaults().disable_fallback().build())
+        .ca_tls_config(roots.clone())
         .clear_ip_transports()
         .portmapper_config(PortmapperConfig::Disabled)
         .transport_config(transport_config(timings, Side::Accepts)?)
@@ -68,8 +74,22 @@ pub(crate) fn builder(
     Ok(builder)
 }
 
-/// Opens a client's endpoint. It binds an IPv6 socket only when a peer has an IPv6 address, and
-/// does without one on a machine that lacks IPv6.
+/// Returns the certificate authorities for relays and pkarr: the built-in ones and the system's,
+/// which `SSL_CERT_FILE` and `SSL_CERT_DIR` replace.
+pub(crate) async fn trusted_roots(reach: &Reach) -> CaTlsConfig {
+    if !matches!(reach, Reach::Relay { .. }) {
+        return CaTlsConfig::embedded();
+    }
+    let found = runtime::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    let found = found.unwrap_or_default();
+    for error in &found.errors {
+        tracing::warn!(%error, "cannot load the system's CA certificates");
+    }
+    CaTlsConfig::embedded().with_extra_roots(found.certs)
+}
+
+/// Opens a client's endpoint. It binds an IPv6 socket only when a peer has an IPv6 address or a
+/// host name, and does without one on a machine that lacks IPv6.
 pub(crate) async fn bind_client(
     secret: &SecretKey,
     peers: &[PeerAddress],
@@ -81,8 +101,11 @@ pub(crate) async fn bind_client(
         Reach::Lan | Reach::Relay { .. } => (Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED),
     };
     let (listen, also) = (SocketAddr::from((listen, 0)), SocketAddr::from((also, 0)));
-    let mut builder = builder(secret, listen, reach, timings)?;
-    if peers.iter().flat_map(PeerAddress::sockets).any(|address| address.is_ipv6()) {
+    let mut builder = builder(secret, listen, reach, timings, &trusted_roots(reach).await)?;
+    let may_use_ipv6 = |peer: &PeerAddress| {
+        peer.sockets().any(|address| address.is_ipv6()) || !peer.names().is_empty()
+    };
+    if peers.iter().any(may_use_ipv6) {
         let bound = builder.bind_addr_with_opts(also, optional());
         builder = bound
             .map_err(|error| BindError::Socket { listen: also, detail: format!("{error:#}") })?;

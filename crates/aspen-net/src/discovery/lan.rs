@@ -1,28 +1,20 @@
 //! Discovery on the local network, by mDNS.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{ClusterId, Rights, runtime};
-use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
-use iroh::EndpointId;
-use iroh::address_lookup::{AddressLookup, EndpointData};
-use iroh_mdns_address_lookup::{DiscoveryEvent, MdnsAddressLookup};
 
-use super::{DiscoveryError, announcement};
-use crate::connection::endpoint::endpoint_key;
-use crate::{
-    ADDRESSES_PER_PEER_MAX, Cookie, Grant, NodeNet, PeerAddress, SecretKey, TICKET_PEERS_MAX,
-    Ticket,
-};
+use super::DiscoveryError;
+use super::browser::Browser;
+use crate::{Cookie, Grant, NodeNet, PeerAddress, SecretKey, TICKET_PEERS_MAX, Ticket};
 
 /// How long a search goes on after the first answer. Longer hears more nodes, and notices a second
 /// cluster with the same cookie more surely; shorter starts a command sooner.
 const MORE_ANSWERS_WAIT: Duration = Duration::from_millis(800);
 
-/// How often a node looks whether its own addresses have changed.
+/// How often the machine's interfaces and a node's own addresses are checked for changes.
 const OWN_ADDRESSES_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Finds the cluster of a cookie on the local network, and makes a ticket of it with these rights.
@@ -35,10 +27,10 @@ pub async fn find_on_lan(
     rights: Rights,
     timeout: Duration,
 ) -> Result<Ticket, DiscoveryError> {
-    let mut browser = Browser::start(cookie, SecretKey::generate().to_iroh().public()).await?;
-    let first = runtime::timeout(timeout, browser.next()).await.ok().flatten();
-    let (cluster, first) =
-        first.ok_or(DiscoveryError::NotFound { waited_ms: timeout.as_millis() })?;
+    let mut problem = None;
+    let first = runtime::timeout(timeout, first_answer(cookie, &mut problem)).await;
+    let not_found = DiscoveryError::NotFound { waited_ms: timeout.as_millis() };
+    let (mut browser, cluster, first) = first.map_err(|_| problem.unwrap_or(not_found))?;
     let mut peers = BTreeMap::from([(first.endpoint, first)]);
     let more = async {
         while let Some((other, peer)) = browser.next().await {
@@ -54,6 +46,31 @@ pub async fn find_on_lan(
     Ok(Ticket { cluster, peers, grant: Some(Grant::issue(cookie, cluster, rights, None)) })
 }
 
+/// Waits for a node to answer. `problem` is the reason while mDNS cannot work.
+async fn first_answer(
+    cookie: &Cookie,
+    problem: &mut Option<DiscoveryError>,
+) -> (Browser, ClusterId, PeerAddress) {
+    loop {
+        match Browser::start(cookie, SecretKey::generate().public()).await {
+            Ok(mut browser) => loop {
+                *problem = None;
+                match runtime::timeout(OWN_ADDRESSES_INTERVAL, browser.next()).await {
+                    Ok(Some((cluster, peer))) => return (browser, cluster, peer),
+                    Err(_) if !browser.is_outdated().await => {}
+                    _ => break,
+                }
+            },
+            Err(error) if problem.as_ref() == Some(&error) => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot search the local network; retrying");
+                *problem = Some(error);
+            }
+        }
+        runtime::sleep(OWN_ADDRESSES_INTERVAL / 2).await;
+    }
+}
+
 /// Announces a node on the local network, and tells its endpoint where the other members are.
 pub struct LanDiscovery {
     net: Arc<NodeNet>,
@@ -64,65 +81,64 @@ impl LanDiscovery {
     /// Opens the sockets of mDNS.
     ///
     /// # Errors
-    /// [`DiscoveryError::Start`] on a machine without a route for multicast.
+    /// [`DiscoveryError::Start`] on a machine without an interface for multicast.
     pub async fn start(net: Arc<NodeNet>) -> Result<Self, DiscoveryError> {
-        let browser = Browser::start(&net.options.cookie, net.dialer.endpoint.id()).await?;
+        let browser = Browser::start(&net.options.cookie, net.record().endpoint).await?;
         Ok(Self { net, browser })
     }
 
-    /// Works for a member of `cluster` until it is dropped.
-    pub async fn run(mut self, cluster: ClusterId) {
-        loop {
-            self.browser.announce(cluster, &PeerAddress::from(&self.net.record()));
-            match runtime::timeout(OWN_ADDRESSES_INTERVAL, self.browser.next()).await {
-                Ok(Some((found, peer))) if found == cluster => self.net.look_also_at(&[peer]),
-                Ok(Some((other, _))) => {
-                    tracing::warn!("{}", DiscoveryError::SeveralClusters(cluster, other));
+    /// Works for a member of `cluster` until it is dropped. It reopens the sockets whenever the
+    /// machine's interfaces change, and logs why it cannot.
+    pub async fn run(self, cluster: ClusterId) {
+        keep_announcing(&self.net, Some(self.browser), cluster).await;
+    }
+
+    /// Does the same, but also retries if the sockets cannot be opened at first.
+    pub async fn start_and_run(net: Arc<NodeNet>, cluster: ClusterId) {
+        keep_announcing(&net, None, cluster).await;
+    }
+}
+
+async fn keep_announcing(net: &NodeNet, mut opened: Option<Browser>, cluster: ClusterId) {
+    let mut problem = None;
+    loop {
+        let started = match opened.take() {
+            Some(browser) => Ok(browser),
+            None => Browser::start(&net.options.cookie, net.record().endpoint).await,
+        };
+        match started {
+            Ok(browser) => {
+                if problem.take().is_some() {
+                    tracing::info!("this node is announced on the local network again");
                 }
-                Ok(None) => return tracing::error!("mDNS has stopped"),
-                Err(_) => {}
+                announce(net, browser, cluster).await;
+            }
+            Err(error) if problem.as_ref() == Some(&error) => {}
+            Err(error) => {
+                tracing::warn!(%error, "this node is not announced; retrying");
+                problem = Some(error);
             }
         }
+        runtime::sleep(OWN_ADDRESSES_INTERVAL / 2).await;
     }
 }
 
-/// Hears the nodes that know a cookie.
-struct Browser {
-    cookie: Cookie,
-    mdns: MdnsAddressLookup,
-    events: BoxStream<'static, DiscoveryEvent>,
-}
-
-impl Browser {
-    async fn start(cookie: &Cookie, own: EndpointId) -> Result<Self, DiscoveryError> {
-        let builder = MdnsAddressLookup::builder().service_name(announcement::service_name(cookie));
-        let mdns = builder.build(own).map_err(DiscoveryError::start("mDNS"))?;
-        let events = mdns.subscribe().await.boxed();
-        Ok(Self { cookie: cookie.clone(), mdns, events })
-    }
-
-    /// Answers queries with these addresses from now on.
-    fn announce(&self, cluster: ClusterId, own: &PeerAddress) {
-        let mut data = EndpointData::from(own.sockets().collect::<BTreeSet<_>>());
-        data.set_user_data(announcement::sign(&self.cookie, cluster, own.endpoint).parse().ok());
-        self.mdns.publish(&data);
-    }
-
-    /// The next node that is new, or has new addresses.
-    async fn next(&mut self) -> Option<(ClusterId, PeerAddress)> {
-        loop {
-            let event = self.events.next().await?;
-            if let Some(found) = self.verify(event) {
-                return Some(found);
+/// Announces the node and passes on the members that answer, until the sockets must be reopened.
+async fn announce(net: &NodeNet, mut browser: Browser, cluster: ClusterId) {
+    let mut reported = None;
+    while !browser.is_outdated().await {
+        browser.announce(cluster, PeerAddress::from(&net.record()));
+        let listen = async {
+            while let Some((found, peer)) = browser.next().await {
+                if found == cluster {
+                    net.look_also_at(&[peer]);
+                } else if reported.replace(found).is_none() {
+                    tracing::warn!("{}", DiscoveryError::SeveralClusters(cluster, found));
+                }
             }
+        };
+        if runtime::timeout(OWN_ADDRESSES_INTERVAL, listen).await.is_ok() {
+            return tracing::warn!("mDNS has stopped; restarting it");
         }
-    }
-
-    fn verify(&self, event: DiscoveryEvent) -> Option<(ClusterId, PeerAddress)> {
-        let DiscoveryEvent::Discovered { endpoint_info: info, .. } = event else { return None };
-        let endpoint = endpoint_key(info.endpoint_id);
-        let cluster = announcement::verify(&self.cookie, endpoint, info.user_data()?.as_ref())?;
-        let addresses = info.ip_addrs().copied().take(ADDRESSES_PER_PEER_MAX).collect();
-        Some((cluster, PeerAddress { endpoint, addresses }))
     }
 }

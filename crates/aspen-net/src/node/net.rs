@@ -27,17 +27,24 @@ use crate::connection::dial::Dialer;
 use crate::connection::endpoint;
 use crate::connection::receive_window::WindowBudget;
 use crate::connection::registry::Connections;
+use crate::connection::resolver::Resolver;
 use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::{RateLimiter, RateLimits};
 use crate::node::serve::{Budgets, Limits, Server};
 use crate::protocol::Protocol;
+use crate::relay_address::is_piece;
 use crate::{
     BindError, CallError, Grant, JoinError, NetMetrics, NodeNetOptions, PeerAddress, PeerMetrics,
-    RateLimited,
+    RateLimited, Reach, host_names,
 };
 
 /// How often lost connections to members are reopened.
 const KEEP_CONNECTED_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a node waits at startup for its own names to resolve, and how often it resolves them
+/// afterwards. Their addresses serve peers and tickets that cannot use names.
+const OWN_NAMES_WAIT: Duration = Duration::from_secs(2);
+const OWN_NAMES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node's endpoint: it exchanges messages with members, serves clients and handles joins.
 ///
@@ -77,7 +84,19 @@ impl NodeNet {
             members: Arc::clone(&members),
             identity: Identity::Node(options.node),
             hints: Mutex::default(),
+            resolver: Resolver::default(),
         });
+        let names = host_names::from_addresses(&options.advertise);
+        for (name, found) in names.iter().zip(dialer.resolver.resolve(&names, OWN_NAMES_WAIT).await)
+        {
+            if found.addresses.is_empty() {
+                tracing::warn!(
+                    name,
+                    error = found.error,
+                    "an advertised name does not resolve yet"
+                );
+            }
+        }
         Ok(Arc::new(Self {
             transport: Arc::new(PeerTransport::new(options.node, Arc::clone(&dialer))),
             batchers: Batchers::new(Arc::clone(&dialer)),
@@ -94,14 +113,16 @@ impl NodeNet {
     }
 
     /// The node's id and key, and the addresses that it advertises: those of the options, else the
-    /// socket's own, or the machine's when it listens on all of them; then its relay.
+    /// socket's own, or the machine's when it listens on all of them; then its host names and
+    /// its relay. The sockets include those to which the names currently resolve.
     pub fn record(&self) -> NodeRecord {
         let sockets = self.addresses().into_iter().map(|address| address.to_string());
+        let names = host_names::from_addresses(&self.options.advertise);
         let relay = self.dialer.relay.iter().map(ToString::to_string);
         NodeRecord {
             id: self.options.node,
             endpoint: endpoint::endpoint_key(self.endpoint.id()),
-            addresses: sockets.take(ADDRESSES_PER_PEER_MAX).chain(relay).collect(),
+            addresses: sockets.take(ADDRESSES_PER_PEER_MAX).chain(names).chain(relay).collect(),
         }
     }
 
@@ -111,8 +132,16 @@ impl NodeNet {
     }
 
     fn addresses(&self) -> Vec<SocketAddr> {
-        if !self.options.advertise.is_empty() {
-            return self.options.advertise.clone();
+        let given = self.options.advertise.iter().copied();
+        let mut advertised: Vec<SocketAddr> = given.filter(|address| !is_piece(address)).collect();
+        let names = host_names::from_addresses(&self.options.advertise);
+        for resolved in names.iter().flat_map(|name| self.dialer.resolver.known(name)) {
+            // Many hosts resolve their own name to a loopback address.
+            let is_usable = !resolved.ip().is_loopback() || self.options.reach == Reach::Loopback;
+            advertised.extend((is_usable && !advertised.contains(&resolved)).then_some(resolved));
+        }
+        if !advertised.is_empty() {
+            return advertised;
         }
         let bound = self.bound_addresses();
         if bound.iter().all(|address| !address.ip().is_unspecified()) {
@@ -200,6 +229,10 @@ impl NodeNet {
         runtime::spawn(server.run(self.alive.subscribe()));
         let (transport, stop) = (Arc::clone(&self.transport), self.alive.subscribe());
         runtime::spawn(keep_connected(self.endpoint.clone(), transport, stop));
+        let names = host_names::from_addresses(&self.options.advertise);
+        if !names.is_empty() {
+            runtime::spawn(keep_resolving(Arc::clone(&self.dialer), names, self.alive.subscribe()));
+        }
     }
 
     /// Asks a member to add this node to the cluster.
@@ -304,11 +337,12 @@ async fn open_endpoint(
     members: &Arc<Members>,
     connections: &Arc<Connections>,
 ) -> Result<Endpoint, BindError> {
+    let roots = endpoint::trusted_roots(&options.reach).await;
     let builder = || {
         let gate =
             MembershipGate { members: Arc::clone(members), connections: Arc::clone(connections) };
         let alpns = Protocol::ALL.iter().map(|protocol| protocol.alpn().to_vec()).collect();
-        endpoint::builder(&options.secret, options.listen, &options.reach, &options.timings)
+        endpoint::builder(&options.secret, options.listen, &options.reach, &options.timings, &roots)
             .map(|builder| builder.alpns(alpns).hooks(gate))
     };
     endpoint::bind_when_free(builder, options.listen).await
@@ -333,5 +367,12 @@ async fn keep_connected(
         if runtime::timeout(KEEP_CONNECTED_INTERVAL, stop.changed()).await.is_ok() {
             return;
         }
+    }
+}
+
+async fn keep_resolving(dialer: Arc<Dialer>, names: Vec<String>, mut stop: watch::Receiver<()>) {
+    // The channel changes only when the node is dropped.
+    while runtime::timeout(OWN_NAMES_INTERVAL, stop.changed()).await.is_err() {
+        dialer.resolver.resolve(&names, Duration::ZERO).await;
     }
 }

@@ -63,7 +63,7 @@ impl Peer {
         }
         outage.is_logged = true;
         tracing::warn!(
-            %node, addresses = ?self.address.sockets().collect::<Vec<_>>(),
+            %node, addresses = ?crate::format_addresses(&self.address.addresses),
             relay = self.address.relay(),
             "this member does not answer; if it has moved, `aspen cluster connect` says where"
         );

@@ -1,5 +1,6 @@
 //! Layers of settings, merged into one configuration.
 
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::Path;
 
 use serde::Deserialize;
@@ -16,6 +17,15 @@ const ENVIRONMENT_PREFIX: &str = "ASPEN_";
 /// the layers, and an input of the build.
 const ENVIRONMENT_OTHER: &[&str] =
     &["ASPEN_TICKET", "ASPEN_LOG", "ASPEN_LOCK_TOKEN", "ASPEN_CONFIG", "ASPEN_BUILD_COMMIT"];
+
+/// Settings whose values must not appear in errors.
+const SECRETS: [&str; 2] = ["cookie", "join"];
+
+/// Settings whose items are separated by commas, or given as an array in a file.
+const LISTS: [&str; 3] = ["advertise", "peer", "lookup_dht"];
+
+/// Settings whose host name is resolved once, when it is read.
+const LISTENERS: [&str; 2] = ["listen", "ops_listen"];
 
 /// Layers of settings; each overrides the ones before it.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +47,7 @@ impl Layers {
     pub fn file(self, path: &Path) -> Result<Self, ConfigError> {
         let wrong = |detail: String| ConfigError::File { path: path.to_owned(), detail };
         let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-        let table = text.parse::<Table>().map_err(|error| wrong(error.to_string()))?;
+        let table = text.parse::<Table>().map_err(|error| wrong(syntax_error(&text, &error)))?;
         let origin = format!("configuration file {}", path.display());
         table.into_iter().try_fold(self, |layers, (name, value)| layers.set(&origin, &name, value))
     }
@@ -128,15 +138,54 @@ impl Layers {
         if known(name).is_none() {
             return Err(ConfigError::Unknown { origin: origin.to_owned(), name: name.to_owned() });
         }
-        let alone = Table::from_iter([(name.to_owned(), value.clone())]);
-        deserialize(alone).map_err(|error| ConfigError::Value {
+        let unusable = |problem: &str| ConfigError::Value {
             origin: origin.to_owned(),
             name: name.to_owned(),
-            detail: format!("cannot be used: {}", error.message()),
-        })?;
+            detail: format!("cannot be used: {problem}"),
+        };
+        let value = normalized(name, value).map_err(|problem| unusable(&problem))?;
+        let alone = Table::from_iter([(name.to_owned(), value.clone())]);
+        deserialize(alone).map_err(|error| unusable(error.message()))?;
         self.merged.insert(name.to_owned(), value);
         Ok(self)
     }
+}
+
+/// Describes a syntax error without quoting the file, because any line may hold a secret.
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    let (line, column) =
+        (before.split('\n').count(), before.rsplit('\n').next().unwrap_or_default());
+    format!("line {line}, column {}: {}", column.chars().count() + 1, error.message())
+}
+
+/// Converts a value to the form that its setting stores.
+fn normalized(name: &str, value: Value) -> Result<Value, String> {
+    match value {
+        Value::String(text) if LISTENERS.contains(&name) => {
+            resolve_listener(text).map(Value::String)
+        }
+        Value::Array(items) if LISTS.contains(&name) => {
+            let texts: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
+            Ok(texts.ok_or("every item must be a string in quotes")?.join(",").into())
+        }
+        value if SECRETS.contains(&name) && !value.is_str() => {
+            Err("it must be a string in quotes".to_owned())
+        }
+        value => Ok(value),
+    }
+}
+
+/// Replaces the host name in an address to listen on, preferring IPv4.
+fn resolve_listener(address: String) -> Result<String, String> {
+    // Port 0 is allowed here.
+    let is_name = |(host, _): (&str, &str)| aspen_core::is_host_and_port(&format!("{host}:1"));
+    if !address.rsplit_once(':').is_some_and(is_name) {
+        return Ok(address);
+    }
+    let found = address.to_socket_addrs().map_err(|error| format!("`{address}`: {error}"))?;
+    let first = found.min_by_key(SocketAddr::is_ipv6).map(|socket| socket.to_string());
+    first.ok_or_else(|| format!("`{address}` has no IP address"))
 }
 
 fn deserialize(mut table: Table) -> Result<NodeOptions, toml::de::Error> {

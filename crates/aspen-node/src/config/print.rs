@@ -4,8 +4,8 @@ use super::SecretText;
 use super::{Config, ConfigError, NodeOptions};
 
 impl Config {
-    /// The configuration as a TOML file that gives it again, except for the cookie, which is not
-    /// shown.
+    /// The configuration as a TOML file that gives it again, except for the cookie and the ticket
+    /// in `join`, which are not shown.
     ///
     /// # Errors
     /// When a path is not Unicode.
@@ -14,6 +14,7 @@ impl Config {
         if !shown.cookie.is_empty() {
             shown.cookie = SecretText::new("(redacted)");
         }
+        shown.join = shown.join.map(|_| "(redacted)".to_owned());
         to_toml(&shown)
     }
 }

@@ -195,9 +195,10 @@ frozen {
     /// The UDP address to listen on. With port 0, the system picks a port once and the node saves
     /// it in the data directory. Use a fixed port if you need to open it in a firewall in advance.
     listen: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0), Text;
-    /// Comma-separated socket addresses to advertise to other nodes and clients (default: the
-    /// machine's detected addresses). Required if others reach the node at a different address than
-    /// its own, as in most containers. Update it whenever that address changes.
+    /// Comma-separated addresses to advertise to other nodes and clients, each a host name or IP
+    /// address with a port (default: the machine's detected addresses). Required if others reach
+    /// the node at a different address than its own. Names are resolved again on every reconnect,
+    /// so the IP address behind one can change.
     advertise: AddressList = AddressList::default(), Text;
     /// Where the node is reachable from: `loopback` (this machine), `lan` (direct addresses only)
     /// or `relay` (through NATs, using a relay). A wider reach connects more peers but exposes the

@@ -300,3 +300,36 @@ fn a_setting_outside_of_config_has_layers_and_a_builder_method_and_is_never_drop
     let bad = Layers::new().texts("flag", [("upgrade_finish_after_ms", "-1")]).unwrap_err();
     assert!(bad.to_string().contains("`upgrade_finish_after_ms`"), "{bad}");
 }
+
+fn from_file(content: &str) -> Result<Config, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    Layers::new().file(file.path()).and_then(Layers::build).map_err(|error| error.to_string())
+}
+
+#[test]
+fn errors_in_a_file_do_not_show_secrets() {
+    for (content, expected) in [
+        ("id = 1\ncookie = my-s3cret-cookie\n", "line 2, column 10"),
+        ("cookie = \"s3cret", "line 1"),
+        ("cookie = \"a\"\ncookie = \"s3cret\"", "line 2"),
+        ("cookie = 7531", "`cookie` cannot be used: it must be a string in quotes"),
+        ("join = [\"s3cret\"]", "`join` cannot be used"),
+    ] {
+        let error = from_file(content).unwrap_err();
+        let (_, detail) = error.split_once(": ").unwrap();
+        assert!(detail.contains(expected), "{error}");
+        assert!(!detail.contains("s3cret") && !detail.contains("7531"), "{error}");
+    }
+    assert!(!from_file("join = 's3cret'").unwrap().to_toml().unwrap().contains("s3cret"));
+}
+
+#[test]
+fn lists_can_be_arrays_and_addresses_can_be_names() {
+    let content = "advertise = ['node1:7400', '127.0.0.1:1']\npeer = []\nlisten = 'localhost:0'";
+    let config = from_file(content).unwrap();
+    assert_eq!(String::from(config.advertise.clone()), "127.0.0.1:1, node1:7400");
+    assert!(config.peer.0.is_empty() && config.listen.ip().is_loopback());
+    assert_eq!(from_file(&config.to_toml().unwrap()), Ok(config));
+    assert!(from_file("advertise = [7400]").unwrap_err().contains("string in quotes"));
+}

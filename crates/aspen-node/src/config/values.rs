@@ -41,7 +41,8 @@ pub enum LogFormat {
     Json,
 }
 
-/// Socket addresses, as text separated by commas.
+/// Socket addresses and host names, as text separated by commas. Names are held in the encoding of
+/// [`aspen_net::parse_addresses`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct AddressList(pub Vec<SocketAddr>);
@@ -50,18 +51,13 @@ impl TryFrom<String> for AddressList {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let parse = |part: &str| {
-            part.parse::<SocketAddr>().map_err(|_| {
-                format!("`{part}` is not an address with a port, such as 10.0.0.1:4000")
-            })
-        };
-        list_items(&text).map(parse).collect::<Result<_, _>>().map(Self)
+        aspen_net::parse_addresses(list_items(&text)).map(Self).map_err(|error| error.to_string())
     }
 }
 
 impl From<AddressList> for String {
     fn from(list: AddressList) -> Self {
-        list.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+        aspen_net::format_addresses(&list.0).join(", ")
     }
 }
 

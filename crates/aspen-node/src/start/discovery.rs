@@ -12,9 +12,6 @@ use crate::compose::ComposedNode;
 use crate::config::list_items;
 use crate::{Config, DiscoverSetting, JoinFailure, StartError};
 
-/// How often mDNS is tried on a machine whose network is not up.
-const START_RETRY: Duration = Duration::from_secs(10);
-
 /// Finds the cluster to join on the local network.
 pub(super) async fn find_cluster(config: &Config, timeout: Duration) -> Result<Ticket, StartError> {
     tracing::info!("looking for the cluster on the local network");
@@ -42,14 +39,5 @@ pub(super) fn announce(config: &Config, net: Arc<NodeNet>, node: &ComposedNode) 
     if config.discover != DiscoverSetting::Lan {
         return;
     }
-    let cluster = node.cluster();
-    node.start_task(async move {
-        loop {
-            match LanDiscovery::start(net.clone()).await {
-                Ok(discovery) => discovery.run(cluster).await,
-                Err(error) => tracing::warn!(%error, "this node is not announced"),
-            }
-            runtime::sleep(START_RETRY).await;
-        }
-    });
+    node.start_task(LanDiscovery::start_and_run(net, node.cluster()));
 }

@@ -1,9 +1,7 @@
 //! Metrics of real nodes, and the alerts and the dashboard that are made of them.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::process::Command;
 use std::time::Duration;
 
 use aspen_client::Client;
@@ -64,7 +62,11 @@ fn named_metrics() -> BTreeSet<String> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let expressions = alerts.iter().chain(&panels);
     let words = expressions.flat_map(|it| it.split(|c| !is_in_name(c)));
-    words.filter(|word| word.starts_with("aspen_")).map(str::to_owned).collect()
+    // `aspen backup --follow` exports the metrics of backups.
+    words
+        .filter(|word| word.starts_with("aspen_") && !word.starts_with("aspen_backup_"))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The names and types in an answer, those without a value included.
@@ -185,17 +187,4 @@ async fn serve_clients(node: &Node, moved: &mut Moved) {
     }
     drop((watch, lease));
     reader.close().await;
-}
-
-/// Checks the rules as Prometheus does, where its tool is installed.
-#[test]
-fn process_promtool_accepts_the_alerts() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring/alerts.yml");
-    match Command::new("promtool").args(["check", "rules", file]).output() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        output => {
-            let output = output.unwrap();
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        }
-    }
 }

@@ -104,3 +104,22 @@ proptest! {
         prop_assert!(changed == text || changed.parse::<Ticket>().is_err());
     }
 }
+
+#[test]
+fn only_a_ticket_with_names_has_version_2() {
+    let version = |ticket: &Ticket| decode_base32(&ticket.to_string()[PREFIX.len()..]).unwrap()[0];
+    let mut named = ticket(2);
+    assert_eq!(version(&named), 1);
+    named.peers[1] = named.peers[1].clone().with_names(["a:1", "b.example:2"]);
+    assert_eq!(named.to_string().parse(), Ok(named.clone()));
+    let bytes = decode_base32(&named.to_string()[PREFIX.len()..]).unwrap();
+    let fields = codec::encode(&ticket(2)).unwrap();
+    let expected = [&[2], &fields[..], b"\x02\x00\x0fa:1,b.example:2"].concat();
+    assert_eq!(bytes[..bytes.len() - CHECKSUM_BYTES], expected);
+}
+
+#[test]
+fn tickets_in_messages_are_redacted() {
+    let message = format!("cannot open '{}': see aspen-node --help", ticket(2));
+    assert_eq!(Ticket::redact(&message), "cannot open '(a ticket)': see aspen-node --help");
+}
