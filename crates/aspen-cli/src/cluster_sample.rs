@@ -11,7 +11,7 @@ use aspen_core::request::backup::GetRestoringGroups;
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
     ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, GroupRole, NodeId, NodeReport,
-    ResizeStatus, runtime,
+    NodeState, ResizeStatus, runtime,
 };
 use futures_util::future::{OptionFuture, join4};
 
@@ -36,13 +36,15 @@ pub(crate) struct ClusterSample {
 
 impl ClusterSample {
     pub(crate) async fn take(client: &Client) -> Result<Self, ControlError> {
-        let status = client.status().await?;
+        let status = without_stale_leaders(client.status().await?);
         let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
         let meta = status.groups.iter().find(|it| it.metrics.group == GroupId::META);
-        let is_led = meta.is_some_and(|meta| meta.metrics.role == GroupRole::Leader);
+        let is_led = meta.is_some_and(|meta| {
+            meta.metrics.role == GroupRole::Leader && meta.metrics.leader.is_some()
+        });
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
         let (reports, upgrade, restoring, resize) =
             join4(reports, upgrade, restoring, resize).await;
@@ -94,6 +96,21 @@ impl ClusterSample {
         self.reports.iter().flat_map(|report| &report.groups).copied()
     }
 
+    /// Returns the groups in use that have no leader, or of which no replica responds.
+    pub(crate) fn unavailable_groups(&self) -> Vec<GroupId> {
+        let shards = self.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
+        let is_led = |id: &GroupId| self.group(*id).is_some_and(|group| group.leader.is_some());
+        [GroupId::META].into_iter().chain(shards).filter(|id| !is_led(id)).collect()
+    }
+
+    /// Returns whether a node's lag is known: it responds, and all of its groups have a leader.
+    pub(crate) fn knows_lag(&self, node: NodeId) -> bool {
+        let is_member =
+            |it: &&GroupMetrics| it.voters.contains(&node) || it.learners.contains(&node);
+        is_online(&self.status, node)
+            && self.groups().filter(is_member).all(|it| it.leader.is_some())
+    }
+
     /// The entries that a node lacks, in the group in which it lacks the most.
     pub(crate) fn lag_entries(&self, node: NodeId) -> u64 {
         let progress = self.groups().filter_map(|group| group.replication.get(&node));
@@ -104,4 +121,23 @@ impl ClusterSample {
         let loads: Vec<GroupLoad> = self.loads().collect();
         GrowthAdvice::of(self.status.shards.as_ref()?, &loads, self.status.nodes.len())
     }
+}
+
+fn is_online(status: &ClusterStatus, id: NodeId) -> bool {
+    status.nodes.iter().any(|node| node.record.id == id && node.state == NodeState::Online)
+}
+
+/// Removes the leader and the replication progress of groups that cannot commit. A leader that has
+/// lost its majority keeps its role, and followers keep naming a leader that is down.
+pub(crate) fn without_stale_leaders(mut status: ClusterStatus) -> ClusterStatus {
+    let mut groups = std::mem::take(&mut status.groups);
+    for group in groups.iter_mut().map(|group| &mut group.metrics) {
+        let online = group.voters.iter().filter(|voter| is_online(&status, **voter)).count();
+        let is_leader_online = group.leader.is_some_and(|leader| is_online(&status, leader));
+        if 2 * online <= group.voters.len() || !is_leader_online {
+            group.leader = None;
+            group.replication.clear();
+        }
+    }
+    ClusterStatus { groups, ..status }
 }

@@ -8,9 +8,9 @@ mod tsv_raw;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::reader::{Content, Input, Layout, LineEnds, TableStyle, TextError, find_separator};
+use crate::reader::{Input, Layout, LineEnds, TableStyle, find_separator};
 
-pub(crate) use table::TableOptions;
+pub(crate) use table::{TableOptions, csv_record};
 
 /// The format of records as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -31,13 +31,6 @@ pub(crate) enum Format {
 /// A record that does not match its format, or that the format cannot hold.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordError {
-    #[error(transparent)]
-    Text(#[from] TextError),
-    #[error(
-        "missing column: one cell alone, {cell:?} (--separator says what separates cells, \
-         --skip-bad N leaves out such lines)"
-    )]
-    OneColumn { cell: String },
     #[error("missing column: no {separator} after the key (--skip-bad N leaves out such lines)")]
     MissingColumn { separator: &'static str },
     #[error("a quote is not closed")]
@@ -92,14 +85,12 @@ impl Format {
         })
     }
 
-    /// Parses the content of a record.
-    pub(crate) fn parse(self, content: &Content) -> Result<Record, RecordError> {
-        match (content, self) {
-            (Content::Row(row), Self::Tsv) => table::parse(row, b'\t'),
-            (Content::Row(row), _) => table::parse(row, b','),
-            (Content::Text(text), Self::Jsonl) => jsonl::parse(text),
-            (Content::Text(text), Self::Tsv | Self::TsvRaw) => tsv_raw::parse(text),
-            (Content::Text(text), Self::Csv | Self::CsvRaw) => csv_raw::parse(text),
+    /// Parses a record that is not a table row.
+    pub(crate) fn parse(self, text: &[u8]) -> Result<Record, RecordError> {
+        match self {
+            Self::Jsonl => jsonl::parse(text),
+            Self::Tsv | Self::TsvRaw => tsv_raw::parse(text),
+            Self::Csv | Self::CsvRaw => csv_raw::parse(text),
         }
     }
 

@@ -8,8 +8,8 @@ use clap::ValueEnum;
 
 use crate::exit::CliError;
 use crate::format::Format;
-use crate::import::{self, Event, ImportOptions, Position};
-use crate::reader::{Input, RecordReader};
+use crate::import::{self, Columns, Event, ImportOptions, Position, RowConverter};
+use crate::reader::{Content, Input, RecordReader};
 use crate::txn;
 
 /// The formats of records, by name.
@@ -40,7 +40,10 @@ pub fn parse_record(name: &str, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Strin
     let record = reader.next().map_err(|error| error.to_string())?;
     let content = record.ok_or("there is no record")?.content;
     let content = content.map_err(|error| error.to_string())?;
-    let record = format.parse(&content).map_err(|error| error.to_string())?;
+    let record = match content {
+        Content::Text(text) => format.parse(&text).map_err(|error| error.to_string())?,
+        Content::Row(row) => RowConverter::new(Columns::default()).record(&row, 1, false)?,
+    };
     Ok((record.key, record.value))
 }
 
@@ -60,7 +63,7 @@ pub async fn import(name: &str, file: &[u8]) -> Result<u64, String> {
         format,
         layout: layout.or_else(|_| format.layout(&input, COMMA, false))?,
         has_header: false,
-        columns: None,
+        columns: Columns::default(),
         prefix: Vec::new(),
         batch_records_max: 100,
         documents: None,

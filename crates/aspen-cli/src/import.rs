@@ -6,9 +6,10 @@
 
 mod batches;
 mod checkpoint;
+mod columns;
 mod item;
 mod pipeline;
-mod repeated_names;
+mod rows;
 mod sink;
 
 use std::sync::Arc;
@@ -24,12 +25,14 @@ use crate::reader::{Layout, Source, Tail};
 
 use self::batches::Batch;
 use self::pipeline::Pipeline;
-use self::repeated_names::{NameCheck, RepeatedNames};
 use self::sink::Sink;
 
 pub(crate) use self::checkpoint::{CHECKPOINT_INTERVAL, Checkpoint, DocumentCheckpoint, skip_done};
+pub(crate) use self::columns::{ChosenColumns, Columns};
 pub(crate) use self::item::{DocumentImport, Item, LineIds};
 pub(crate) use self::pipeline::set_all;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) use self::rows::RowConverter;
 
 /// How many batches are read ahead of the writers.
 const BATCHES_AHEAD_MAX: usize = 4;
@@ -54,8 +57,8 @@ pub(crate) struct ImportOptions {
     pub(crate) layout: Layout,
     /// The first record names the columns.
     pub(crate) has_header: bool,
-    /// How many columns it names, for a table.
-    pub(crate) columns: Option<usize>,
+    /// The layout of a table.
+    pub(crate) columns: Columns,
     /// Put before every key.
     pub(crate) prefix: Vec<u8>,
     /// Records are documents of a collection instead of keys and values.
@@ -86,6 +89,8 @@ pub(crate) enum Event<'a> {
     Done(WrittenPart),
     /// A bad line was left out; the text says which and why.
     Skipped(&'a str),
+    /// Records were accepted with these warnings; `replaced` of them overwrite earlier ones.
+    Warned { warnings: &'a [String], replaced: u64 },
 }
 
 /// Imports everything from `source`; returns how far it came.
@@ -108,12 +113,12 @@ pub(crate) async fn import(
         // Reading blocks, perhaps for ever when the input is a pipe.
         let read = move || {
             // When the writer has failed, its error is the one to report.
-            batches::read(source, &options, &mut |batch| sender.blocking_send(batch).is_ok())
+            batches::read(source, &options, true, &mut |batch| sender.blocking_send(batch).is_ok())
         };
         runtime::spawn_blocking(read).await
     });
     while let Some(batch) = batches.recv().await {
-        report_skipped(&batch, observe)?;
+        report(&batch, observe)?;
         while pipeline.must_wait_for_room(&batch) {
             finish_oldest(&mut pipeline, &mut done, observe).await?;
         }
@@ -139,11 +144,15 @@ async fn finish_oldest(
     Ok(())
 }
 
-fn report_skipped(
+fn report(
     batch: &Batch,
     observe: &mut dyn FnMut(Event<'_>) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    batch.skipped.iter().try_for_each(|line| observe(Event::Skipped(line)))
+    batch.skipped.iter().try_for_each(|line| observe(Event::Skipped(line)))?;
+    if batch.warnings.is_empty() {
+        return Ok(());
+    }
+    observe(Event::Warned { warnings: &batch.warnings, replaced: batch.replaced })
 }
 
 /// The content of an input that was read and not written.
@@ -152,28 +161,25 @@ pub(crate) struct CheckedInput {
     pub(crate) end: Position,
     /// The first records.
     pub(crate) first: Vec<Item>,
-    /// Records that would replace others of the same input.
-    pub(crate) repeated: Option<RepeatedNames>,
 }
 
-/// Reads an input as an import does, and writes nothing; keeps up to `first_max` records. `observe`
-/// learns how far it is, and of bad lines left out.
+/// Reads an input as an import does, and writes nothing. A preview keeps up to `preview` records
+/// and looks for duplicates, which an import reports while it writes.
 pub(crate) fn check(
     source: Source,
     options: &ImportOptions,
-    first_max: usize,
-    mut observe: impl FnMut(Position, &[String]),
+    preview: Option<usize>,
+    observe: &mut dyn FnMut(Event<'_>) -> Result<(), CliError>,
 ) -> Result<CheckedInput, CliError> {
-    let (mut end, mut first, mut names) = (options.done, Vec::new(), NameCheck::default());
-    batches::read(source, options, &mut |batch| {
-        observe(batch.end, &batch.skipped);
+    let (mut end, mut first, mut observed) = (options.done, Vec::new(), Ok(()));
+    batches::read(source, options, preview.is_some(), &mut |batch| {
         end = batch.end;
-        let lines = batch.items.iter().zip(&batch.lines);
-        lines.for_each(|(item, line)| names.add(&item.name(), *line));
-        first.extend(batch.items.into_iter().take(first_max - first.len()));
-        true
+        let done = Event::Done(WrittenPart { end, ..WrittenPart::default() });
+        observed = report(&batch, observe).and_then(|()| observe(done));
+        first.extend(batch.items.into_iter().take(preview.unwrap_or(0) - first.len()));
+        observed.is_ok()
     })?;
-    Ok(CheckedInput { end, first, repeated: names.finish() })
+    observed.map(|()| CheckedInput { end, first })
 }
 
 #[cfg(test)]

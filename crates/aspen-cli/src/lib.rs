@@ -20,6 +20,7 @@ mod args;
 mod bench;
 mod cluster_sample;
 mod commands;
+mod duplicates;
 mod exit;
 mod export;
 mod format;
@@ -28,6 +29,7 @@ mod format;
 pub mod fuzzing;
 mod import;
 mod number;
+mod outage;
 mod output;
 mod reader;
 mod removal;
@@ -37,6 +39,7 @@ mod txn;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use aspen_client::Ticket;
 use clap::Parser;
 
 use crate::args::Cli;
@@ -44,13 +47,20 @@ use crate::exit::CliError;
 
 /// Runs the program with the process's arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) if Ticket::redact(&error.to_string()) == error.to_string() => error.exit(),
+        Err(error) => {
+            eprint!("{}", Ticket::redact(&error.to_string()));
+            std::process::exit(error.exit_code())
+        }
+    };
     init_tracing();
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(message) = error.message() {
-                eprintln!("aspen: {}", text::printable(message.as_bytes()));
+                eprintln!("aspen: {}", text::printable(Ticket::redact(&message).as_bytes()));
             }
             ExitCode::from(error.status().code())
         }

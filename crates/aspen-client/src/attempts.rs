@@ -120,7 +120,10 @@ impl<'a> Attempts<'a> {
     pub(crate) fn call_failed(&mut self, peer: &PeerAddress, error: &CallError) {
         self.shared.routes.call_failed(peer.endpoint, error);
         self.shared.refresh_soon();
-        self.last_failure = Some(error.to_string());
+        // An attempt that the deadline has cut short says less than the one before it.
+        if self.last_failure.is_none() || !self.remaining().is_zero() {
+            self.last_failure = Some(error.to_string());
+        }
     }
 
     /// Notes that the peer does not lead; the next attempt follows its hint.

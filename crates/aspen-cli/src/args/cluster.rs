@@ -115,6 +115,10 @@ pub(crate) struct TicketArgs {
     /// cannot exceed it.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) expires: Option<Duration>,
+    /// List nodes by the host names that they advertise, so that the ticket stays valid when their
+    /// IP addresses change. Aspen 0.1.1 and older cannot read such a ticket.
+    #[arg(long)]
+    pub(crate) names: bool,
     #[command(subcommand)]
     pub(crate) command: Option<TicketCommand>,
 }

@@ -9,11 +9,11 @@ use super::kv::{KeyArgs, RangeArgs};
 use crate::format::Format;
 
 const FORMATS: &str = "\
-Formats (the first column is the key):
+Formats (by default, the first column is the key):
   csv    a table as saved by spreadsheets (RFC 4180). Fields that contain separators, quotes or line
          breaks are quoted. Import detects whether the separator is a comma, semicolon or tab.
-         The value is the second column. With more columns, it is all but the first as a CSV record.
-  tsv    the same, separated by tabs.
+         The value is the second column. With more columns, it is all but the key as a CSV record.
+  tsv    the same, separated by tabs. A value of several columns is a CSV record here too.
   jsonl  one {\"key\": …, \"value\": …} per line. A string is stored as is; other JSON is stored as
          its text. \"key_base64\" and \"value_base64\" hold bytes that are not UTF-8. If \"value\"
          is missing, the other fields form the value, as one JSON object. This is the only format
@@ -23,7 +23,7 @@ Formats (the first column is the key):
          rest of the line, verbatim. In tsv-raw, it continues on following lines that start with a
          space and contain no tab.
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
-Input is UTF-8 or UTF-16. Blank lines are skipped. For duplicate keys, the last one wins.";
+Input is UTF-8 or UTF-16. Blank lines are skipped. Duplicate keys are reported; the last one wins.";
 
 /// `import`
 #[derive(Debug, Args)]
@@ -59,6 +59,14 @@ pub(crate) struct ImportArgs {
     /// Treat the first row as a header (tsv, csv).
     #[arg(long)]
     pub(crate) header: bool,
+    /// The column that holds the key: a name from the header, or a number counted from 1 (tsv, csv;
+    /// default: the first column).
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) key_column: Option<String>,
+    /// The column that holds the value, by name or number. Repeat the flag to store several columns
+    /// as a CSV record (tsv, csv; default: all but the key).
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) value_column: Vec<String>,
     /// Save progress to this file, and resume from it if it exists. When resuming, supply the same
     /// input from the beginning.
     #[arg(long, value_name = "STATEFILE")]

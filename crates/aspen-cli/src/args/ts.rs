@@ -10,7 +10,9 @@ use super::parse_time;
 
 const POINTS: &str = "\
 Input has one point per line. A time is a number of --unit since 1970, optionally with a fraction,
-or RFC 3339 (2024-05-01T12:00:00+02:00; UTC if there is no offset).
+RFC 3339 (2024-05-01T12:00:00+02:00), or a date with an optional time (2024-05-01, 20240501,
+1.5.2024 12:00, 5/1/2024 1:00 PM). It is UTC if there is no offset. The order of dates and the
+decimal mark are detected per column from the first 256 KiB; if that is ambiguous, pass the flag.
   csv    separated by commas, semicolons or tabs. The header row names the columns: time, value and
          metric; every other column is a tag. An empty cell means the series lacks that tag.
          InfluxDB's annotated CSV is also accepted; the metric is then measurement_field.
@@ -97,9 +99,15 @@ pub(crate) struct IngestArgs {
     /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
-    /// Parse numbers with a decimal comma, such as 21,5.
+    /// Values have a decimal comma, such as 21,5 and 1.250,5.
     #[arg(long)]
     pub(crate) decimal_comma: bool,
+    /// Values have a decimal point, such as 21.5 and 1,250.5.
+    #[arg(long, conflicts_with = "decimal_comma")]
+    pub(crate) decimal_point: bool,
+    /// The order of day, month and year in dates.
+    #[arg(long, value_name = "ORDER", conflicts_with = "unit")]
+    pub(crate) date_order: Option<DateOrder>,
     /// Points per batch. Larger batches fill blocks in one write; smaller ones report progress
     /// sooner.
     #[arg(long, default_value_t = 20_000)]
@@ -117,6 +125,17 @@ pub(crate) enum PointFormat {
     Csv,
     /// One JSON object per line.
     Jsonl,
+}
+
+/// The order of the fields in a date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DateOrder {
+    /// 31/12/2024
+    Dmy,
+    /// 12/31/2024
+    Mdy,
+    /// 2024-12-31 or 20241231
+    Ymd,
 }
 
 /// The unit of a number.

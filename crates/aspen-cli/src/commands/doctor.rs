@@ -7,18 +7,20 @@ mod finding;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::runtime;
+use aspen_core::{ControlError, runtime};
 use serde_json::json;
 
 use self::finding::{Finding, Severity};
-use super::with_client;
+use super::{outage_probe, with_client};
 use crate::args::GlobalArgs;
 use crate::args::operator::DoctorArgs;
 use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
+use crate::outage;
 use crate::output::Output;
 
 /// The time between the two looks at a cluster, which tell what lasts from what passes.
@@ -35,17 +37,38 @@ pub(super) async fn run(
         return report(Vec::from_iter(finding.flatten().map_err(failed)?), output);
     }
     let Some(dir) = args.dir else {
-        return with_client(global, async |client| examine_cluster(&client, output).await).await;
+        let examine = async |client: Arc<Client>| examine_cluster(&client, global, output).await;
+        return with_client(global, examine).await;
     };
     let failed = CliError::io(format!("cannot examine {}", dir.display()));
     let findings = runtime::spawn_blocking(move || directory::examine(&dir)).await;
     report(findings.flatten().map_err(failed)?, output)
 }
 
-async fn examine_cluster(client: &Client, output: &mut Output) -> Result<(), CliError> {
-    let earlier = ClusterSample::take(client).await?;
-    runtime::sleep(OBSERVATION).await;
-    report(cluster::examine(&earlier, &ClusterSample::take(client).await?), output)
+async fn examine_cluster(
+    client: &Client,
+    global: &GlobalArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let observe = async {
+        let earlier = ClusterSample::take(client).await?;
+        runtime::sleep(OBSERVATION).await;
+        Ok(cluster::examine(&earlier, &ClusterSample::take(client).await?))
+    };
+    match observe.await {
+        Ok(findings) => report(findings, output),
+        Err(error @ ControlError::Unavailable(_)) => {
+            let tried = outage_probe(global)?.run().await.join("\n    ");
+            let problem = format!("no node responds; tried:\n    {tried}");
+            let finding = Severity::Critical.of("unreachable", problem, outage::ADVICE);
+            // An unreachable cluster has an exit code of its own.
+            match report(vec![finding], output) {
+                Err(CliError::Negative) => Err(error.into()),
+                printed => printed,
+            }
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Prints the findings, the worst first, and ends with the exit code of that one.

@@ -1,5 +1,7 @@
 //! The command `aspen import`.
 
+mod open;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,7 +10,9 @@ use aspen_core::{ClusterId, Consistency, Key, KeyValueStore, ReadError, ReadRequ
 use aspen_layers::document::{DocumentId, FieldPath};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value as Json, json};
+use tokio::sync::mpsc;
 
+use self::open::{chosen_columns, input, open, prefix};
 use crate::args::data::ImportArgs;
 use crate::exit::CliError;
 use crate::format::Format;
@@ -17,9 +21,7 @@ use crate::import::{
     ImportOptions, Item, LineIds, Position,
 };
 use crate::output::Output;
-use crate::reader::{
-    Content, FoundRecord, Input, Layout, RecordReader, Source, TableStyle, is_spaced, unreadable,
-};
+use crate::reader::{Input, Source};
 use crate::text;
 
 /// How many records `--dry-run` shows.
@@ -36,6 +38,7 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let mut checkpoint = Checkpoint::new(args.format, &prefix(&args)?).of_cluster(cluster);
+    checkpoint = checkpoint.of_columns(chosen_columns(&args));
     if let Some(collection) = &args.collection {
         checkpoint = checkpoint.of_documents(document_checkpoint(collection, &args)?);
     }
@@ -53,33 +56,25 @@ pub(super) async fn run(
         check_written(&store, documents.as_ref(), &checkpoint, path).await?;
     }
     let earlier = checkpoint.done;
-    let (mut source, file_bytes, options) = open(&args, documents, earlier)?;
+    let (Input { mut source, file_bytes, .. }, options, warnings) =
+        open(&args, documents, earlier)?;
+    warnings.iter().for_each(|warning| output.remark(warning));
     import::skip_done(&mut source, &checkpoint)?;
     if file_bytes.is_some() {
-        let bar = progress_bar(file_bytes);
-        bar.set_message("checked");
-        let observed = bar.clone();
-        let observe = move |end: Position, _: &[String]| observed.set_position(end.bytes);
-        let checked = check(source, options.clone(), 0, observe).await;
-        bar.finish_and_clear();
-        tell_repeated(&checked.map_err(|error| error.at("nothing was written"))?);
+        check_file(source, options.clone(), file_bytes).await?;
         source = input(&args)?.source;
         import::skip_done(&mut source, &checkpoint)?;
     }
     let mut observer = Observer::new(checkpoint, args.resume.as_deref(), file_bytes)?;
-    let result = import::import(store, source, options, &mut |event| observer.see(event)).await;
+    let result =
+        import::import(store, source, options, &mut |event| observer.see(event, output)).await;
     // The progress is saved even if the rest fails.
     let saved = observer.finish();
     let before_error = observer.checkpoint.done;
     let done = result
         .map_err(|error| error.at(format!("stopped after {} records", before_error.records)))?;
     saved?;
-    summary(&done, &earlier, output)
-}
-
-fn prefix(args: &ImportArgs) -> Result<Vec<u8>, CliError> {
-    let prefix = args.prefix.as_ref().map(|typed| args.key.bytes(typed)).transpose()?;
-    Ok(prefix.unwrap_or_default())
+    summary(&done, &earlier, observer.replaced, output)
 }
 
 fn document_checkpoint(
@@ -145,91 +140,24 @@ async fn check_written(
     }
 }
 
-/// Opens the input, which is text but for the raw formats.
-fn input(args: &ImportArgs) -> Result<Input, CliError> {
-    match args.format.is_raw() {
-        true => Input::bytes(&args.file),
-        false => Input::text(&args.file),
-    }
-}
-
-/// Opens the input and finds out how it is written; returns its source, the length of a regular
-/// file, and the options of its import.
-fn open(
-    args: &ImportArgs,
-    documents: Option<DocumentImport>,
-    done: Position,
-) -> Result<(Source, Option<u64>, ImportOptions), CliError> {
-    if (args.separator.is_some() || args.trim) && !args.format.is_table() {
-        let detail = "--separator and --trim go with --format csv and tsv";
-        return Err(CliError::Invalid(detail.to_owned()));
-    }
-    let input = input(args)?;
-    let layout = args.format.layout(&input, args.separator, args.trim);
-    let unclear = |what| CliError::Invalid(format!("{}: {what}", args.file.display()));
-    let layout = without_habits(args, &input, layout.map_err(unclear)?);
-    let options = ImportOptions {
-        format: args.format,
-        layout,
-        // In JSON every record names its fields.
-        has_header: args.header && args.format != Format::Jsonl,
-        columns: if args.header { named_columns(&input, layout)? } else { None },
-        prefix: prefix(args)?,
-        documents,
-        batch_records_max: args.batch as usize,
-        in_flight_max: args.in_flight as usize,
-        skip_bad_max: args.skip_bad,
-        done,
-    };
-    Ok((input.source, input.file_bytes, options))
-}
-
-/// Ignores spaces behind every separator if the names have them too, and tells where it does not.
-fn without_habits(args: &ImportArgs, input: &Input, layout: Layout) -> Layout {
-    match layout {
-        Layout::Table(ends, style) if !style.is_trimmed && is_spaced(input, layout) => {
-            if !args.header {
-                eprintln!("aspen: every value begins with a space, and keeps it without --trim");
-            }
-            Layout::Table(ends, TableStyle { is_trimmed: args.header, ..style })
-        }
-        _ => layout,
-    }
-}
-
-/// How many columns the first row of a table names.
-fn named_columns(input: &Input, layout: Layout) -> Result<Option<usize>, CliError> {
-    let bytes = input.start.len();
-    let first = RecordReader::new(&input.start[..], layout, bytes, (0, 0)).next();
-    let Some(FoundRecord { line, content: Ok(Content::Row(row)) }) = first.map_err(unreadable)?
-    else {
-        return Ok(None);
-    };
-    let names: Vec<&str> = row.cells().filter(|name| !name.is_empty()).collect();
-    match names[..] {
-        [title] => Err(CliError::Invalid(format!(
-            "line {line}: with --header the first row names the columns, but it has only {title:?}; \
-             remove what stands above the names"
-        ))),
-        _ => Ok(Some(row.width())),
-    }
-}
-
-/// Reads the input on a thread of its own, and writes nothing.
-async fn check(
+/// Reads the whole input on a thread of its own, and writes nothing.
+async fn check_file(
     source: Source,
     options: ImportOptions,
-    first_max: usize,
-    observe: impl FnMut(Position, &[String]) + Send + 'static,
-) -> Result<CheckedInput, CliError> {
-    let read = move || import::check(source, &options, first_max, observe);
+    file_bytes: Option<u64>,
+) -> Result<(), CliError> {
+    let read = move || {
+        let bar = progress_bar(file_bytes).with_message("checked");
+        let checked = import::check(source, &options, None, &mut |event| {
+            if let Event::Done(part) = event {
+                bar.set_position(part.end.bytes);
+            }
+            Ok(())
+        });
+        bar.finish_and_clear();
+        checked.map(drop).map_err(|error| error.at("nothing was written"))
+    };
     runtime::spawn_blocking(read).await.map_err(CliError::io("reader"))?
-}
-
-fn tell_repeated(checked: &CheckedInput) {
-    if let Some(repeated) = &checked.repeated {
-        eprintln!("aspen: {repeated}");
-    }
 }
 
 /// Shows what an import would write. It needs a store only for documents.
@@ -238,22 +166,38 @@ pub(super) async fn preview(
     documents: Option<DocumentImport>,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let (source, _, options) = open(&args, documents, Position::default())?;
-    let observe = |_: Position, skipped: &[String]| {
-        skipped.iter().for_each(|line| eprintln!("aspen: would leave out {line}"));
+    let (input, options, warnings) = open(&args, documents, Position::default())?;
+    warnings.iter().for_each(|warning| output.remark(warning));
+    let (sender, mut remarks) = mpsc::channel(1);
+    let read = move || {
+        import::check(input.source, &options, Some(SHOWN_RECORDS), &mut |event| {
+            let remarks = match event {
+                Event::Skipped(line) => (vec![format!("would leave out {line}")], 0),
+                Event::Warned { warnings, replaced } => (warnings.to_vec(), replaced),
+                Event::Done(_) => return Ok(()),
+            };
+            sender.blocking_send(remarks).map_err(|_| CliError::PipeClosed)
+        })
     };
-    let checked = check(source, options, SHOWN_RECORDS, observe).await?;
-    tell_repeated(&checked);
-    let CheckedInput { end, first, .. } = checked;
+    let (reading, mut replaced) = (runtime::spawn(runtime::spawn_blocking(read)), 0);
+    while let Some((warnings, more)) = remarks.recv().await {
+        warnings.iter().for_each(|warning| output.remark(warning));
+        replaced += more;
+    }
+    let checked = reading.await.map_err(std::io::Error::other).and_then(|checked| checked);
+    let CheckedInput { end, first } = checked.map_err(CliError::io("reader"))??;
     if output.is_json() {
         let first: Vec<Json> = first.iter().map(item_json).collect();
-        let (records, skipped) = (end.records, end.skipped);
-        return output.json(&json!({"records": records, "skipped": skipped, "first": first}));
+        let Position { records, skipped, .. } = end;
+        return output.json(
+            &json!({"records": records, "skipped": skipped, "replaced": replaced, "first": first}),
+        );
     }
     let columns = if args.collection.is_some() { ["id", "document"] } else { ["key", "value"] };
     output.table(&columns, first.iter().map(item_row))?;
     let bad = if end.skipped > 0 { format!(", {} bad lines", end.skipped) } else { String::new() };
-    output.line(format!("{} records{bad}; nothing was written", end.records))
+    let replaced = replaced_text(replaced);
+    output.line(format!("{} records{replaced}{bad}; nothing was written", end.records))
 }
 
 fn item_json(item: &Item) -> Json {
@@ -278,17 +222,30 @@ fn item_row(item: &Item) -> Vec<String> {
     }
 }
 
-fn summary(done: &Position, earlier: &Position, output: &mut Output) -> Result<(), CliError> {
+/// Returns the part of a summary that counts overwritten records.
+fn replaced_text(replaced: u64) -> String {
+    match replaced {
+        0 => String::new(),
+        _ => format!(", {replaced} of them overwritten by a later line"),
+    }
+}
+
+fn summary(
+    done: &Position,
+    earlier: &Position,
+    replaced: u64,
+    output: &mut Output,
+) -> Result<(), CliError> {
     if output.is_json() {
         let Position { bytes, lines, records, skipped } = done;
         return output.json(&json!({
             "records": records, "lines": lines, "bytes": bytes, "skipped": skipped,
-            "earlier_records": earlier.records,
+            "earlier_records": earlier.records, "replaced": replaced,
         }));
     }
     let skipped = match done.skipped {
-        0 => String::new(),
-        skipped => format!(", {skipped} bad lines left out"),
+        0 => replaced_text(replaced),
+        skipped => format!("{}, {skipped} bad lines left out", replaced_text(replaced)),
     };
     let (records, earlier) = (done.records - earlier.records, earlier.records);
     match (records, earlier) {
@@ -306,6 +263,8 @@ struct Observer<'a> {
     path: Option<&'a Path>,
     saved_at: runtime::Instant,
     bar: ProgressBar,
+    /// How many records of this run overwrite an earlier one.
+    replaced: u64,
 }
 
 impl<'a> Observer<'a> {
@@ -316,14 +275,19 @@ impl<'a> Observer<'a> {
     ) -> Result<Self, CliError> {
         let bar = progress_bar(total_bytes);
         bar.set_position(checkpoint.done.bytes);
-        let observer = Self { checkpoint, path, saved_at: runtime::now(), bar };
+        let observer = Self { checkpoint, path, saved_at: runtime::now(), bar, replaced: 0 };
         // A state file that cannot be written is an error at once, not after an hour.
         observer.save()?;
         Ok(observer)
     }
 
-    fn see(&mut self, event: Event<'_>) -> Result<(), CliError> {
+    fn see(&mut self, event: Event<'_>, output: &mut Output) -> Result<(), CliError> {
         match event {
+            Event::Warned { warnings, replaced } => {
+                self.bar.suspend(|| warnings.iter().for_each(|warning| output.remark(warning)));
+                self.replaced += replaced;
+                Ok(())
+            }
             Event::Skipped(line) => {
                 self.bar.suspend(|| eprintln!("aspen: left out {line}"));
                 Ok(())

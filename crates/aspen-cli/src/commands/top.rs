@@ -16,13 +16,14 @@ mod tests;
 use std::sync::Arc;
 
 use aspen_client::Client;
-use aspen_core::runtime;
+use aspen_core::{ControlError, runtime};
 
 use self::app::{App, Message, Screen};
-use super::with_client;
+use super::{outage_probe, with_client};
 use crate::args::GlobalArgs;
 use crate::args::operator::TopArgs;
 use crate::exit::CliError;
+use crate::outage::OutageProbe;
 use crate::output::Output;
 
 /// The columns of a frame that is printed.
@@ -43,20 +44,29 @@ pub(super) async fn run(
     }
     let mut app = App { may_write: args.write, ..App::default() };
     app.jump(&args.place);
+    let probe = outage_probe(global)?;
     with_client(global, async |client: Arc<Client>| match args.once {
-        true => print_once(&client, app, &args, output).await,
-        false => terminal::run(client, app, args.interval).await,
+        true => print_once(&client, &probe, app, &args, output).await,
+        false => terminal::run(client, probe, app, args.interval).await,
     })
     .await
 }
 
 async fn print_once(
     client: &Client,
+    probe: &OutageProbe,
     mut app: App,
     args: &TopArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    app.update(loader::sample(client).await?);
+    match loader::sample(client).await {
+        Err(error @ ControlError::Unavailable(_)) => {
+            app.update(Message::Unreachable(probe.run().await));
+            output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))?;
+            return Err(error.into());
+        }
+        sample => app.update(sample?),
+    }
     match app.screen {
         Screen::Nodes => {
             runtime::sleep(args.interval).await;

@@ -1,7 +1,10 @@
 //! The command `aspen ts`.
 
+mod cell_formats;
+mod dates;
 mod ingest;
 mod manage;
+mod numbers;
 mod plot;
 mod point_columns;
 mod points;

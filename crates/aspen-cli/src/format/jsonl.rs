@@ -49,7 +49,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Record, RecordError> {
         let slot = match name.as_str() {
             "key" => (&mut key, string(&name, &raw)?),
             "key_base64" => (&mut key, base64(&name, &raw)?),
-            "value" => (&mut value, text_of(&raw)),
+            "value" => (&mut value, text_of(&name, &raw)?),
             "value_base64" => (&mut value, base64(&name, &raw)?),
             _ => {
                 rest.push((name, raw));
@@ -86,7 +86,9 @@ fn field(name: &str, problem: &str) -> RecordError {
 }
 
 fn string(name: &str, raw: &RawValue) -> Result<Vec<u8>, RecordError> {
-    let text: String = serde_json::from_str(raw.get()).map_err(|_| field(name, "not a string"))?;
+    let problem =
+        if raw.get().starts_with('"') { "has half of a surrogate pair" } else { "not a string" };
+    let text: String = serde_json::from_str(raw.get()).map_err(|_| field(name, problem))?;
     Ok(text.into_bytes())
 }
 
@@ -95,11 +97,8 @@ fn base64(name: &str, raw: &RawValue) -> Result<Vec<u8>, RecordError> {
 }
 
 /// A string's content, or the text of any other JSON.
-fn text_of(raw: &RawValue) -> Vec<u8> {
-    match serde_json::from_str::<String>(raw.get()) {
-        Ok(text) => text.into_bytes(),
-        Err(_) => raw.get().as_bytes().to_vec(),
-    }
+fn text_of(name: &str, raw: &RawValue) -> Result<Vec<u8>, RecordError> {
+    if raw.get().starts_with('"') { string(name, raw) } else { Ok(raw.get().as_bytes().to_vec()) }
 }
 
 pub(super) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) -> Result<(), RecordError> {

@@ -1,12 +1,9 @@
 //! Tables of keys and values, as spreadsheets read and write them (RFC 4180).
 //!
-//! The first column is the key. If there is one more, it is the value; otherwise the value is the
-//! rest of the row as a record of its own, without the empty cells at its end. That is the same
-//! however the table was saved.
+//! This module writes them and encodes values that have several cells. Which cells form the key and
+//! the value is decided in `import::columns`.
 
-use super::{Record, RecordError};
-use crate::reader::Row;
-use crate::text;
+use super::RecordError;
 
 /// What begins a formula in a spreadsheet, or is dropped before one.
 const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
@@ -20,25 +17,15 @@ pub(crate) struct TableOptions {
     pub(crate) is_for_spreadsheets: bool,
 }
 
-/// The key and the value of a row; `joint` separates the cells of a value that has several.
-pub(super) fn parse(row: &Row, joint: u8) -> Result<Record, RecordError> {
-    if row.len() < 2 {
-        return Err(RecordError::OneColumn { cell: text::excerpt(row.cell(0).as_bytes(), 40) });
+/// Encodes cells as one CSV record, whatever separated them in their table.
+pub(crate) fn csv_record<'a>(cells: impl Iterator<Item = &'a str>) -> Vec<u8> {
+    let mut record = Vec::new();
+    for cell in cells {
+        write_cell(cell, cell.contains([',', '"', '\r', '\n']), &mut record);
+        record.push(b',');
     }
-    let key = row.cell(0).as_bytes().to_vec();
-    let width = row.width();
-    if width <= 2 {
-        return Ok(Record { key, value: row.cell(1).as_bytes().to_vec() });
-    }
-    let mut value = Vec::new();
-    for at in 1..width {
-        if at > 1 {
-            value.push(joint);
-        }
-        let cell = row.cell(at);
-        write_cell(cell, cell.contains([char::from(joint), '"', '\r', '\n']), &mut value);
-    }
-    Ok(Record { key, value })
+    record.pop();
+    record
 }
 
 pub(super) fn write(

@@ -5,7 +5,8 @@ use std::io::Cursor;
 use proptest::prelude::*;
 
 use super::*;
-use crate::reader::RecordReader;
+use crate::import::{Columns, RowConverter};
+use crate::reader::{Content, RecordReader, TextError};
 
 const COMMAS: TableOptions = TableOptions { separator: b',', is_for_spreadsheets: false };
 const TABS: TableOptions = TableOptions { separator: b'\t', is_for_spreadsheets: false };
@@ -15,17 +16,23 @@ fn options(format: Format) -> TableOptions {
 }
 
 /// The records of a file, as an import finds them.
-fn records(format: Format, file: &[u8]) -> Vec<Result<Record, RecordError>> {
+fn records(format: Format, file: &[u8]) -> Vec<Result<Record, String>> {
     let source = Box::new(Cursor::new(file.to_vec()));
     let input = Input { source, start: Vec::new(), is_whole: false, file_bytes: Some(1) };
     let input = if format.is_raw() { input } else { input.decoded().unwrap() };
     let layout = format.layout(&input, None, false).unwrap();
     let mut reader = RecordReader::new(input.source, layout, 10_000, (0, 0));
     let next = || reader.next().unwrap();
-    std::iter::from_fn(next).map(|record| format.parse(&record.content?)).collect()
+    let mut rows = RowConverter::new(Columns::default());
+    let parse = |content: Result<_, TextError>| match content {
+        Ok(Content::Text(text)) => format.parse(&text).map_err(|error| error.to_string()),
+        Ok(Content::Row(row)) => rows.record(&row, 1, false),
+        Err(error) => Err(format!("{error}")),
+    };
+    std::iter::from_fn(next).map(|record| record.content).map(parse).collect()
 }
 
-fn one(format: Format, file: &[u8]) -> Result<Record, RecordError> {
+fn one(format: Format, file: &[u8]) -> Result<Record, String> {
     let mut records = records(format, file);
     assert_eq!(records.len(), 1);
     records.remove(0)
@@ -55,7 +62,7 @@ fn the_second_column_of_a_table_is_the_value() {
     assert_eq!(parse(Format::Tsv, "a\t\"two\nlines\"\n"), pair("a", "two\nlines"));
     assert_eq!(parse(Format::Csv, "a,\n"), pair("a", ""));
     assert_eq!(parse(Format::Csv, "a,5\" disk"), pair("a", "5\" disk"));
-    let alone = one(Format::Csv, b"alone").unwrap_err().to_string();
+    let alone = one(Format::Csv, b"alone").unwrap_err();
     assert!(alone.starts_with("missing column: one cell alone, \"alone\""), "{alone}");
 }
 
@@ -65,10 +72,7 @@ fn more_columns_are_a_record_of_their_own() {
     for saved in ["a,1,\"x, y\"", "\"a\";\"1\";\"x, y\"", "a\t1\t\"x, y\"\t\t"] {
         assert_eq!(parse(Format::Csv, saved), pair("a", "1,\"x, y\""), "{saved}");
     }
-    assert_eq!(
-        parse(Format::Tsv, "a\t5\t\"spare \"\"M\"\"\""),
-        pair("a", "5\t\"spare \"\"M\"\"\"")
-    );
+    assert_eq!(parse(Format::Tsv, "a\t5\t\"spare \"\"M\"\"\""), pair("a", "5,\"spare \"\"M\"\"\""));
 }
 
 #[test]
@@ -79,8 +83,11 @@ fn raw_formats_take_the_rest_of_the_line_verbatim() {
     assert_eq!(parse(Format::CsvRaw, "a,1,\"x, y\""), pair("a", "1,\"x, y\""));
     assert_eq!(parse(Format::CsvRaw, "\"a,\"\"b\"\"\",v\r"), pair("a,\"b\"", "v"));
     assert_eq!(parse(Format::CsvRaw, "a,\"two\nlines\""), pair("a", "\"two\nlines\""));
-    assert_eq!(one(Format::CsvRaw, b"a,\"open"), Err(RecordError::RawQuote));
-    assert_eq!(one(Format::CsvRaw, b"\"a\"b,c"), Err(RecordError::AfterRawKey { found: 'b' }));
+    assert_eq!(one(Format::CsvRaw, b"a,\"open"), Err(RecordError::RawQuote.to_string()));
+    assert_eq!(
+        one(Format::CsvRaw, b"\"a\"b,c"),
+        Err(RecordError::AfterRawKey { found: 'b' }.to_string())
+    );
     assert!(one(Format::CsvRaw, b"alone").is_err());
     assert!(one(Format::CsvRaw, b"\"alone\"").is_err());
 }
@@ -111,15 +118,16 @@ fn jsonl_errors_name_the_field() {
         (r#"{"key":"a","key_base64":"YQ==","value":"v"}"#, "both as text"),
         (r#"{"key":"a","value":"v","ttl":1}"#, "\"ttl\": unknown"),
         (r#"{"key_base64":"!","value":"v"}"#, "\"key_base64\": not base64"),
+        (r#"{"key":"a","value":"\ud800"}"#, "half of a surrogate pair"),
         (r#"["key"]"#, "an object with"),
         ("[", "jq -c '.[]'"),
         ("{", "jq -c ."),
         (r#"{"key":"a","value":"v"} x"#, "trailing"),
     ] {
-        let error = one(Format::Jsonl, line.as_bytes()).unwrap_err().to_string();
+        let error = one(Format::Jsonl, line.as_bytes()).unwrap_err();
         assert!(error.contains(expected), "{line}: {error}");
     }
-    let latin = one(Format::Jsonl, b"{\"key\":\"gr\xfcn\"}").unwrap_err().to_string();
+    let latin = one(Format::Jsonl, b"{\"key\":\"gr\xfcn\"}").unwrap_err();
     assert!(latin.contains("0xfc") && latin.contains("iconv"), "{latin}");
 }
 

@@ -4,10 +4,12 @@ use std::io::BufRead;
 
 use aspen_core::{Key, Value};
 
+use super::rows::{RAW, RowConverter};
 use super::{ImportOptions, Item, Position};
+use crate::duplicates::{Duplicates, Seen};
 use crate::exit::CliError;
-use crate::format::RecordError;
 use crate::reader::{Content, FoundRecord, RecordReader, Source, Tail, TextError, unreadable};
+use crate::text;
 
 /// The longest record, in bytes: the largest value with every byte escaped in JSON (`\u0000`), and
 /// room for the key.
@@ -43,6 +45,10 @@ pub(super) struct Batch {
     pub(super) tail: Tail,
     /// Bad lines left out.
     pub(super) skipped: Vec<String>,
+    /// Warnings about records that are imported.
+    pub(super) warnings: Vec<String>,
+    /// How many records overwrite an earlier one of the input.
+    pub(super) replaced: u64,
     bytes: usize,
 }
 
@@ -51,6 +57,7 @@ pub(super) struct Batch {
 pub(super) fn read(
     source: Source,
     options: &ImportOptions,
+    finds_duplicates: bool,
     emit: &mut dyn FnMut(Batch) -> bool,
 ) -> Result<(), CliError> {
     let Position { bytes, lines, .. } = options.done;
@@ -59,11 +66,17 @@ pub(super) fn read(
     if options.has_header && bytes == 0 {
         reader.next().map_err(unreadable)?;
     }
-    let tail = Tail::default();
-    let mut builder = BatchBuilder { options, done: options.done, tail, batch: Batch::default() };
+    let mut builder = BatchBuilder {
+        options,
+        rows: RowConverter::new(options.columns.clone()),
+        duplicates: finds_duplicates.then(Duplicates::default),
+        done: options.done,
+        tail: Tail::default(),
+        batch: Batch::default(),
+    };
     loop {
         let result = match reader.next() {
-            Ok(Some(record)) => builder.add(record),
+            Ok(Some(record)) => builder.add(record, reader.is_unterminated()),
             Ok(None) => Ok(false),
             Err(error) => Err(unreadable(error)),
         };
@@ -81,11 +94,10 @@ pub(super) fn read(
     }
 }
 
-/// The way out for a file whose quotes mean nothing.
-const RAW: &str = " (what Aspen 0.1.0 exported needs --format csv-raw or tsv-raw)";
-
 struct BatchBuilder<'a> {
     options: &'a ImportOptions,
+    rows: RowConverter,
+    duplicates: Option<Duplicates>,
     done: Position,
     /// The input's last bytes before that. A last batch without records ends there too.
     tail: Tail,
@@ -94,10 +106,11 @@ struct BatchBuilder<'a> {
 
 impl BatchBuilder<'_> {
     /// Adds a record or leaves out a bad one; returns whether to go on.
-    fn add(&mut self, record: FoundRecord) -> Result<bool, CliError> {
+    fn add(&mut self, record: FoundRecord, is_unterminated: bool) -> Result<bool, CliError> {
         let line = record.line;
-        match self.parse(record) {
+        match self.parse(record, is_unterminated) {
             Ok((item, bytes)) => {
+                self.note_duplicate(&item, line);
                 self.batch.bytes += bytes;
                 self.batch.items.push(item);
                 self.batch.lines.push(line);
@@ -114,17 +127,21 @@ impl BatchBuilder<'_> {
     }
 
     /// The item of a record, and its size in bytes.
-    fn parse(&self, record: FoundRecord) -> Result<(Item, usize), String> {
-        let content = record.content.map_err(|error| self.explained(&error))?;
-        if let (Some(documents), Content::Text(text)) = (&self.options.documents, &content) {
-            return Ok((documents.item(text, record.line)?, text.len()));
-        }
-        self.check_columns(&content)?;
-        let record = self.options.format.parse(&content).map_err(|error| match &error {
-            // The further line of a value that Aspen 0.1.0 wrote.
-            RecordError::OneColumn { cell } if cell.starts_with(' ') => format!("{error}{RAW}"),
-            _ => error.to_string(),
-        })?;
+    fn parse(
+        &mut self,
+        FoundRecord { line, content }: FoundRecord,
+        is_unterminated: bool,
+    ) -> Result<(Item, usize), String> {
+        let content = content.map_err(|error| self.explained(&error))?;
+        let record = match (content, &self.options.documents) {
+            (Content::Text(text), Some(documents)) => {
+                return Ok((documents.item(&text, line)?, text.len()));
+            }
+            (Content::Text(text), None) => {
+                self.options.format.parse(&text).map_err(|error| error.to_string())?
+            }
+            (Content::Row(row), _) => self.rows.record(&row, line, is_unterminated)?,
+        };
         if record.key.is_empty() {
             return Err("the key is empty".to_owned());
         }
@@ -135,15 +152,22 @@ impl BatchBuilder<'_> {
         Ok((Item::Pair(key, value), bytes))
     }
 
-    /// A row that is wider than the names above it has a separator that is no separator.
-    fn check_columns(&self, content: &Content) -> Result<(), String> {
-        match (content, self.options.columns) {
-            (Content::Row(row), Some(columns)) if row.width() > columns => {
-                let width = row.width();
-                let problem = "does a cell with a separator lack its quotes?";
-                Err(format!("{width} cells, but {columns} named columns: {problem}{RAW}"))
+    fn note_duplicate(&mut self, item: &Item, line: u64) {
+        let Some(duplicates) = &mut self.duplicates else { return };
+        let (kind, name) = match item {
+            Item::Pair(key, _) => ("key", key.as_bytes()),
+            Item::Document(id, ..) => ("id", id.as_str().as_bytes()),
+        };
+        match duplicates.insert(name, line) {
+            Seen::New => {}
+            Seen::Full => self.batch.warnings.push(duplicates.full_warning(line)),
+            Seen::At(earlier) => {
+                let name = text::excerpt(name, 80);
+                self.batch.replaced += 1;
+                self.batch.warnings.push(format!(
+                    "lines {earlier} and {line} have the same {kind}, {name}; the last one wins"
+                ));
             }
-            _ => Ok(()),
         }
     }
 
@@ -168,6 +192,7 @@ impl BatchBuilder<'_> {
     fn take(&mut self) -> Batch {
         let mut batch = std::mem::take(&mut self.batch);
         (batch.end, batch.tail) = (self.done, self.tail);
+        batch.warnings.append(&mut self.rows.warnings);
         batch
     }
 }

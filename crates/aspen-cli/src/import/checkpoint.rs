@@ -8,7 +8,7 @@ use aspen_backup::NewFile;
 use aspen_core::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::{Position, WrittenPart};
+use super::{ChosenColumns, Position, WrittenPart};
 use crate::exit::CliError;
 use crate::format::Format;
 use crate::reader::Tail;
@@ -28,6 +28,9 @@ pub(crate) struct Checkpoint {
     version: u32,
     format: Format,
     prefix_hex: String,
+    /// The arguments of `--key-column` and `--value-column`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    columns: Option<(Option<String>, Vec<String>)>,
     /// The collection, for an import of documents.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     documents: Option<DocumentCheckpoint>,
@@ -61,6 +64,7 @@ impl Checkpoint {
             version: VERSION,
             format,
             prefix_hex: text::hex(prefix),
+            columns: None,
             documents: None,
             cluster: None,
             done: Position::default(),
@@ -72,6 +76,12 @@ impl Checkpoint {
     /// The same for the store of a cluster.
     pub(crate) fn of_cluster(self, cluster: Option<ClusterId>) -> Self {
         Self { cluster: cluster.map(|cluster| cluster.to_string()), ..self }
+    }
+
+    /// The same for these columns of a table.
+    pub(crate) fn of_columns(self, ChosenColumns { key, values }: ChosenColumns<'_>) -> Self {
+        let is_chosen = key.is_some() || !values.is_empty();
+        Self { columns: is_chosen.then(|| (key.map(str::to_owned), values.to_vec())), ..self }
     }
 
     /// The same for an import of documents.
@@ -126,13 +136,13 @@ impl Checkpoint {
         let settings = |checkpoint: &Self| {
             let documents = checkpoint.documents.clone();
             let documents = documents.map(|documents| (documents.collection, documents.id_field));
-            let Self { version, format, prefix_hex, .. } = checkpoint.clone();
-            (version, format, prefix_hex, documents)
+            let Self { version, format, prefix_hex, columns, .. } = checkpoint.clone();
+            (version, format, prefix_hex, columns, documents)
         };
         match settings(&found) == settings(&fresh) {
             true => Ok(Self { cluster: fresh.cluster, ..found }),
             false => {
-                let what = "other version, --format, --prefix, --collection or --id-field";
+                let what = "other version, --format, --prefix, columns, --collection or --id-field";
                 Err(damaged(what.to_owned()))
             }
         }

@@ -30,12 +30,16 @@ fn layout(format: Format) -> Layout {
     }
 }
 
+fn two_columns() -> Columns {
+    Columns { width: 2, is_named: true, ..Columns::default() }
+}
+
 fn options(format: Format) -> ImportOptions {
     ImportOptions {
         format,
         layout: layout(format),
         has_header: false,
-        columns: None,
+        columns: Columns::default(),
         prefix: Vec::new(),
         documents: None,
         batch_records_max: 3,
@@ -56,6 +60,7 @@ async fn run(
         match event {
             Event::Done(written) => done = written.end,
             Event::Skipped(line) => skipped.push(line.to_owned()),
+            Event::Warned { .. } => {}
         }
         Ok(())
     })
@@ -139,7 +144,8 @@ async fn limits_are_errors_with_their_line() {
 /// Such a row was cut at the comma of a price, without a word.
 #[tokio::test]
 async fn a_row_with_more_cells_than_names_is_refused() {
-    let settings = ImportOptions { has_header: true, columns: Some(2), ..options(Format::Csv) };
+    let settings =
+        ImportOptions { has_header: true, columns: two_columns(), ..options(Format::Csv) };
     let (result, ..) = run(Arc::new(MemoryStore::new()), "key,value\na,1,5\n", settings).await;
     let text = result.unwrap_err().to_string();
     assert!(text.starts_with("line 2: 3 cells, but 2 named columns"), "{text}");
@@ -151,19 +157,23 @@ async fn a_check_reads_everything_and_writes_nothing() {
     let lenient = ImportOptions { skip_bad_max: 1, ..options(Format::Tsv) };
     let mut left_out = Vec::new();
     let text = "a\t1\nbad\nb\t2\nc\t3\nd\t4\n";
-    let checked = check(input(text), &lenient, 2, |_, skipped| left_out.extend_from_slice(skipped));
-    let CheckedInput { end, first, repeated } = checked.unwrap();
+    let checked = check(input(text), &lenient, Some(2), &mut |event| {
+        if let Event::Skipped(line) = event {
+            left_out.push(line.to_owned());
+        }
+        Ok(())
+    });
+    let CheckedInput { end, first } = checked.unwrap();
     assert_eq!((end.records, end.skipped, end.lines, first.len()), (4, 1, 5, 2));
-    assert_eq!(repeated, None);
     assert_eq!(left_out.len(), 1);
-    let strict = check(input(text), &options(Format::Tsv), 2, |_, _| ());
+    let strict = check(input(text), &options(Format::Tsv), None, &mut |_| Ok(()));
     assert!(strict.unwrap_err().to_string().starts_with("line 2: "));
 }
 
 #[tokio::test]
 async fn headers_and_prefixes_apply() {
     let store = Arc::new(MemoryStore::new());
-    let (prefix, columns) = (b"p/".to_vec(), Some(2));
+    let (prefix, columns) = (b"p/".to_vec(), two_columns());
     let settings = ImportOptions { has_header: true, columns, prefix, ..options(Format::Csv) };
     run(store.clone(), "key,value\na,1\n", settings).await.0.unwrap();
     assert_eq!(exported(&store, Format::Csv).await, "p/a,1\n");

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
 use super::encoding::{self, Encoding, Utf16Reader};
+use super::record_reader::{FoundRecord, Layout, RecordReader};
 use crate::exit::CliError;
 
 /// How much is read at a time, and how much of a file is looked at before its first record.
@@ -71,6 +72,14 @@ impl Input {
         let (start, is_whole) = beginning(&mut source, is_file).map_err(unreadable)?;
         let source = Box::new(Cursor::new(start.clone()).chain(source));
         Ok(Self { source, start, is_whole, file_bytes })
+    }
+
+    /// Returns the complete records at the beginning of the input.
+    pub(crate) fn sample(&self, layout: Layout) -> impl Iterator<Item = FoundRecord> {
+        let last_line_end = self.start.iter().rposition(|byte| matches!(byte, b'\n' | b'\r'));
+        let end = last_line_end.filter(|_| !self.is_whole).map_or(self.start.len(), |end| end + 1);
+        let mut reader = RecordReader::new(&self.start[..end], layout, end, (0, 0));
+        std::iter::from_fn(move || reader.next().ok().flatten())
     }
 }
 

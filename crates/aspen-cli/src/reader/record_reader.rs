@@ -97,6 +97,11 @@ impl<R: BufRead> RecordReader<R> {
         self.tail
     }
 
+    /// Returns whether the last record has no line end, so that the input may have been cut off.
+    pub(crate) fn is_unterminated(&self) -> bool {
+        !matches!(self.tail.as_bytes().last(), Some(b'\n' | b'\r'))
+    }
+
     /// The next record; `None` at the end of the input. One that is too long is reported as soon as
     /// it exceeds the limit: [`RecordReader::skip_rest`] moves behind it.
     pub(crate) fn next(&mut self) -> io::Result<Option<FoundRecord>> {

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod tables;
+
 use aspen_core::{KeyRange, MemoryStore, ScanRequest, WriteCommand};
 use clap::Parser;
 
@@ -7,7 +9,7 @@ use super::*;
 use crate::args::{Cli, Command};
 use crate::output::tests::Captured;
 
-/// Imports into a cluster; answers what was printed.
+/// Imports into a cluster; answers what was printed, with the warnings first.
 async fn import_into(
     store: &Arc<MemoryStore>,
     cluster: u8,
@@ -19,6 +21,9 @@ async fn import_into(
     let Command::Import(args) = cli.command else { panic!("another command") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
+    if !cli.global.json {
+        output = output.with_remarks(Box::new(sink.clone()));
+    }
     let cluster = Some(ClusterId::new([cluster; 16]));
     let result = run(store.clone(), cluster, args, &mut output).await;
     result.map(|()| sink.text()).map_err(|error| error.to_string())
@@ -56,7 +61,7 @@ async fn a_table_is_the_same_however_it_was_saved() {
     ] {
         let store = Arc::new(MemoryStore::new());
         let printed = import_into(&store, 1, file(&saved).path(), rest).await.unwrap();
-        assert_eq!(printed, "imported 2 records\n");
+        assert!(printed.ends_with("imported 2 records\n"), "{printed}");
         let expected = [("bolt", "5"), ("nut", "8")].map(|(key, value)| (key.into(), value.into()));
         assert_eq!(entries(&store).await, expected, "{:?}", String::from_utf8_lossy(&saved));
     }
@@ -98,8 +103,9 @@ async fn a_dry_run_shows_records_and_writes_nothing() {
     let store = Arc::new(MemoryStore::new());
     let input = file("bolt;5\nnut;8\n".repeat(8).as_bytes());
     let shown = import_into(&store, 1, input.path(), "--format csv --dry-run --prefix p/").await;
-    let shown = shown.unwrap();
-    assert!(shown.contains("p/bolt") && shown.contains("16 records; nothing was"), "{shown}");
+    let (shown, summary) =
+        (shown.unwrap(), "16 records, 14 of them overwritten by a later line; no");
+    assert!(shown.contains("p/bolt") && shown.contains(summary), "{shown}");
     let json = import_into(&store, 1, input.path(), "--format csv --dry-run --json").await;
     let json: Json = serde_json::from_str(&json.unwrap()).unwrap();
     assert_eq!(json["first"][1], json!({"key": "nut", "value": "8"}));

@@ -43,7 +43,8 @@ pub(super) enum Mode {
 /// News from the cluster.
 pub(super) enum Message {
     Sample(Box<ClusterSample>),
-    Unreachable(String),
+    /// No node responds; the lines say what was tried.
+    Unreachable(Vec<String>),
     Resize(Option<ResizeStatus>),
     Listing(Listing),
     History(KeyHistory),
@@ -62,8 +63,8 @@ pub(super) struct App {
     pub(super) selected: usize,
     /// Shown until the next key is pressed.
     pub(super) notice: Option<String>,
-    /// Why the sample is old.
-    pub(super) outage: Option<String>,
+    /// What was tried, while no node responds. Nothing else is shown then.
+    pub(super) outage: Option<Vec<String>>,
     pub(super) sample: Option<ClusterSample>,
     /// What each node did in the last interval.
     pub(super) recent: Vec<NodeReport>,
@@ -77,7 +78,11 @@ impl App {
     pub(super) fn update(&mut self, message: Message) {
         match message {
             Message::Sample(sample) => self.add_sample(*sample),
-            Message::Unreachable(why) => self.outage = Some(why),
+            Message::Unreachable(tried) => {
+                (self.outage, self.sample, self.resize) = (Some(tried), None, None);
+                self.recent.clear();
+                self.graph.clear();
+            }
             Message::Resize(status) => self.resize = status,
             Message::Listing(listing) => self.set_listing(listing),
             Message::History(history) => self.keys.history = Some(history),

@@ -1,6 +1,7 @@
 //! Background requests of `aspen top`, so that a cluster that hangs does not stop the keyboard.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::app::{App, Message, Screen};
 use super::key_tree::{self, folder_of};
 use crate::cluster_sample::ClusterSample;
 use crate::commands::resize;
+use crate::outage::OutageProbe;
 use crate::text;
 
 /// How many changes are kept for the screen.
@@ -23,6 +25,10 @@ const CHANGES_SHOWN_MAX: usize = 20;
 
 /// The time between two updates of a folder that keeps changing.
 const CHANGES_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long the last sample stays on the screen while the next is awaited. With nodes down, a
+/// sample takes up to 3.5 s, and a second more for each of them that is tried first.
+const SAMPLE_STALE_AFTER: Duration = Duration::from_secs(6);
 
 type Inbox = mpsc::Sender<Message>;
 
@@ -54,6 +60,7 @@ impl<S> Drop for SubjectTask<S> {
 pub(super) struct Loader {
     client: Arc<Client>,
     inbox: Inbox,
+    probe: OutageProbe,
     samples: SubjectTask<Duration>,
     resizes: SubjectTask<Duration>,
     changes: SubjectTask<Vec<u8>>,
@@ -62,9 +69,10 @@ pub(super) struct Loader {
 }
 
 impl Loader {
-    pub(super) fn new(client: Arc<Client>, inbox: Inbox) -> Self {
+    pub(super) fn new(client: Arc<Client>, probe: OutageProbe, inbox: Inbox) -> Self {
         Self {
             client,
+            probe,
             inbox,
             samples: SubjectTask(None),
             resizes: SubjectTask(None),
@@ -78,7 +86,7 @@ impl Loader {
         let link = || ClusterLink { client: self.client.clone(), inbox: self.inbox.clone() };
         let start = (app.screen == Screen::Keys).then(|| app.keys.start.clone());
         let (key, generation) = (app.selected_key().cloned(), app.keys.generation);
-        self.samples.ensure(Some(interval), 0, |it| link().sample_every(it));
+        self.samples.ensure(Some(interval), 0, |it| link().sample_every(it, self.probe.clone()));
         self.resizes.ensure((app.screen == Screen::Shards).then_some(interval), 0, |it| {
             link().resize_every(it)
         });
@@ -104,10 +112,26 @@ impl ClusterLink {
         let _ = self.inbox.send(message).await;
     }
 
-    async fn sample_every(self, interval: Duration) {
+    async fn sample_every(self, interval: Duration, probe: OutageProbe) {
+        let mut is_down = false;
         loop {
-            let sample = sample(&self.client).await;
-            self.tell(sample.unwrap_or_else(|error| Message::Unreachable(error.to_string()))).await;
+            let mut sampling = pin!(sample(&self.client));
+            let sample = match runtime::timeout(SAMPLE_STALE_AFTER, &mut sampling).await {
+                Ok(sample) => sample,
+                Err(_) => {
+                    if !is_down {
+                        self.tell(Message::Unreachable(vec!["still waiting…".to_owned()])).await;
+                    }
+                    sampling.await
+                }
+            };
+            is_down = sample.is_err();
+            self.tell(match sample {
+                Ok(sample) => sample,
+                Err(ControlError::Unavailable(_)) => Message::Unreachable(probe.run().await),
+                Err(error) => Message::Unreachable(vec![error.to_string()]),
+            })
+            .await;
             runtime::sleep(interval).await;
         }
     }

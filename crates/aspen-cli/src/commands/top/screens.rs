@@ -4,11 +4,11 @@ mod cluster;
 mod keys;
 
 use ratatui::prelude::*;
-use ratatui::widgets::{Block, Paragraph};
+use ratatui::widgets::{Block, Paragraph, Wrap};
 
 use super::app::{App, Mode, SCREENS, Screen};
 use super::input::HELP;
-use crate::text;
+use crate::{outage, text};
 
 pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
     let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
@@ -16,6 +16,10 @@ pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
     tabs(app).render(top, buffer);
     match (&app.mode, app.screen) {
         (Mode::Help, _) => Paragraph::new(HELP).block(panel("help")).render(body, buffer),
+        _ if app.outage.is_some() => {
+            let outage = Paragraph::new(outage_text(app)).wrap(Wrap { trim: false });
+            outage.block(panel("no node responds")).render(body, buffer);
+        }
         (_, Screen::Keys) => keys::draw(app, body, buffer),
         _ => cluster::draw(app, body, buffer),
     }
@@ -44,6 +48,8 @@ pub(super) fn text(app: &App, width: u16, height: u16) -> String {
 pub(super) fn height(app: &App) -> u16 {
     let rows = u16::try_from(row_count(app)).unwrap_or(u16::MAX);
     match app.screen {
+        // A node's line usually wraps once.
+        _ if app.outage.is_some() => 2 * outage_text(app).height() as u16 + 4,
         Screen::Keys => rows.saturating_add(4 + keys::LIST_HEIGHT).max(30),
         _ => rows.saturating_add(5 + cluster::lower_height(app)),
     }
@@ -55,6 +61,19 @@ pub(super) fn row_count(app: &App) -> usize {
         Screen::Keys => app.items().count(),
         _ => cluster::rows(app).len(),
     }
+}
+
+fn outage_text(app: &App) -> Text<'static> {
+    let tried = app.outage.iter().flatten().map(|line| text::escape(line.as_bytes()).red());
+    tried.chain(["".into(), format!("Next, {}.", outage::ADVICE).into()]).collect()
+}
+
+/// Returns a warning if groups have no leader, so that what is shown of them may be out of date.
+fn unavailable(app: &App) -> Option<String> {
+    let groups = app.sample.as_ref()?.unavailable_groups();
+    let (first, more) = (groups.first()?, groups.len() - 1);
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    Some(format!("no leader in {first}{more}: keys shown may be old; see `aspen doctor`"))
 }
 
 fn panel(title: impl std::fmt::Display) -> Block<'static> {
@@ -73,7 +92,7 @@ fn tabs(app: &App) -> Line<'static> {
 
 fn status_line(app: &App) -> Line<'static> {
     let safe = |line: &String| text::escape(line.as_bytes());
-    Line::from(match (&app.mode, &app.notice, &app.outage) {
+    Line::from(match (&app.mode, &app.notice, unavailable(app)) {
         (Mode::Help, ..) => "any key goes back".dim(),
         (Mode::Filter, ..) => format!("/{}▏", app.filter).into(),
         (Mode::Jump(place), ..) => format!(":{place}▏").into(),
@@ -81,8 +100,10 @@ fn status_line(app: &App) -> Line<'static> {
         (Mode::ConfirmDelete(it), ..) => {
             format!("delete {}? y/n", text::excerpt(it.key.as_bytes(), 60)).red()
         }
-        (_, Some(notice), _) => safe(notice).yellow(),
-        (_, _, Some(why)) => format!("no answer, the figures are old: {}", safe(why)).red(),
+        _ if app.outage.is_some() => "retrying…  q quit".dim(),
+        (_, Some(notice), Some(warning)) => format!("{warning}; {}", safe(notice)).red(),
+        (_, None, Some(warning)) => warning.red(),
+        (_, Some(notice), None) => safe(notice).yellow(),
         _ if app.sample.is_none() => "connecting…".dim(),
         _ if !app.filter.is_empty() => format!("filter: {} (Esc shows all)", app.filter).yellow(),
         _ => "? help  / filter  : jump  q quit".dim(),

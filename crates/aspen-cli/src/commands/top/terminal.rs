@@ -16,26 +16,34 @@ use super::loader::Loader;
 use super::screens;
 use crate::commands::interrupt::{self, Interrupts};
 use crate::exit::CliError;
+use crate::outage::OutageProbe;
 
 /// How soon the thread that reads the keyboard notices the end.
 const KEYBOARD_POLL: Duration = Duration::from_millis(50);
 
-pub(super) async fn run(client: Arc<Client>, app: App, interval: Duration) -> Result<(), CliError> {
+pub(super) async fn run(
+    client: Arc<Client>,
+    probe: OutageProbe,
+    app: App,
+    interval: Duration,
+) -> Result<(), CliError> {
     let interrupts = interrupt::signals()?;
-    let shown = async { show(ratatui::try_init()?, client, app, interval, interrupts).await };
+    let shown =
+        async { show(ratatui::try_init()?, client, probe, app, interval, interrupts).await };
     shown.await.and(ratatui::try_restore()).map_err(CliError::io("cannot use the terminal"))
 }
 
 async fn show(
     mut terminal: DefaultTerminal,
     client: Arc<Client>,
+    probe: OutageProbe,
     mut app: App,
     interval: Duration,
     mut interrupts: Interrupts,
 ) -> io::Result<()> {
     let (inbox, mut messages) = mpsc::channel(16);
     let (typed, mut events) = mpsc::channel(16);
-    let mut loader = Loader::new(client, inbox);
+    let mut loader = Loader::new(client, probe, inbox);
     let mut keyboard = std::pin::pin!(runtime::spawn_blocking(move || read_events(&typed)));
     loop {
         loader.follow(&app, interval);

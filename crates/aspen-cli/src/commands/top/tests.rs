@@ -121,3 +121,25 @@ async fn a_large_folder_is_one_item_and_is_listed_in_parts() {
     assert!(tested.press("←←").await.contains(">▸ n/"));
     assert!(tested.press(":n/123\n").await.contains(">  123"));
 }
+
+#[tokio::test]
+async fn nothing_stale_is_shown_as_current() {
+    let mut tested = Tested::new().await;
+    let mut sample = healthy(40);
+    sample.status.nodes[1..].iter_mut().for_each(|node| node.state = NodeState::Offline);
+    sample.status = crate::cluster_sample::without_stale_leaders(sample.status);
+    tested.app.update(Message::Sample(Box::new(sample)));
+    let frame = tested.press("").await;
+    let first = frame.lines().find(|line| line.contains("online")).unwrap();
+    let cells: Vec<&str> = first.split_whitespace().collect();
+    assert_eq!((cells[2], cells[6]), ("0", "-"), "leads and lag in {frame}");
+    assert!(frame.contains("no leader in meta and 2 more"), "{frame}");
+    assert_eq!(tested.press("2").await.matches("none").count(), 3);
+
+    tested.app.update(Message::Unreachable(vec!["10.0.0.1:4700: no answer".to_owned()]));
+    for screen in ["1", "2", "3", "4"] {
+        let frame = tested.press(screen).await;
+        assert!(frame.contains("10.0.0.1:4700: no answer") && frame.contains("UDP"), "{frame}");
+        assert!(!frame.contains("online") && !frame.contains("motd"), "{frame}");
+    }
+}

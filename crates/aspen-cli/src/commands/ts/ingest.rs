@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use aspen_core::runtime;
-use aspen_layers::time_series::{PointBatch, TimeSeriesLayer};
+use aspen_layers::time_series::{PointBatch, Series, TimeSeriesLayer};
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::points::{PointLine, PointReader, layout};
+use super::points::{PointLine, PointReader, detect_formats, layout};
 use crate::args::ts::IngestArgs;
 use crate::commands::import::progress_bar;
+use crate::duplicates::{Duplicates, Seen};
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::reader::Input;
@@ -29,7 +30,24 @@ struct IngestBatch {
     /// Lines that were left out, and why.
     skipped: Vec<String>,
     /// What seems wrong with the input.
-    warning: Option<String>,
+    warnings: Vec<String>,
+    /// How many points overwrite an earlier one of the input.
+    replaced: u64,
+}
+
+impl IngestBatch {
+    fn note_duplicate(&mut self, duplicates: &mut Duplicates, key: (&Series, i64), line: u64) {
+        match duplicates.insert(key, line) {
+            Seen::New => {}
+            Seen::Full => self.warnings.push(duplicates.full_warning(line)),
+            Seen::At(earlier) => {
+                self.replaced += 1;
+                self.warnings.push(format!(
+                    "lines {earlier} and {line} have the same series and time; the last one wins"
+                ));
+            }
+        }
+    }
 }
 
 /// The totals of an ingestion.
@@ -38,6 +56,7 @@ struct IngestTotals {
     points: u64,
     too_old: u64,
     skipped: u64,
+    replaced: u64,
 }
 
 pub(super) async fn ingest(
@@ -48,23 +67,29 @@ pub(super) async fn ingest(
     let series = layer.open(&args.name).await?;
     let mut input = Input::text(&args.file)?;
     let layout = layout(&input, &args)?;
+    let formats = detect_formats(&input, layout, &args);
     let args = Arc::new(args);
     if input.file_bytes.is_some() {
-        let (reader, of_check) = (PointReader::new(input.source, layout, &args), args.clone());
-        let check = move || read(reader, &of_check, &mut |_| true);
+        let reader = PointReader::new(input.source, layout, formats.clone(), &args);
+        let of_check = args.clone();
+        let check = move || read(reader, &of_check, None, &mut |_| true);
         let checked = runtime::spawn_blocking(check).await.map_err(CliError::io("reader"))?;
         checked.map_err(|error| error.at("nothing was stored"))?;
         input = Input::text(&args.file)?;
     }
     let bar = progress_bar(input.file_bytes);
     let (sender, mut receiver) = mpsc::channel(BATCHES_AHEAD);
-    let reader = PointReader::new(input.source, layout, &args);
+    let reader = PointReader::new(input.source, layout, formats, &args);
     // When the writer has failed, its error is the one to report.
-    let read = move || read(reader, &args, &mut |batch| sender.blocking_send(batch).is_ok());
+    let read = move || {
+        let duplicates = Some(Duplicates::default());
+        read(reader, &args, duplicates, &mut |batch| sender.blocking_send(batch).is_ok())
+    };
     let reading = runtime::spawn(runtime::spawn_blocking(read));
     let mut done = IngestTotals::default();
     let mut written = Ok(());
     while let Some(batch) = receiver.recv().await {
+        bar.suspend(|| batch.warnings.iter().for_each(|warning| output.remark(warning)));
         written = write(&series, batch, &mut done, &bar).await;
         if written.is_err() {
             break;
@@ -86,9 +111,6 @@ async fn write(
     done: &mut IngestTotals,
     bar: &ProgressBar,
 ) -> Result<(), CliError> {
-    if let Some(warning) = &batch.warning {
-        bar.suspend(|| eprintln!("aspen: {warning}"));
-    }
     for skipped in &batch.skipped {
         bar.suspend(|| eprintln!("aspen: left out {skipped}"));
     }
@@ -97,6 +119,7 @@ async fn write(
     let ingested = series.ingest(batch.points).await;
     let ingested = ingested.map_err(|error| CliError::from(error).at(place))?;
     done.points += ingested.points;
+    done.replaced += batch.replaced;
     done.too_old += ingested.too_old;
     bar.set_position(batch.bytes);
     bar.set_message(format!("{} points", done.points));
@@ -108,6 +131,7 @@ async fn write(
 fn read(
     mut reader: PointReader,
     args: &IngestArgs,
+    mut duplicates: Option<Duplicates>,
     emit: &mut dyn FnMut(IngestBatch) -> bool,
 ) -> Result<(), CliError> {
     let (mut batch, mut skipped) = (IngestBatch::default(), 0);
@@ -120,7 +144,11 @@ fn read(
                 batch.first_line = line;
             }
             let added = point.and_then(|(series, point)| {
-                batch.points.push(&series, point).map_err(|error| error.to_string())
+                batch.points.push(&series, point).map_err(|error| error.to_string())?;
+                if let Some(duplicates) = &mut duplicates {
+                    batch.note_duplicate(duplicates, (&series, point.at_ns), line);
+                }
+                Ok(())
             });
             match added {
                 Err(problem) if skipped < args.skip_bad => {
@@ -135,7 +163,8 @@ fn read(
         }
         let is_full = batch.points.len() + batch.skipped.len() >= args.batch as usize;
         if is_full || is_end || failed.is_err() {
-            (batch.bytes, batch.warning) = (reader.bytes(), reader.take_warning());
+            batch.bytes = reader.bytes();
+            batch.warnings.splice(..0, reader.formats.warnings.drain(..));
             if !emit(std::mem::take(&mut batch)) {
                 return Ok(());
             }
@@ -147,11 +176,16 @@ fn read(
 }
 
 fn summary(done: &IngestTotals, output: &mut Output) -> Result<(), CliError> {
-    let IngestTotals { points, too_old, skipped } = done;
+    let IngestTotals { points, too_old, skipped, replaced } = done;
     if output.is_json() {
-        return output.json(&json!({"points": points, "too_old": too_old, "skipped": skipped}));
+        return output.json(&json!({
+            "points": points, "too_old": too_old, "skipped": skipped, "replaced": replaced,
+        }));
     }
     let mut text = format!("stored {points} points");
+    if *replaced > 0 {
+        text += &format!(", {replaced} lines overwritten by a later one");
+    }
     if *too_old > 0 {
         text += &format!(", left out {too_old} whose time was deleted by its age");
     }

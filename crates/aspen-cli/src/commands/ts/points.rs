@@ -6,12 +6,12 @@ use aspen_layers::time_series::{Point, Series};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use super::cell_formats::{CellFormats, Sample};
 use super::point_columns::{PointColumns, is_annotation};
-use super::time;
-use crate::args::ts::{IngestArgs, PointFormat, TimeUnit};
+use crate::args::ts::{IngestArgs, PointFormat};
 use crate::exit::CliError;
 use crate::format::Format;
-use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Row, Source, unreadable};
+use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Source, unreadable};
 use crate::text;
 
 /// The longest point in a file, in bytes: far more than the longest series needs.
@@ -30,11 +30,7 @@ pub(super) struct PointReader {
     /// The columns of a table, once a row has named them.
     columns: Option<PointColumns>,
     metric: Option<String>,
-    unit: Option<TimeUnit>,
-    has_decimal_commas: bool,
-    /// Whether there was a time, by which the unit is judged.
-    is_unit_judged: bool,
-    warning: Option<String>,
+    pub(super) formats: CellFormats,
 }
 
 /// The layout of an input of points.
@@ -56,17 +52,44 @@ fn format_of(file: &Path) -> Result<PointFormat, CliError> {
     }
 }
 
+/// A point whose time and value are not parsed yet.
+struct RawPoint {
+    series: Series,
+    time: String,
+    value: String,
+    /// Whether the value is a JSON number, whose format is fixed.
+    is_json_number: bool,
+}
+
+/// Decides the formats of the time and value columns from the beginning of the input.
+pub(super) fn detect_formats(input: &Input, layout: Layout, args: &IngestArgs) -> CellFormats {
+    let separator = match layout {
+        Layout::Table(_, style) => Some(style.separator),
+        _ => None,
+    };
+    let (mut sample, mut columns) = (Sample { separator, ..Sample::default() }, None);
+    for record in input.sample(layout) {
+        if let Ok(Some(Ok(point))) = raw_point(record, &mut columns, args.metric.as_deref()) {
+            sample.times.push(point.time);
+            sample.values.extend((!point.is_json_number).then_some(point.value));
+        }
+    }
+    CellFormats::detect(&sample, args)
+}
+
 impl PointReader {
-    pub(super) fn new(source: Source, layout: Layout, args: &IngestArgs) -> Self {
+    pub(super) fn new(
+        source: Source,
+        layout: Layout,
+        formats: CellFormats,
+        args: &IngestArgs,
+    ) -> Self {
         Self {
             records: RecordReader::new(source, layout, POINT_RECORD_BYTES_MAX, (0, 0)),
             is_table: matches!(layout, Layout::Table(..)),
             columns: None,
             metric: args.metric.clone(),
-            unit: args.unit,
-            has_decimal_commas: args.decimal_comma,
-            is_unit_judged: false,
-            warning: None,
+            formats,
         }
     }
 
@@ -75,41 +98,20 @@ impl PointReader {
         self.records.bytes()
     }
 
-    /// What seems wrong, though it was asked for.
-    pub(super) fn take_warning(&mut self) -> Option<String> {
-        self.warning.take()
-    }
-
     /// The next point, or what is wrong with its line; `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<PointLine>, CliError> {
-        while let Some(FoundRecord { line, content }) = self.records.next().map_err(unreadable)? {
-            let point = match content {
-                Err(problem) => Err(problem.to_string()),
-                Ok(Content::Text(text)) => self.parse_json(&text),
-                Ok(Content::Row(row)) if is_annotation(&row) => {
-                    self.columns = None;
-                    continue;
-                }
-                Ok(Content::Row(row)) => match &self.columns {
-                    Some(columns) => self.parse_row(columns, &row),
-                    None => {
-                        let at = |problem| CliError::Invalid(format!("line {line}: {problem}"));
-                        self.columns = Some(PointColumns::of(&row).map_err(at)?);
-                        continue;
-                    }
-                },
-            };
-            let point = point.map(|(series, point, time)| {
-                let doubt = self.judge_unit(&time, point.at_ns);
-                (series, point, doubt)
-            });
-            return match point {
-                Ok((_, _, Some(doubt))) => Err(CliError::Invalid(format!("line {line}: {doubt}"))),
-                Ok((series, point, None)) => {
-                    Ok(Some(PointLine { line, point: Ok((series, point)) }))
-                }
-                Err(problem) => Ok(Some(PointLine { line, point: Err(problem) })),
-            };
+        while let Some(record) = self.records.next().map_err(unreadable)? {
+            let line = record.line;
+            let at = |problem| CliError::Invalid(format!("line {line}: {problem}"));
+            let raw = raw_point(record, &mut self.columns, self.metric.as_deref());
+            let Some(raw) = raw.map_err(at)? else { continue };
+            let point = raw.and_then(|raw| Ok((self.point(&raw)?, raw)));
+            // A wrong unit is not a bad line that may be skipped: the other lines are as wrong.
+            if let Ok((point, raw)) = &point {
+                self.formats.check_unit(&raw.time, point.at_ns, line).map_err(at)?;
+            }
+            let point = point.map(|(point, raw)| (raw.series, point));
+            return Ok(Some(PointLine { line, point }));
         }
         if self.is_table && self.columns.is_none() {
             let detail = "the input is empty; its first row names the columns: time, value, metric";
@@ -118,77 +120,64 @@ impl PointReader {
         Ok(None)
     }
 
-    /// Asks at the first time whether the unit is the right one: the others are as wrong. A unit
-    /// that was named is taken, with a warning.
-    fn judge_unit(&mut self, time: &str, at_ns: i64) -> Option<String> {
-        if std::mem::replace(&mut self.is_unit_judged, true) {
-            return None;
-        }
-        let doubt = time::doubt(time, at_ns, self.unit.unwrap_or_default());
-        match self.unit {
-            Some(_) => {
-                self.warning = doubt;
-                None
-            }
-            None => doubt.map(|doubt| format!("{doubt} With --unit ns it is taken as it is")),
-        }
-    }
-
-    fn parse_row(&self, columns: &PointColumns, row: &Row) -> Result<ParsedPoint, String> {
-        columns.check(row)?;
-        let metric = Some(columns.metric(row)).filter(|metric| !metric.is_empty());
-        let (time, value) = (row.cell(columns.time), row.cell(columns.value));
-        self.point(metric.as_deref(), columns.tags(row), time, value)
-    }
-
-    fn parse_json(&self, line: &[u8]) -> Result<ParsedPoint, String> {
-        let point: JsonPoint<'_> =
-            serde_json::from_slice(line).map_err(|error| text::json_problem(&error, line))?;
-        let tags = point.tags.iter().map(|(tag, value)| (tag.as_str(), value.as_str()));
-        let (time, value) = (plain(point.time), plain(point.value));
-        self.point(point.metric.as_deref(), tags, &time, &value)
-    }
-
-    fn point<'a>(
-        &self,
-        metric: Option<&str>,
-        tags: impl Iterator<Item = (&'a str, &'a str)>,
-        time: &str,
-        value: &str,
-    ) -> Result<ParsedPoint, String> {
-        let metric =
-            metric.or(self.metric.as_deref()).ok_or("there is no metric; give --metric")?;
-        let time = self.with_point(time);
-        let at_ns = time::of_point(&time, self.unit.unwrap_or_default())?;
-        let series = Series::new(metric, tags).map_err(|error| error.to_string())?;
-        let number = self.with_point(value.trim()).parse();
-        let point = Point::new(at_ns, number.map_err(|_| self.no_number(value))?);
+    fn point(&self, raw: &RawPoint) -> Result<Point, String> {
+        let at_ns = self.formats.time(&raw.time)?;
+        let number = raw.is_json_number.then(|| raw.value.parse().ok()).flatten();
+        let point = Point::new(at_ns, number.map_or_else(|| self.formats.value(&raw.value), Ok)?);
         point.validate().map_err(|error| error.to_string())?;
-        Ok((series, point, time))
-    }
-
-    /// A number with a point for its comma, if commas are what it has.
-    fn with_point(&self, number: &str) -> String {
-        let is_number = number.bytes().all(|it| it.is_ascii_digit() || b"+-,eE".contains(&it));
-        match self.has_decimal_commas && is_number && number.matches(',').count() == 1 {
-            true => number.replace(',', "."),
-            false => number.to_owned(),
-        }
-    }
-
-    fn no_number(&self, value: &str) -> String {
-        let is_comma = value.contains(',') && !self.has_decimal_commas;
-        let hint =
-            if is_comma { "; is it a decimal comma? --decimal-comma reads those" } else { "" };
-        match value.trim() {
-            "" => "there is no value".to_owned(),
-            value => format!("value {value:?} is not a number{hint}"),
-        }
+        Ok(point)
     }
 }
 
-/// A point with its series, and its time as it was written.
-type ParsedPoint = (Series, Point, String);
+/// Splits a record into the parts of a point, or returns `None` if it is a header. The outer error
+/// is a bad header, the inner one a bad point.
+fn raw_point(
+    record: FoundRecord,
+    columns: &mut Option<PointColumns>,
+    default_metric: Option<&str>,
+) -> Result<Option<Result<RawPoint, String>>, String> {
+    Ok(Some(match (record.content, &*columns) {
+        (Err(problem), _) => Err(problem.to_string()),
+        (Ok(Content::Text(line)), _) => json_point(&line, default_metric),
+        (Ok(Content::Row(row)), _) if is_annotation(&row) => {
+            *columns = None;
+            return Ok(None);
+        }
+        (Ok(Content::Row(row)), None) => {
+            *columns = Some(PointColumns::of(&row)?);
+            return Ok(None);
+        }
+        (Ok(Content::Row(row)), Some(columns)) => columns.check(&row).and_then(|()| {
+            let metric = Some(columns.metric(&row)).filter(|metric| !metric.is_empty());
+            Ok(RawPoint {
+                series: series(metric.as_deref().or(default_metric), columns.tags(&row))?,
+                time: row.cell(columns.time).trim().to_owned(),
+                value: row.cell(columns.value).trim().to_owned(),
+                is_json_number: false,
+            })
+        }),
+    }))
+}
+
+fn json_point(line: &[u8], default_metric: Option<&str>) -> Result<RawPoint, String> {
+    let point: JsonPoint<'_> =
+        serde_json::from_slice(line).map_err(|error| text::json_problem(&error, line))?;
+    let tags = point.tags.iter().map(|(tag, value)| (tag.as_str(), value.as_str()));
+    Ok(RawPoint {
+        series: series(point.metric.as_deref().or(default_metric), tags)?,
+        time: plain(point.time).trim().to_owned(),
+        value: plain(point.value).trim().to_owned(),
+        is_json_number: !point.value.get().starts_with('"'),
+    })
+}
+
+fn series<'a>(
+    metric: Option<&str>,
+    tags: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<Series, String> {
+    let metric = metric.ok_or("there is no metric; give --metric")?;
+    Series::new(metric, tags).map_err(|error| error.to_string())
+}
 
 /// A point in JSON. Numbers are kept as they are written, so that times stay exact.
 #[derive(Deserialize)]

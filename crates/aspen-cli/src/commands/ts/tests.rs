@@ -99,7 +99,7 @@ async fn lines_that_are_no_points_are_named() {
     assert!(message.starts_with("nothing was stored: line 2: "), "{message}");
     assert_eq!(code, 2);
     let done = parsed(&store, &format!("ts ingest m {path} --skip-bad 3")).await;
-    assert_eq!(done, json!({"points": 1, "too_old": 0, "skipped": 3}));
+    assert_eq!(done, json!({"points": 1, "too_old": 0, "skipped": 3, "replaced": 0}));
     let done = parsed(&store, &format!("ts ingest m {path} --skip-bad 3 --metric other")).await;
     assert_eq!(done["points"], 2);
 
@@ -111,7 +111,10 @@ async fn lines_that_are_no_points_are_named() {
         ("metric,time,value\ncpu,noon,1\n", "line 2: time \"noon\" is neither"),
         ("metric,time,value\n,1,1\n", "line 2: there is no metric"),
         ("metric,time,value\ncpu,1,\n", "line 2: there is no value"),
-        ("metric;time;value\ncpu;1;21,5\n", "--decimal-comma"),
+        ("metric,time,value\ncpu,1,\"1,250\"\n", "1250 with --decimal-point, 1.25 with"),
+        ("metric,time,value\ncpu,01/02/2024,1\n", "--date-order dmy"),
+        ("metric,time,value\ncpu,2024-03-04,1\ncpu,1772434800,1\n", "line 3: time 1772434800"),
+        ("metric,time,value\ncpu,20240304,1\ncpu,20241304,1\n", "--date-order ymd"),
     ] {
         let (_dir, path) = file("points.csv", content);
         let (message, code) = failure(&store, &format!("ts ingest m {path}")).await;
@@ -205,4 +208,35 @@ async fn a_unit_that_was_not_named_is_asked_for() {
     assert!(message.contains("did you mean --unit s?"), "{message}");
     assert_eq!(code, 2);
     assert_eq!(text(&store, &format!("ts ingest m {path} --unit ns")).await, "stored 2 points\n");
+}
+
+#[tokio::test]
+async fn formats_are_decided_per_column() {
+    let (first, second) = (1_709_510_400_000_000_000_i64, 1_711_324_800_000_000_000_i64);
+    let points = json!([[first, 1250.0], [second, 21.5]]);
+    for (rows, options) in [
+        ("temp;2024-03-04;1.250\ntemp;2024-03-25;21,5", "--decimal-comma"),
+        ("temp;04.03.2024;1.250\ntemp;25.03.2024;21,5", ""),
+        ("temp;3/4/2024;1,250\ntemp;3/25/2024 12:00 AM;21.5", ""),
+        ("temp;20240304;1250\ntemp;20240325;21.5", ""),
+        ("temp;2024-03-04T02:00:00+02:00;1250\ntemp;2024-03-24T19:00:00-05:00;21.5", ""),
+    ] {
+        let content = format!("metric;time;value\n{rows}\n");
+        assert_eq!(stored("a.csv", &content, options).await[0]["points"], points, "{rows}");
+    }
+    for (row, options) in [
+        ("temp,04/03/2024,\"1,250\"", "--date-order dmy --decimal-point"),
+        ("temp,03/04/2024,1.250", "--date-order mdy --decimal-comma"),
+    ] {
+        let found = stored("a.csv", &format!("metric,time,value\n{row}\n"), options).await;
+        assert_eq!(found[0]["points"], json!([[first, 1250.0]]));
+    }
+}
+
+#[tokio::test]
+async fn points_that_overwrite_each_other_are_counted() {
+    let store = Arc::new(MemoryStore::new());
+    text(&store, "ts create m").await;
+    let (_dir, path) = file("a.csv", "metric,time,value\na,1,1\nb,1,2\na,1,3\n");
+    assert_eq!(parsed(&store, &format!("ts ingest m {path} --unit s")).await["replaced"], 1);
 }

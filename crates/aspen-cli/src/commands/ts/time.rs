@@ -76,9 +76,14 @@ pub(super) fn of_point(text: &str, unit: TimeUnit) -> Result<i64, String> {
     )
 }
 
+/// Returns whether a time is in 1970, where numbers of a larger unit end up.
+pub(super) fn is_in_1970(at_ns: i64) -> bool {
+    (0..UNUSUAL_NS).contains(&at_ns)
+}
+
 /// What to ask when a time is a number that makes more sense in another unit.
 pub(super) fn doubt(text: &str, at_ns: i64, unit: TimeUnit) -> Option<String> {
-    let number = Decimal::parse(text.trim()).filter(|_| (0..UNUSUAL_NS).contains(&at_ns))?;
+    let number = Decimal::parse(text.trim()).filter(|_| is_in_1970(at_ns))?;
     let meant = meant(number, unit)?;
     let (name, _) = unit.name_and_power();
     let (text, shown) = (text.trim(), self::text(at_ns));

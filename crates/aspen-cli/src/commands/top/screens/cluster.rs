@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{GroupRole, LatencyCounts, NodeState, NodeStatus, ShardStatus};
+use aspen_core::{LatencyCounts, NodeState, NodeStatus, ShardStatus};
 use indicatif::HumanBytes;
 use ratatui::prelude::*;
 use ratatui::widgets::{Paragraph, RenderDirection, Row, Sparkline, Table, TableState, Wrap};
@@ -54,7 +54,7 @@ pub(super) fn rows(app: &App) -> Vec<Cells> {
     let mut rows: Vec<Cells> = match app.screen {
         Screen::Nodes => sample.status.nodes.iter().map(|it| node_row(app, sample, it)).collect(),
         Screen::Shards => shards.map(|shard| shard_row(sample, shard)).collect(),
-        _ => sample.groups().map(|it| (group_row(it), it.role == GroupRole::Leader)).collect(),
+        _ => sample.groups().map(|it| (group_row(it), it.leader.is_some())).collect(),
     };
     rows.retain(|(cells, _)| app.passes_filter(&cells.join(" ")));
     rows
@@ -94,7 +94,7 @@ fn node_row(app: &App, sample: &ClusterSample, node: &NodeStatus) -> Cells {
         or_dash(recent.map(requests_per_s)),
         or_dash(recent.and_then(|it| p99(it.requests))),
         or_dash(recent.and_then(|it| p99(it.syncs))),
-        sample.lag_entries(id).to_string(),
+        or_dash(sample.knows_lag(id).then(|| sample.lag_entries(id))),
         or_dash(node.disk_used_percent.map(|percent| format!("{percent} %"))),
         or_dash(node.zone.as_ref()),
         or_dash(node.version.as_ref()),
@@ -115,7 +115,7 @@ fn shard_row(sample: &ClusterSample, shard: &ShardStatus) -> Cells {
         or_dash(load.map(|load| HumanBytes(load.state_bytes))),
         or_dash(load.map(|load| load.writes_per_s)),
     ];
-    (cells, group.is_some_and(|group| group.role == GroupRole::Leader))
+    (cells, group.is_some_and(|group| group.leader.is_some()))
 }
 
 /// The most urgent first.

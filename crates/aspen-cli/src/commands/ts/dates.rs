@@ -1,0 +1,111 @@
+//! Dates as spreadsheets and databases write them, with one order for a whole column.
+
+use jiff::civil::{Date, Time as ClockTime};
+
+use crate::args::ts::DateOrder;
+use crate::commands::rfc3339::Time;
+
+/// The years in which a number like `20240304` is taken for a date.
+const COMPACT_YEARS: std::ops::Range<i16> = 1900..2200;
+
+/// Returns the only order in which every sampled date is valid, if there is one.
+pub(super) fn detect_order(cells: &[String]) -> Option<DateOrder> {
+    let only = |order, other| {
+        cells.iter().any(|cell| read(cell, order).is_some() && read(cell, other).is_none())
+    };
+    match (only(DateOrder::Dmy, DateOrder::Mdy), only(DateOrder::Mdy, DateOrder::Dmy)) {
+        (true, false) => Some(DateOrder::Dmy),
+        (false, true) => Some(DateOrder::Mdy),
+        _ => None,
+    }
+}
+
+/// Parses `20240304`, `202403041015` or `20240304101500`.
+pub(super) fn compact(cell: &str) -> Option<i64> {
+    let is_digits = cell.bytes().all(|byte| byte.is_ascii_digit());
+    (is_digits && matches!(cell.len(), 8 | 12 | 14)).then_some(())?;
+    COMPACT_YEARS.contains(&cell[..4].parse().ok()?).then_some(())?;
+    Time::parse(&format!("{}T{:0<6}", &cell[..8], &cell[8..]))?.unix_ns()
+}
+
+/// Parses a date with an optional time and offset, in nanoseconds since 1970. Returns `None` if the
+/// cell is no date in any order.
+pub(super) fn parse(cell: &str, order: Option<DateOrder>) -> Option<Result<i64, String>> {
+    let (dmy, mdy) = (read(cell, DateOrder::Dmy), read(cell, DateOrder::Mdy));
+    dmy.or(mdy)?;
+    let at_ns = match order {
+        Some(order) => read(cell, order),
+        None => dmy.filter(|_| dmy == mdy),
+    };
+    Some(at_ns.ok_or_else(|| match order {
+        Some(_) => format!("time {cell:?} is not in the same --date-order as its column"),
+        None => format!(
+            "time {cell:?}: the column does not show whether the day or the month comes first; \
+             pass --date-order dmy or --date-order mdy"
+        ),
+    }))
+}
+
+/// Reads a date in this order, or one that begins with its year.
+fn read(cell: &str, order: DateOrder) -> Option<i64> {
+    let (date, time) = cell.split_once([' ', 'T']).unwrap_or((cell, "00:00"));
+    let mark = date.chars().find(|mark| matches!(mark, '-' | '/' | '.'))?;
+    let fields: Vec<&str> = date.trim_end_matches(',').split(mark).collect();
+    let (year, month, day) = match (&fields[..], order) {
+        ([year, month, day], _) if year.len() == 4 => (year, month, day),
+        ([day, month, year], DateOrder::Dmy) | ([month, day, year], DateOrder::Mdy) => {
+            (year, month, day)
+        }
+        _ => return None,
+    };
+    // A year of two digits has no century.
+    let year = year.parse().ok().filter(|_| year.len() == 4)?;
+    let date = Date::new(year, month.parse().ok()?, day.parse().ok()?).ok()?;
+    let time = time.trim_start().replace('\u{202f}', " ");
+    let twelve_hour = ["%I:%M:%S%.f %p", "%I:%M %p"].into_iter();
+    let time = match twelve_hour.filter_map(|it| ClockTime::strptime(it, &time).ok()).next() {
+        Some(time) => time.to_string(),
+        None if time.find(':') == Some(1) => format!("0{time}"),
+        None => time,
+    };
+    Time::parse(&format!("{date}T{time}"))?.unix_ns()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::time::text;
+    use super::*;
+
+    fn column(cells: &str) -> Result<Vec<String>, String> {
+        let cells: Vec<String> = cells.split('|').map(str::to_owned).collect();
+        let order = detect_order(&cells);
+        let time = |cell: &String| parse(cell, order).ok_or("no date".to_owned())?.map(text);
+        cells.iter().map(time).collect()
+    }
+
+    #[test]
+    fn the_whole_column_decides_the_order() {
+        for (cells, first) in [
+            ("2024-03-05", "2024-03-05T00:00:00Z"),
+            ("2024/3/5 7:15", "2024-03-05T07:15:00Z"),
+            ("05.03.2024 07:15:30|25.03.2024", "2024-03-05T07:15:30Z"),
+            ("3/5/2024 7:15 PM|3/25/2024", "2024-03-05T19:15:00Z"),
+            ("3/5/2024, 12:15:01 AM|3/25/2024", "2024-03-05T00:15:01Z"),
+            ("05/05/2024 10:00+02:00", "2024-05-05T08:00:00Z"),
+        ] {
+            assert_eq!(column(cells).unwrap()[0], first);
+        }
+        assert_eq!(compact("202403051015").map(text).unwrap(), "2024-03-05T10:15:00Z");
+        assert_eq!(["20241305", "17724348", "1772434800"].map(compact), [None; 3]);
+    }
+
+    #[test]
+    fn an_ambiguous_date_is_refused_with_the_flag() {
+        for cells in ["01/02/2024|03/04/2024", "25/03/2024|03/25/2024"] {
+            assert!(column(cells).unwrap_err().contains("--date-order dmy"), "{cells}");
+        }
+        for cell in ["05/03/24", "31.02.2024", "2024-03-05 CET"] {
+            assert_eq!(column(cell).unwrap_err(), "no date");
+        }
+    }
+}

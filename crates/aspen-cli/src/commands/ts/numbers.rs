@@ -1,0 +1,145 @@
+//! Numbers with a decimal point or a decimal comma, decided once for a whole column.
+
+/// Separators of thousands that never mark the fraction.
+const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
+
+/// How a column writes its numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NumberFormat {
+    /// `1250.5`. The sample does not show what a comma would mean.
+    Plain,
+    /// The same, but the table may come from a locale in which `1.250` is 1250.
+    Undecided,
+    /// `1,250.5`.
+    Point,
+    /// `1.250,5`.
+    Comma,
+    /// `1250,5` as requested, although the sample also has numbers like `21.5`.
+    CommaAndPoint,
+}
+
+impl NumberFormat {
+    /// Decides the format from sampled cells. `mark` is the decimal mark that the user named.
+    pub(super) fn detect(cells: &[String], mark: Option<char>, separator: Option<u8>) -> Self {
+        let only = |mark, other| {
+            cells.iter().any(|cell| parse(cell, mark).is_some() && parse(cell, other).is_none())
+        };
+        match (mark, only('.', ','), only(',', '.')) {
+            (Some(','), true, _) => Self::CommaAndPoint,
+            (Some(','), ..) | (None, false, true) => Self::Comma,
+            (Some(_), ..) | (None, true, false) => Self::Point,
+            // Spreadsheets separate by semicolons where the comma is the decimal mark.
+            (None, false, false) if separator == Some(b';') => Self::Undecided,
+            (None, ..) => Self::Plain,
+        }
+    }
+
+    /// Returns whether a comma marks the fraction.
+    pub(super) fn has_decimal_comma(self) -> bool {
+        matches!(self, Self::Comma | Self::CommaAndPoint)
+    }
+
+    /// Parses a cell of the column.
+    pub(super) fn parse(self, cell: &str) -> Result<f64, String> {
+        let plain = cell.parse::<f64>().ok();
+        if let Some(number) = plain.filter(|_| matches!(self, Self::Plain | Self::Point)) {
+            return Ok(number);
+        }
+        let (point, comma) = (parse(cell, '.'), parse(cell, ','));
+        let number = match self {
+            _ if plain.is_some_and(|number| !number.is_finite()) => plain,
+            _ if point == comma => point,
+            Self::Point => point,
+            Self::Comma => comma,
+            Self::CommaAndPoint if plain.is_none() => comma,
+            Self::Plain | Self::Undecided | Self::CommaAndPoint => {
+                plain.filter(|_| comma.is_none())
+            }
+        };
+        number.ok_or_else(|| self.problem(cell, point, comma))
+    }
+
+    fn problem(self, cell: &str, point: Option<f64>, comma: Option<f64>) -> String {
+        let problem = match (self, point, comma) {
+            _ if cell.is_empty() => return "there is no value".to_owned(),
+            (_, None, None) => "is not a number".to_owned(),
+            (Self::CommaAndPoint, Some(point), Some(comma)) => format!(
+                "is {comma} with --decimal-comma, but other values have a decimal point; for \
+                 {point}, pass --decimal-point"
+            ),
+            (_, Some(point), Some(comma)) => {
+                format!("is ambiguous: {point} with --decimal-point, {comma} with --decimal-comma")
+            }
+            (_, Some(_), None) => "needs --decimal-point, and so must the whole column".to_owned(),
+            (_, None, Some(_)) => "needs --decimal-comma, and so must the whole column".to_owned(),
+        };
+        format!("value {cell:?} {problem}")
+    }
+}
+
+/// Parses a number with this decimal mark, whose thousands may be grouped.
+fn parse(cell: &str, mark: char) -> Option<f64> {
+    let other = if mark == '.' { ',' } else { '.' };
+    let (whole, fraction) = cell.split_at(cell.find([mark, 'e', 'E']).unwrap_or(cell.len()));
+    let digits = whole.strip_prefix(['-', '+']).unwrap_or(whole);
+    if let Some(group_mark) = digits.chars().find(|character| !character.is_ascii_digit()) {
+        let mut groups = digits.split(group_mark);
+        let first = groups.next()?;
+        let is_three_digits =
+            |group: &str| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit());
+        let is_grouped = (group_mark == other || GROUP_MARKS.contains(&group_mark))
+            && (1..=3).contains(&first.len())
+            && !first.starts_with('0')
+            && groups.all(is_three_digits);
+        is_grouped.then_some(())?;
+    }
+    let whole = whole.chars().filter(|it| it.is_ascii_digit() || matches!(it, '-' | '+'));
+    let fraction = (!fraction.contains(other)).then(|| fraction.replace(mark, "."))?;
+    whole.chain(fraction.chars()).collect::<String>().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn column(cells: &str, mark: Option<char>, separator: u8) -> Result<Vec<f64>, String> {
+        let cells: Vec<String> = cells.split('|').map(str::to_owned).collect();
+        let format = NumberFormat::detect(&cells, mark, Some(separator));
+        cells.iter().map(|cell| format.parse(cell)).collect()
+    }
+
+    #[test]
+    fn the_whole_column_decides_the_format() {
+        for (cells, mark, separator, expected) in [
+            ("1.250|21,5", None, b';', [1250.0, 21.5]),
+            ("1.250|21,5", Some(','), b';', [1250.0, 21.5]),
+            ("1.250|2.500", Some(','), b';', [1250.0, 2500.0]),
+            ("1.250|2.500", Some('.'), b';', [1.25, 2.5]),
+            ("1.250|2.500", None, b',', [1.25, 2.5]),
+            ("1.250|0.500", None, b';', [1.25, 0.5]),
+            ("1,250|21.5", None, b',', [1250.0, 21.5]),
+            ("1,250|-1,000,000", None, b',', [1250.0, -1e6]),
+            ("1,250|21.5", Some(','), b';', [1.25, 21.5]),
+            ("1\u{a0}250,5|2,5E3", None, b';', [1250.5, 2500.0]),
+            ("1'250|1e3", None, b';', [1250.0, 1000.0]),
+        ] {
+            assert_eq!(column(cells, mark, separator), Ok(expected.into()), "{cells}");
+        }
+    }
+
+    #[test]
+    fn an_ambiguous_number_is_refused_with_the_flags() {
+        for (cells, mark, separator, expected) in [
+            ("1,250", None, b',', "1250 with --decimal-point, 1.25 with --decimal-comma"),
+            ("1.250|7", None, b';', "1.25 with --decimal-point, 1250 with --decimal-comma"),
+            ("1.250|21.5", Some(','), b';', "other values have a decimal point"),
+            ("21.5|21,5", None, b';', "needs --decimal-comma"),
+            ("21,5", Some('.'), b';', "needs --decimal-comma"),
+            ("1,25,0", None, b';', "is not a number"),
+            ("12 kg", None, b',', "is not a number"),
+        ] {
+            let error = column(cells, mark, separator).err().unwrap_or_default();
+            assert!(error.contains(expected), "{cells}: {error}");
+        }
+    }
+}
