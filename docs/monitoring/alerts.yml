@@ -11,6 +11,23 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} does not answer."
 
+      - alert: AspenClusterDown
+        expr: max by (job) (up{job=~".*aspen.*"}) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of {{ $labels.job }} responds."
+
+      # With service discovery, nodes that are gone have no `up` series at all.
+      - alert: AspenNoTargets
+        expr: absent(up{job=~".*aspen.*"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Prometheus has no Aspen node to scrape."
+
       - alert: AspenNoLeader
         expr: aspen_raft_groups_without_leader > 0
         for: 1m
@@ -52,9 +69,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is connected with {{ $value }} other nodes only."
 
+      # Thresholds of quantiles must be bucket bounds, because values in between are interpolated.
       - alert: AspenSlowPeers
         expr: |
-          histogram_quantile(0.99, rate(aspen_raft_round_trip_duration_seconds_bucket[5m])) > 0.15
+          histogram_quantile(0.99, rate(aspen_raft_round_trip_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels:
           severity: warning
@@ -175,6 +193,23 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day."
+
+      # Also fires if the metric disappears with the backup's machine, until a day has passed.
+      - alert: AspenBackupStalled
+        expr: time() - max_over_time(aspen_backup_last_time_seconds[1d]) > 300
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The continuous backup on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+
+      - alert: AspenBackupGap
+        expr: increase(aspen_backup_gaps_total[1h]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The continuous backup on {{ $labels.instance }} has missed changes."
 
       # Compares with Prometheus' own clock.
       - alert: AspenClockOffset

@@ -7,7 +7,7 @@ use aspen_tests::program;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::hosts;
-use crate::isolation::{isolated, run};
+use crate::isolation::isolated;
 use crate::shell::{Daemon, eventually, output, read, scrape, wait_for_voters};
 
 const DOCKERFILE: &str = include_str!("../../../packaging/Dockerfile");
@@ -16,6 +16,10 @@ const KUBERNETES: &str = include_str!("../../../packaging/kubernetes.yaml");
 
 fn texts(list: &Yaml) -> Vec<&str> {
     list.as_vec().unwrap().iter().map(|item| item.as_str().unwrap()).collect()
+}
+
+fn addresses() -> [String; 3] {
+    [1, 2, 3].map(|id| format!("10.88.0.{id}"))
 }
 
 /// A command on a host with the image's environment and more; its volumes are below `dir`.
@@ -41,6 +45,7 @@ fn process_the_services_of_compose_form_a_cluster() {
         let (dir, file) =
             (tempfile::tempdir().unwrap(), &YamlLoader::load_from_str(COMPOSE).unwrap()[0]);
         let (dir, shared) = (dir.path(), &file["x-node"]);
+        hosts::publish_names(dir, |id| format!("node{id}"), &addresses());
         let variables = shared["environment"].as_hash().unwrap().iter();
         let variables: Vec<_> =
             variables.map(|it| it.0.as_str().zip(it.1.as_str()).unwrap()).collect();
@@ -62,26 +67,19 @@ fn process_the_pods_of_kubernetes_form_a_cluster() {
         let (dir, objects) =
             (tempfile::tempdir().unwrap(), YamlLoader::load_from_str(KUBERNETES).unwrap());
         let (dir, node) = (dir.path(), &objects[1]["spec"]["template"]["spec"]["containers"][0]);
-        let address = |service: &Yaml| {
-            let pod = service["spec"]["selector"]["statefulset.kubernetes.io/pod-name"].as_str()?;
-            Some(format!(
-                "10.88.0.{} {}\n",
-                pod.strip_prefix("aspen-")?,
-                service["metadata"]["name"].as_str()?
-            ))
-        };
-        std::fs::write(dir.join("hosts"), objects.iter().filter_map(address).collect::<String>())
-            .unwrap();
-        run("mount", &format!("--bind {} /etc/hosts", dir.join("hosts").display()));
+        let service = objects[1]["spec"]["serviceName"].as_str().unwrap();
+        hosts::publish_names(dir, |id| format!("aspen-{id}.{service}.shop.svc"), &addresses());
         std::fs::write(dir.join("cookie"), "secret").unwrap();
         let variables = node["env"].as_vec().unwrap().iter();
         let variables: Vec<_> =
             variables.filter_map(|it| it["name"].as_str().zip(it["value"].as_str())).collect();
         let _pods = [1, 2, 3].map(|id| {
             let mut pod = container(dir, id, &texts(&node["command"]), &variables);
-            Daemon::start(pod.env("POD", format!("aspen-{id}")), dir.join(format!("{id}.log")))
+            pod.env("POD", format!("aspen-{id}")).env("NAMESPACE", "shop");
+            Daemon::start(&mut pod, dir.join(format!("{id}.log")))
         });
-        let ticket = eventually(|| read(&dir.join("1/ticket")));
+        let issue = ["aspen", "--ticket-file", "/data/node/ticket", "ticket", "--names"];
+        let ticket = eventually(|| output(&mut container(dir, 1, &issue, &variables)));
         std::fs::write(dir.join("ticket"), &ticket).unwrap();
         wait_for_voters(&ticket, &[1, 2, 3]);
         eventually(|| {

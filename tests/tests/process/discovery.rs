@@ -3,7 +3,7 @@
 use aspen_tests::program;
 
 use crate::hosts;
-use crate::isolation::isolated;
+use crate::isolation::{isolated, run};
 use crate::shell::{Daemon, aspen, eventually, output, read, wait_for_voters, with};
 
 #[test]
@@ -69,4 +69,34 @@ fn process_peers_are_given_by_hand() {
         let _second = start(2, &format!("--peer {}", first.peer()));
         assert_eq!(eventually(|| run("kv get greeting")), "hello\n");
     });
+}
+
+#[test]
+fn process_discovery_waits_for_a_network_and_needs_no_default_route() {
+    isolated(
+        "discovery::process_discovery_waits_for_a_network_and_needs_no_default_route",
+        async {
+            hosts::connect();
+            let dir = tempfile::tempdir().unwrap();
+            let start = |id| {
+                run("ip", &format!("-n host{id} link set eth0 down"));
+                let flags = format!("--discover lan --bootstrap={}", id == 1);
+                let node =
+                    Daemon::node(hosts::on(id, &program("aspen-node")), dir.path(), id, &flags);
+                eventually(|| {
+                    with("supports multicast", read(&dir.path().join(format!("{id}.log")))?)
+                });
+                node
+            };
+            let _nodes = [1, 2].map(start);
+            // The first host's default route leads to another network, and the second has none.
+            run("ip", "-n host1 link add name wan up type veth peer name modem");
+            run("ip", "-n host1 link set modem up");
+            run("ip", "-n host1 addr add 10.99.0.1/24 dev wan");
+            run("ip", "-n host1 route add default dev wan");
+            run("ip", "-n host1 link set eth0 up");
+            run("ip", "-n host2 link set eth0 up");
+            wait_for_voters(&eventually(|| read(&dir.path().join("2/ticket"))), &[1, 2]);
+        },
+    );
 }

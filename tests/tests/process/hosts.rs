@@ -23,10 +23,28 @@ pub(crate) fn connect() {
 
 /// Gives each host the address 10.88.`block`.ID instead of the one that it has.
 pub(crate) fn renumber(block: u8) {
-    for id in 1..=3 {
+    assign([1, 2, 3].map(|id| format!("10.88.{block}.{id}")));
+}
+
+/// Gives the hosts these addresses instead of those that they have.
+pub(crate) fn assign(addresses: [String; 3]) {
+    run("ip", "neigh flush all");
+    for (id, address) in (1..).zip(addresses) {
         run("ip", &format!("-n host{id} addr flush dev eth0"));
-        run("ip", &format!("-n host{id} addr add 10.88.{block}.{id}/16 dev eth0"));
+        run("ip", &format!("-n host{id} addr add {address}/16 dev eth0"));
         run("ip", &format!("-n host{id} route replace default dev eth0"));
+    }
+}
+
+/// Replaces `/etc/hosts` with a file in `dir`, for the test and all hosts. `name` gives the name of
+/// each host. Call it again after the addresses have changed.
+pub(crate) fn publish_names(dir: &Path, name: impl Fn(u64) -> String, addresses: &[String; 3]) {
+    let (file, lines) = (dir.join("hosts"), (1..).zip(addresses));
+    let is_new = !file.exists();
+    let lines = lines.map(|(id, address)| format!("{address} {}\n", name(id)));
+    std::fs::write(&file, lines.collect::<String>()).unwrap();
+    if is_new {
+        run("mount", &format!("--bind {} /etc/hosts", file.display()));
     }
 }
 

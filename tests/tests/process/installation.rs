@@ -71,6 +71,7 @@ impl Host {
         systemd.set_read_timeout(Some(PATIENCE)).unwrap();
         systemd.recv(&mut told).unwrap();
         assert_eq!(&told, b"READY=1");
+        assert!(self.root.join("var/lib/aspen/ticket").exists());
         node
     }
 }

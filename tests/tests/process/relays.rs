@@ -8,7 +8,9 @@ use std::process::Command;
 
 use aspen_client::{PeerAddress, Ticket};
 use aspen_tests::{ProcessCluster, program};
-use iroh_relay::server::{RelayConfig, Server, ServerConfig};
+use iroh_relay::server::{CertConfig, RelayConfig, Server, ServerConfig, TlsConfig};
+
+use crate::shell::{self, Daemon, eventually, output, read};
 
 pub(crate) async fn relay() -> (Server, String) {
     let mut config = ServerConfig::default();
@@ -59,4 +61,33 @@ async fn process_nodes_and_commands_meet_through_the_relays_of_others() {
         let read = aspen(&unaware, &["kv", "get", "relayed", "--relay-url", url]);
         assert_eq!(read.trim(), id.to_string());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_relay_may_have_a_certificate_of_a_private_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let ca_file = dir.path().join("ca.pem");
+    std::fs::write(&ca_file, certified.cert.pem()).unwrap();
+    let provider = rustls::crypto::ring::default_provider().into();
+    let tls = rustls::ServerConfig::builder_with_provider(provider);
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let key = certified.signing_key.serialize_der().try_into().unwrap();
+    let server_config = tls.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
+    let mut relay = RelayConfig::new((Ipv4Addr::LOCALHOST, 0));
+    relay.tls =
+        Some(TlsConfig::new((Ipv4Addr::LOCALHOST, 0), CertConfig::Manual { server_config }));
+    let mut config = ServerConfig::default();
+    config.relay = Some(relay);
+    let server = Server::spawn(config).await.unwrap();
+
+    let mut node = Command::new(program("aspen-node"));
+    node.env("SSL_CERT_FILE", &ca_file);
+    let flags =
+        format!("--bootstrap --reach relay --relay-url https://{}", server.https_addr().unwrap());
+    let _node = Daemon::node(node, dir.path(), 1, &flags);
+    let ticket = only_through_relay(&eventually(|| read(&dir.path().join("1/ticket")))).to_string();
+    let set = || shell::aspen(&ticket, "kv set relayed yes --timeout 3s");
+    eventually(|| output(set().env("SSL_CERT_FILE", &ca_file)));
+    assert!(output(&mut set()).is_err(), "an unknown authority was trusted");
 }
