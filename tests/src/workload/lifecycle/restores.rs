@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use aspen_backup::{BackupError, PastState, RestoreOptions, StoreShards, restore, restore_past};
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, LeaseId, Leases, LoadEntry, MemoryStore, Operation, Revision,
-    WriteCommand, runtime,
+    Key, KeyRange, KeyValue, KeyValueStore, LEASE_TTL_MS_MIN, LeaseId, Leases, LoadEntry,
+    MemoryStore, Operation, Revision, WriteCommand, runtime,
 };
 use aspen_sharding::ShardedStore;
 use bytes::Bytes;
@@ -158,6 +158,7 @@ pub(super) fn compare(
         match (expected.get(key), found.get(key)) {
             (Some(LoadEntry::Put { ttl_ms: Some(..LONG_TTL_MS), .. }), None) => {}
             (expected, found) if expected == found => {}
+            (Some(expected), Some(found)) if detached(expected).as_ref() == Some(found) => {}
             (expected, found) => {
                 let detail = format!("{key} is {found:?}, and was {expected:?}");
                 return Err(Violation::new("a restore or recovery keeps every key", detail));
@@ -165,4 +166,13 @@ pub(super) fn compare(
         }
     }
     Ok(())
+}
+
+/// Returns what a cutover makes of a key with a short lease that has just expired: the same entry
+/// without the lease, to be deleted after the minimum TTL.
+fn detached(expected: &LoadEntry) -> Option<LoadEntry> {
+    let LoadEntry::Put { entry, ttl_ms: Some(..LONG_TTL_MS) } = expected else { return None };
+    entry.lease?;
+    let entry = KeyValue { lease: None, ..entry.clone() };
+    Some(LoadEntry::Put { entry, ttl_ms: Some(LEASE_TTL_MS_MIN) })
 }
