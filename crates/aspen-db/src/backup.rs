@@ -34,7 +34,8 @@ impl Aspen {
     }
 
     /// Restores a backup into this database, which must be empty, and returns the number of keys.
-    /// The number of shards may differ from that of the original.
+    /// The number of shards may differ from that of the original. Restore before you open any
+    /// collection or time series, because that writes keys.
     ///
     /// The file is verified before anything is written. If the restore is interrupted, the database
     /// refuses reads and writes until it is run again with the same file.
@@ -54,6 +55,9 @@ impl Aspen {
         let store = StoreShards::new(self.if_open()?.client().sharded().await?);
         match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
             Ok(summary) => Ok(summary.keys),
+            Err(error) if error.to_string().contains("is not empty") => Err(Error::invalid(
+                format!("{error}; restore into a new database, before opening any collection"),
+            )),
             Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
                 Err(error.into())
             }

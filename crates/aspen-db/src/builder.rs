@@ -196,11 +196,14 @@ async fn serving(db: Aspen, is_serving: bool) -> Result<Aspen> {
     if is_serving {
         return Ok(db);
     }
+    let advice = if db.shared.node.as_ref().is_some_and(|node| node.is_offline) {
+        "if `log.redb` was lost or emptied, restore a backup into a new directory"
+    } else {
+        "check that a majority of the cluster's nodes is running and reachable, with the same \
+         cookie"
+    };
     db.close().await;
-    let message = format!(
-        "the node did not serve within {} s; check that a majority of the cluster's nodes is \
-         running and reachable, with the same cookie",
-        SERVING_TIMEOUT.as_secs()
-    );
+    let message =
+        format!("the node did not serve within {} s; {advice}", SERVING_TIMEOUT.as_secs());
     Err(Error::new(ErrorKind::Unavailable, message))
 }

@@ -9,7 +9,7 @@ mod queue;
 
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::{ErrorKind, runtime};
 use aspen_layers::coordination::{CoordinationError, Coordinator};
 
 pub use aspen_layers::coordination::{QueueOptions, QueueStatus};
@@ -17,10 +17,14 @@ pub use election::{Election, Leadership};
 pub use lock::LockGuard;
 pub use queue::{Message, Queue};
 
-use crate::{Aspen, Result};
+use crate::{Aspen, Error, Result};
 
 /// How long closing waits for dropped guards to be released. Those still held expire later.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How much longer than its timeout a call may take while the cluster does not respond. The layer
+/// below would keep retrying for a minute.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Aspen {
     /// Returns the underlying coordinator, which also has semaphores, read-write locks, barriers,
@@ -39,4 +43,18 @@ fn none_if_timed_out<T>(result: Result<T, CoordinationError>) -> Result<Option<T
         Err(CoordinationError::DeadlinePassed) => Ok(None),
         other => Ok(Some(other?)),
     }
+}
+
+/// Fails a call that should wait for at most `timeout`, if the cluster keeps it waiting longer.
+async fn bounded<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<T, CoordinationError>>,
+) -> Result<Result<T, CoordinationError>> {
+    let limit = timeout.saturating_add(OUTAGE_TIMEOUT);
+    runtime::timeout(limit, call).await.map_err(|_| {
+        let message =
+            format!("the cluster did not respond within {limit:?}; it may have no quorum");
+        // A lock that was taken meanwhile is released, and a message is delivered again.
+        Error::new(ErrorKind::Unavailable, message)
+    })
 }

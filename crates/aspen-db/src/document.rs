@@ -89,7 +89,8 @@ impl Transaction {
 
 /// A collection of documents of type `T`. Each method is a transaction of its own. Cheap to clone.
 ///
-/// A document's id is the text of its `#[document(id)]` field, or is generated.
+/// A document's id is the text of its `#[document(id)]` field, or is generated. JSON has no NaN or
+/// infinity: a write refuses them, except inside an `Option`, where they read back as `None`.
 pub struct Collection<T> {
     documents: TypedCollection<T>,
     db: Aspen,

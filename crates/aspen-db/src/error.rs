@@ -59,13 +59,32 @@ impl Error {
     }
 
     pub(crate) fn new(kind: ErrorKind, cause: impl Into<Cause>) -> Self {
-        // The client follows redirects itself, so one that gets here means that it has given up.
-        let kind = if kind == ErrorKind::Refresh { ErrorKind::Unavailable } else { kind };
-        Self { kind, may_have_applied: false, cause: cause.into() }
+        let cause = cause.into();
+        let kind = match kind {
+            // A closed client fails as if it had timed out, but no retry can succeed.
+            ErrorKind::Retry | ErrorKind::Unavailable
+                if cause.to_string().ends_with("the client is closed") =>
+            {
+                ErrorKind::Invalid
+            }
+            // The client follows redirects itself, so one that gets here means that it gave up.
+            ErrorKind::Refresh => ErrorKind::Unavailable,
+            kind => kind,
+        };
+        Self { kind, may_have_applied: false, cause }
     }
 
     pub(crate) fn invalid(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Invalid, message.into())
+    }
+
+    /// Returns whether the database's own files are damaged, rather than a backup or one value.
+    fn is_damaged_store(&self) -> bool {
+        #[cfg(feature = "node")]
+        if self.cause.is::<aspen_node::StartError>() {
+            return self.kind == ErrorKind::Corrupt;
+        }
+        self.kind == ErrorKind::Corrupt && self.cause.is::<ReadError>()
     }
 
     pub(crate) fn applied_if(self, may_have_applied: bool) -> Self {
@@ -75,7 +94,11 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.cause.fmt(f)
+        self.cause.fmt(f)?;
+        if self.is_damaged_store() {
+            f.write_str(" (if no other node has the data, restore a backup into a new directory)")?;
+        }
+        Ok(())
     }
 }
 
@@ -83,7 +106,7 @@ impl fmt::Display for Error {
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let applied = if self.may_have_applied { ", may have been applied" } else { "" };
-        write!(f, "{} ({:?}{applied})", self.cause, self.kind)
+        write!(f, "{self} ({:?}{applied})", self.kind)
     }
 }
 

@@ -63,13 +63,14 @@ impl Aspen {
     /// # Errors
     /// If this handle has fewer rights, or its embedded node does not listen.
     pub async fn ticket(&self, rights: Rights) -> Result<String> {
+        self.if_open()?;
         #[cfg(feature = "node")]
         if self.shared.node.as_ref().is_some_and(|node| node.is_offline) {
             let message = "this database has no network; open it with `Builder::listen`";
             return Err(Error::invalid(message));
         }
         let request = ControlRequest::Ticket { rights: Some(rights), ttl_ms: None };
-        match self.if_open()?.client().control(request).await? {
+        match self.client().control(request).await? {
             ControlResponse::Ticket(ticket) => Ok(ticket),
             other => Err(Error::new(ErrorKind::Bug, format!("unexpected response {other:?}"))),
         }

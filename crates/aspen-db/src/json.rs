@@ -10,7 +10,10 @@ pub(crate) fn encode<T: DeserializeOwned>(
 ) -> serde_json::Result<Vec<u8>> {
     let json = serde_json::to_vec(value)?;
     if json.windows(4).any(|text| text == b"null") {
-        serde_json::from_slice::<T>(&json)?;
+        serde_json::from_slice::<T>(&json).map_err(|error| {
+            let message = format!("it cannot be read back; is a number NaN or infinite? ({error})");
+            <serde_json::Error as serde::ser::Error>::custom(message)
+        })?;
     }
     Ok(json)
 }

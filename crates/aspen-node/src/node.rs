@@ -115,6 +115,7 @@ impl Node {
         tracing::info!(node = %self.id(), "node is stopping");
         let node = self.id();
         self.composed.client().close().await;
+        self.composed.core().watches.close();
         self.started.stop().await;
         tracing::info!(%node, "node has stopped");
     }

@@ -14,10 +14,10 @@ mod session;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aspen_core::{EndpointKey, GroupId, WatchPoll, WatchPollError, WatchReply, runtime};
+use aspen_core::{EndpointKey, GroupId, ReadError, WatchPoll, WatchPollError, WatchReply, runtime};
 use aspen_raft::Group;
 use parking_lot::Mutex;
 
@@ -41,6 +41,8 @@ pub(crate) struct Watches {
     sessions: Mutex<BTreeMap<SessionKey, Arc<Session>>>,
     /// Watches of all sessions.
     count: Arc<AtomicUsize>,
+    /// Set when the node stops. A poll that waited then would keep the node's port in use.
+    is_closed: AtomicBool,
 }
 
 impl Watches {
@@ -61,6 +63,9 @@ impl Watches {
 
     fn open(&self, key: SessionKey) -> Result<Arc<Session>, WatchPollError> {
         let mut sessions = self.sessions.lock();
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(ReadError::Unavailable("the node is stopping".to_owned()).into());
+        }
         let now = runtime::now();
         sessions.retain(|_, session| !session.is_idle(now, SESSION_IDLE));
         if sessions.len() >= WATCH_SESSIONS_MAX {
@@ -90,6 +95,7 @@ impl Watches {
 
     /// Ends all waiting polls when the node stops. Clients go on with another node.
     pub(crate) fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
         let sessions = std::mem::take(&mut *self.sessions.lock());
         sessions.into_values().for_each(|session| session.close());
     }
@@ -97,6 +103,6 @@ impl Watches {
     /// How many watches are open, over all sessions.
     #[cfg(not(madsim))]
     pub(crate) fn count(&self) -> usize {
-        self.count.load(std::sync::atomic::Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
     }
 }

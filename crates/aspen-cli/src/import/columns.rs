@@ -36,7 +36,8 @@ impl Columns {
         {
             return Err(format!(
                 "with --header the first row names the columns, but it has only {title:?}; \
-                 remove what stands above the names"
+                 remove what stands above the names, or check --separator; if other columns have \
+                 no name, choose the value with --value-column"
             ));
         }
         let columns = Self::choose(&names, names.len(), chosen)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_layers::coordination::Guard;
 
-use super::none_if_timed_out;
+use super::{bounded, none_if_timed_out};
 use crate::{Aspen, Result};
 
 impl Aspen {
@@ -27,23 +27,19 @@ impl Aspen {
 
     /// Takes the lock if it is free, or returns `None`.
     pub async fn try_lock(&self, name: impl AsRef<[u8]>) -> Result<Option<LockGuard>> {
-        Ok(self
-            .if_open()?
-            .coordinator()
-            .lock(name)?
-            .try_lock()
-            .await?
-            .map(|guard| self.guard(guard)))
+        let lock = self.if_open()?.coordinator().lock(name)?;
+        Ok(bounded(Duration::ZERO, lock.try_lock()).await??.map(|guard| self.guard(guard)))
     }
 
     /// Takes the lock if it is free. Otherwise waits for at most `timeout`, or returns `None`.
+    /// Without a quorum, it fails up to 10 seconds after the timeout.
     pub async fn lock_timeout(
         &self,
         name: impl AsRef<[u8]>,
         timeout: Duration,
     ) -> Result<Option<LockGuard>> {
         let lock = self.if_open()?.coordinator().lock(name)?;
-        let guard = match lock.try_lock().await? {
+        let guard = match bounded(timeout, lock.try_lock()).await?? {
             None => none_if_timed_out(lock.lock_within(timeout).await)?,
             free => free,
         };

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use aspen_layers::coordination::{self as layer, QueueOptions, QueueStatus};
 
-use super::none_if_timed_out;
+use super::{bounded, none_if_timed_out};
 use crate::keys::to_value;
 use crate::{Aspen, Result};
 
 impl Aspen {
-    /// Returns the queue with this name, with the default options.
+    /// Returns the queue with this name, with a visibility timeout of 30 seconds and 5 attempts.
     ///
     /// # Errors
     /// If the name is empty or too long.
@@ -52,7 +52,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Appends a message.
+    /// Appends a message. This is a write of its own, and cannot be part of a transaction.
     #[doc(alias = "enqueue", alias = "push")]
     pub async fn send(&self, body: impl AsRef<[u8]>) -> Result<()> {
         Ok(self.if_open()?.enqueue(to_value(body)?).await.map(drop)?)
@@ -67,12 +67,15 @@ impl Queue {
 
     /// Returns the oldest available message, or `None` if there is none.
     pub async fn try_receive(&self) -> Result<Option<Message>> {
-        Ok(self.if_open()?.try_dequeue().await?.map(|message| self.message(message)))
+        let message = bounded(Duration::ZERO, self.if_open()?.try_dequeue()).await??;
+        Ok(message.map(|message| self.message(message)))
     }
 
-    /// Waits for a message for at most `timeout`, or returns `None`.
+    /// Waits for a message for at most `timeout`, or returns `None`. Without a quorum, it fails up
+    /// to 10 seconds after the timeout.
     pub async fn receive_timeout(&self, timeout: Duration) -> Result<Option<Message>> {
-        let message = none_if_timed_out(self.if_open()?.dequeue_waiting(timeout).await)?;
+        let message =
+            none_if_timed_out(bounded(timeout, self.if_open()?.dequeue_waiting(timeout)).await?)?;
         Ok(message.map(|message| self.message(message)))
     }
 

@@ -34,7 +34,14 @@ async fn process_nodes_are_stopped_partitioned_and_restarted() -> Result<()> {
     let leader = cluster.leader().await?;
     assert_ne!(leader, isolated);
     cluster.node(leader)?.put("key", "3").await?;
-    assert!(cluster.node(isolated)?.get("key").await.unwrap_err().is_retryable());
+    let cut_off = cluster.node(isolated)?;
+    let queue = cut_off.queue("jobs")?;
+    let (get, lock, receive) =
+        tokio::join!(cut_off.get("key"), cut_off.try_lock("lock"), queue.try_receive());
+    assert!(get.unwrap_err().is_retryable());
+    for error in [lock.unwrap_err(), receive.unwrap_err()] {
+        assert!(error.to_string().contains("within 10"), "{error}");
+    }
     cluster.heal();
     assert_eq!(read(&cluster.node(isolated)?).await?, "3");
     cluster.shutdown().await;

@@ -46,9 +46,17 @@ async fn a_directory_has_one_user_and_a_closed_handle_fails() -> Result<()> {
     assert!(Aspen::open(dir.path()).await.unwrap_err().to_string().contains("in use"));
     assert!(db.ticket(Rights::Read).await.unwrap_err().to_string().contains("listen"));
     db.put("key", "value").await?;
+    let (guard, mut watch) = (db.lock("lock").await?, db.watch("key").await?);
     db.clone().close().await;
     let late = db.transact(async |tx| tx.put("key", "late")).await;
-    for error in [db.get("key").await.unwrap_err(), late.unwrap_err()] {
+    let errors = [
+        db.get("key").await.unwrap_err(),
+        late.unwrap_err(),
+        guard.release().await.unwrap_err(),
+        watch.try_next().await.unwrap_err(),
+        db.ticket(Rights::Read).await.unwrap_err(),
+    ];
+    for error in errors {
         assert!(!error.is_retryable() && error.to_string().contains("closed"), "{error}");
     }
     assert_eq!(Aspen::open(dir.path()).await?.get("key").await?.unwrap(), "value");
@@ -76,5 +84,30 @@ async fn a_directory_becomes_the_first_node_of_a_cluster() -> Result<()> {
     let refused = Aspen::open(dir(2)).await.unwrap_err();
     assert!(refused.to_string().contains("several nodes"), "{refused}");
     node(2).open().await?.put("key", "after a restart").await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_the_port_is_free_after_close_while_a_client_watches() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Aspen::builder(dir.path()).listen("127.0.0.1:0".parse().unwrap(), "a secret");
+    let db = node.clone().open().await?;
+    let mut watch = Aspen::connect(db.ticket(Rights::Read).await?).await?.watch("key").await?;
+    db.close().await;
+    // This listens on the same port.
+    let db = node.open().await?;
+    db.put("key", "value").await?;
+    assert!(watch.try_next().await?.is_some());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_damaged_directory_suggests_a_restore() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    Aspen::open(dir.path()).await?.close().await;
+    std::fs::write(dir.path().join("log.redb"), "damaged").unwrap();
+    let error = Aspen::open(dir.path()).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
+    assert!(error.to_string().contains("restore a backup"), "{error}");
     Ok(())
 }

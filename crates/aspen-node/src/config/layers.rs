@@ -154,9 +154,13 @@ impl Layers {
 /// Describes a syntax error without quoting the file, because any line may hold a secret.
 fn syntax_error(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-    let (line, column) =
+    let (line, start) =
         (before.split('\n').count(), before.rsplit('\n').next().unwrap_or_default());
-    format!("line {line}, column {}: {}", column.chars().count() + 1, error.message())
+    // Some messages quote the value, such as a number that is too large.
+    let name = start.split('=').next().unwrap_or_default().trim().trim_matches(['"', '\'']);
+    let problem =
+        if SECRETS.contains(&name) { "it must be a string in quotes" } else { error.message() };
+    format!("line {line}, column {}: {problem}", start.chars().count() + 1)
 }
 
 /// Converts a value to the form that its setting stores.

@@ -15,7 +15,7 @@ impl Config {
             shown.cookie = SecretText::new("(redacted)");
         }
         shown.join = shown.join.map(|_| "(redacted)".to_owned());
-        to_toml(&shown)
+        Ok(aspen_net::Ticket::redact(&to_toml(&shown)?))
     }
 }
 

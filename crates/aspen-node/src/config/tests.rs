@@ -314,6 +314,7 @@ fn errors_in_a_file_do_not_show_secrets() {
         ("cookie = \"s3cret", "line 1"),
         ("cookie = \"a\"\ncookie = \"s3cret\"", "line 2"),
         ("cookie = 7531", "`cookie` cannot be used: it must be a string in quotes"),
+        ("cookie = 75317531753175317531753175317531", "line 1, column 10: it must be a string"),
         ("join = [\"s3cret\"]", "`join` cannot be used"),
     ] {
         let error = from_file(content).unwrap_err();

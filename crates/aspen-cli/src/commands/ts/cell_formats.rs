@@ -4,6 +4,9 @@ use super::numbers::NumberFormat;
 use super::{dates, time};
 use crate::args::ts::{DateOrder, IngestArgs, TimeUnit};
 
+const DATE_RULES: &str =
+    "a date must exist and have a four-digit year, and its zone must be an offset";
+
 /// The time and value cells of the first points.
 #[derive(Debug, Default)]
 pub(super) struct Sample {
@@ -30,16 +33,22 @@ impl CellFormats {
     /// Decides what the flags leave open from the sample.
     pub(super) fn detect(sample: &Sample, args: &IngestArgs) -> Self {
         let mark = args.decimal_comma.then_some(',').or(args.decimal_point.then_some('.'));
-        let numbers = NumberFormat::detect(&sample.values, mark, sample.separator);
         let order = args.date_order.or_else(|| dates::detect_order(&sample.times));
-        let is_digits = |cell: &&String| cell.parse::<u64>().is_ok();
-        let mut digits = sample.times.iter().filter(is_digits).peekable();
+        // Spreadsheets separate by semicolons where the comma is the decimal mark.
+        let is_localized = sample.separator == Some(b';') || order == Some(DateOrder::Dmy);
+        let numbers = NumberFormat::detect(&sample.values, mark, is_localized);
+        // Tabs do not tell the locale. Programs write most such files, with decimal points.
+        let is_doubtful = numbers == NumberFormat::Plain
+            && sample.separator == Some(b'\t')
+            && sample.values.iter().any(|cell| cell.contains('.'));
+        let mut digits = sample.times.iter().filter(|cell| cell.parse::<u64>().is_ok());
+        let first = digits.next().filter(|first| dates::compact(first).is_some());
         let seems_compact = args.unit.is_none()
-            && digits.peek().is_some()
-            && digits.all(|cell| dates::compact(cell).is_some());
+            && first.is_some_and(|first| digits.all(|cell| cell.len() == first.len()));
         let is_compact = args.date_order == Some(DateOrder::Ymd) || seems_compact;
         let has_groups = sample.values.iter().any(|cell| cell.contains(','));
         let notes = [
+            (is_doubtful, "values like 1.250 as 1.25; for 1250, pass --decimal-comma"),
             (mark.is_none() && numbers == NumberFormat::Comma, "values with a decimal comma"),
             (mark.is_none() && numbers == NumberFormat::Point && has_groups, {
                 "commas in values as separators of thousands"
@@ -64,8 +73,13 @@ impl CellFormats {
                 || format!("time {cell} is not a date like 20240304; for a number, pass --unit");
             return dates::compact(cell).ok_or_else(problem);
         }
-        time::of_point(&self.with_point(cell), self.unit.unwrap_or_default())
-            .or_else(|problem| dates::parse(cell, self.order).unwrap_or(Err(problem)))
+        time::of_point(&self.with_point(cell), self.unit.unwrap_or_default()).or_else(|problem| {
+            match dates::parse(cell, self.order) {
+                Some(date) => date,
+                None if cell.parse::<f64>().is_ok() => Err(problem),
+                None => Err(format!("{problem}; {DATE_RULES}")),
+            }
+        })
     }
 
     /// Checks that a time does not suggest another unit. If `--unit` was given, it only warns.

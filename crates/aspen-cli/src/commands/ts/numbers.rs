@@ -19,8 +19,9 @@ pub(super) enum NumberFormat {
 }
 
 impl NumberFormat {
-    /// Decides the format from sampled cells. `mark` is the decimal mark that the user named.
-    pub(super) fn detect(cells: &[String], mark: Option<char>, separator: Option<u8>) -> Self {
+    /// Decides the format from sampled cells. `mark` is the decimal mark that the user named, and
+    /// `is_localized` says that the table has other signs of a locale with decimal commas.
+    pub(super) fn detect(cells: &[String], mark: Option<char>, is_localized: bool) -> Self {
         let only = |mark, other| {
             cells.iter().any(|cell| parse(cell, mark).is_some() && parse(cell, other).is_none())
         };
@@ -28,8 +29,7 @@ impl NumberFormat {
             (Some(','), true, _) => Self::CommaAndPoint,
             (Some(','), ..) | (None, false, true) => Self::Comma,
             (Some(_), ..) | (None, true, false) => Self::Point,
-            // Spreadsheets separate by semicolons where the comma is the decimal mark.
-            (None, false, false) if separator == Some(b';') => Self::Undecided,
+            (None, false, false) if is_localized => Self::Undecided,
             (None, ..) => Self::Plain,
         }
     }
@@ -90,6 +90,7 @@ fn parse(cell: &str, mark: char) -> Option<f64> {
         let is_grouped = (group_mark == other || GROUP_MARKS.contains(&group_mark))
             && (1..=3).contains(&first.len())
             && !first.starts_with('0')
+            && !cell.contains(['e', 'E'])
             && groups.all(is_three_digits);
         is_grouped.then_some(())?;
     }
@@ -104,7 +105,7 @@ mod tests {
 
     fn column(cells: &str, mark: Option<char>, separator: u8) -> Result<Vec<f64>, String> {
         let cells: Vec<String> = cells.split('|').map(str::to_owned).collect();
-        let format = NumberFormat::detect(&cells, mark, Some(separator));
+        let format = NumberFormat::detect(&cells, mark, separator == b';');
         cells.iter().map(|cell| format.parse(cell)).collect()
     }
 
@@ -121,6 +122,7 @@ mod tests {
             ("1,250|-1,000,000", None, b',', [1250.0, -1e6]),
             ("1,250|21.5", Some(','), b';', [1.25, 21.5]),
             ("1\u{a0}250,5|2,5E3", None, b';', [1250.5, 2500.0]),
+            ("1.250E+03|2,5", Some(','), b';', [1250.0, 2.5]),
             ("1'250|1e3", None, b';', [1250.0, 1000.0]),
         ] {
             assert_eq!(column(cells, mark, separator), Ok(expected.into()), "{cells}");

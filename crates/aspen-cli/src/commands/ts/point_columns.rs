@@ -49,16 +49,31 @@ impl PointColumns {
             !(is_known || is_influx && INFLUX_COLUMNS.contains(&name))
         };
         let tags = names.cells().enumerate().filter(|(at, name)| is_tag(*at, name));
-        let tags = tags.map(|(at, name)| (name.to_owned(), at)).collect();
+        let tags: Vec<_> = tags.map(|(at, name)| (name.to_owned(), at)).collect();
+        let is_repeated = |at: &usize| tags.iter().any(|(name, _)| name == names.cell(*at));
+        if let Some(at) = [time, value].iter().chain(&metric).find(|at| is_repeated(at)) {
+            return Err(format!("two columns are named {:?}", names.cell(*at)));
+        }
         Ok(Self { time, value, metric, tags, width: names.len() })
     }
 
     /// Checks that a row has the cells that are named.
     pub(super) fn check(&self, row: &Row) -> Result<(), String> {
+        let is_unnamed =
+            |(name, at): &&(String, usize)| name.is_empty() && !row.cell(*at).is_empty();
+        if let Some((_, at)) = self.tags.iter().find(is_unnamed) {
+            let advice = "name it or remove it (in pandas, pass index=False)";
+            return Err(format!("column {} has no name; {advice}", at + 1));
+        }
         match row.len() == self.width || (row.len() > self.width && row.width() <= self.width) {
             true => Ok(()),
             false => Err(format!("{} fields instead of {}", row.len(), self.width)),
         }
+    }
+
+    /// Returns whether a row has more cells than the header, which an unquoted comma also causes.
+    pub(super) fn is_padded(&self, row: &Row) -> bool {
+        row.len() > self.width
     }
 
     /// The metric of a row; empty if it has none. InfluxDB's is the measurement with the field

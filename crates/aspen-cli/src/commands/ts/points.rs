@@ -30,6 +30,7 @@ pub(super) struct PointReader {
     /// The columns of a table, once a row has named them.
     columns: Option<PointColumns>,
     metric: Option<String>,
+    has_padded_rows: bool,
     pub(super) formats: CellFormats,
 }
 
@@ -59,6 +60,7 @@ struct RawPoint {
     value: String,
     /// Whether the value is a JSON number, whose format is fixed.
     is_json_number: bool,
+    is_padded: bool,
 }
 
 /// Decides the formats of the time and value columns from the beginning of the input.
@@ -89,6 +91,7 @@ impl PointReader {
             is_table: matches!(layout, Layout::Table(..)),
             columns: None,
             metric: args.metric.clone(),
+            has_padded_rows: false,
             formats,
         }
     }
@@ -109,6 +112,12 @@ impl PointReader {
             // A wrong unit is not a bad line that may be skipped: the other lines are as wrong.
             if let Ok((point, raw)) = &point {
                 self.formats.check_unit(&raw.time, point.at_ns, line).map_err(at)?;
+                if raw.is_padded && !std::mem::replace(&mut self.has_padded_rows, true) {
+                    self.formats.warnings.push(format!(
+                        "line {line} has more cells than the header; if a value contains the \
+                         separator, it needs quotes"
+                    ));
+                }
             }
             let point = point.map(|(point, raw)| (raw.series, point));
             return Ok(Some(PointLine { line, point }));
@@ -154,6 +163,7 @@ fn raw_point(
                 time: row.cell(columns.time).trim().to_owned(),
                 value: row.cell(columns.value).trim().to_owned(),
                 is_json_number: false,
+                is_padded: columns.is_padded(&row),
             })
         }),
     }))
@@ -168,6 +178,7 @@ fn json_point(line: &[u8], default_metric: Option<&str>) -> Result<RawPoint, Str
         time: plain(point.time).trim().to_owned(),
         value: plain(point.value).trim().to_owned(),
         is_json_number: !point.value.get().starts_with('"'),
+        is_padded: false,
     })
 }
 

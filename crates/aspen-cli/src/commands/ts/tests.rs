@@ -114,7 +114,11 @@ async fn lines_that_are_no_points_are_named() {
         ("metric,time,value\ncpu,1,\"1,250\"\n", "1250 with --decimal-point, 1.25 with"),
         ("metric,time,value\ncpu,01/02/2024,1\n", "--date-order dmy"),
         ("metric,time,value\ncpu,2024-03-04,1\ncpu,1772434800,1\n", "line 3: time 1772434800"),
-        ("metric,time,value\ncpu,20240304,1\ncpu,20241304,1\n", "--date-order ymd"),
+        ("metric,time,value\ncpu,20240304,1\ncpu,20241304,1\n", "line 3: time 20241304 is not"),
+        ("metric,time,value\ncpu,2024-02-30,1\n", "a date must exist"),
+        ("metric\ttime\tvalue\ncpu\t25.03.2024\t1.250\n", "is ambiguous"),
+        (",metric,time,value\n0,cpu,1,1\n", "column 1 has no name"),
+        ("metric,time,value,value\ncpu,1,1,2\n", "two columns are named"),
     ] {
         let (_dir, path) = file("points.csv", content);
         let (message, code) = failure(&store, &format!("ts ingest m {path}")).await;

@@ -2,6 +2,8 @@
 //!
 //! A build flag would enable them only in this workspace, not in applications that embed Aspen.
 
+use std::f64::consts::{LN_2, PI};
+
 use rusqlite::Connection;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
@@ -10,6 +12,9 @@ use rusqlite::types::{Value, ValueRef};
 pub(super) const PURE: FunctionFlags = FunctionFlags::SQLITE_UTF8
     .union(FunctionFlags::SQLITE_DETERMINISTIC)
     .union(FunctionFlags::SQLITE_INNOCUOUS);
+
+/// Beyond this, Rust's `asinh` and `acosh` can overflow, and equal `ln(2x)` anyway.
+const HUGE: f64 = 1e150;
 
 type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
@@ -21,9 +26,9 @@ const ROUNDING: [(&str, Unary); 4] =
 /// SQLite turns NaN, the result outside a function's domain, into `NULL`.
 const UNARY: [(&str, Unary); 20] = [
     ("acos", f64::acos),
-    ("acosh", f64::acosh),
+    ("acosh", |x| if x > HUGE { x.ln() + LN_2 } else { x.acosh() }),
     ("asin", f64::asin),
-    ("asinh", f64::asinh),
+    ("asinh", |x| if x.abs() > HUGE { (x.abs().ln() + LN_2).copysign(x) } else { x.asinh() }),
     ("atan", f64::atan),
     ("atanh", f64::atanh),
     ("cos", f64::cos),
@@ -56,7 +61,7 @@ fn positive(x: f64) -> f64 {
 
 /// Adds the functions to a connection. Each returns `NULL` if an argument is not a number.
 pub(super) fn register(connection: &Connection) -> rusqlite::Result<()> {
-    connection.create_scalar_function("pi", 0, PURE, |_| Ok(std::f64::consts::PI))?;
+    connection.create_scalar_function("pi", 0, PURE, |_| Ok(PI))?;
     for (name, round) in ROUNDING {
         connection.create_scalar_function(name, 1, PURE, move |call| {
             Ok(match Number::of(call.get_raw(0)) {

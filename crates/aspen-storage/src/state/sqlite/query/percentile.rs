@@ -116,7 +116,9 @@ impl WindowAggregate<Sample, Option<f64>> for Percentile {
         sample.sort();
         let rank = sample.fraction * (sample.values.len() - 1) as f64;
         let (below, above) = (sample.values[rank as usize], sample.values[rank.ceil() as usize]);
-        Ok(Some(if self.interpolates { below + (above - below) * rank.fract() } else { below }))
+        // Halved first, so that the difference cannot overflow.
+        let step = (above / 2.0 - below / 2.0) * rank.fract();
+        Ok(Some(if self.interpolates { below + 2.0 * step } else { below }))
     }
 
     fn inverse(&self, call: &mut Context<'_>, sample: &mut Sample) -> rusqlite::Result<()> {

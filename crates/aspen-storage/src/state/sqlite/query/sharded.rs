@@ -15,6 +15,7 @@ mod plan;
 mod pushdown;
 mod rows;
 mod session;
+mod shard_name;
 mod shard_sql;
 mod table;
 mod wanted;
@@ -30,6 +31,7 @@ use rusqlite::{Connection, OpenFlags};
 
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
+use self::shard_name::ShardName;
 use super::QueryPermits;
 use super::errors::store_error;
 use super::run::{answer, configure};
@@ -96,13 +98,17 @@ fn run(
     stop: &StopSignal,
 ) -> Result<SqlReply, SqlError> {
     let (mut scope, mut pushdown) = (Scope::FirstRange, Pushdown::of(&request.query));
+    let mut has_shard_column = ShardName::in_query(&request.query) != ShardName::AliasOrColumn;
     let mut overtaken = 0;
     // The scope widens at most once, and an optimization that is turned off stays off.
     loop {
         let consistency = request.consistency;
         let session = QuerySession::new(shards.clone(), consistency, stop.clone(), pushdown, scope);
-        let result = run_once(&session, request, stop);
+        let result = run_once(&session, has_shard_column, request, stop);
         match session.take_failure() {
+            None if !has_shard_column && matches!(result, Err(SqlError::InvalidSql(_))) => {
+                has_shard_column = true;
+            }
             None => return result,
             Some(Failure::BeyondScope) => scope = Scope::AllKeys,
             Some(Failure::Replan(fewer)) => pushdown = fewer,
@@ -118,23 +124,27 @@ fn run(
 
 fn run_once(
     session: &Arc<QuerySession>,
+    has_shard_column: bool,
     request: &SqlRequest,
     stop: &StopSignal,
 ) -> Result<SqlReply, SqlError> {
     if stop.is_due() {
         return Err(stop.error());
     }
-    let (connection, views) = open(session).map_err(store_error)?;
+    let (connection, views) = open(session, has_shard_column).map_err(store_error)?;
     answer(connection, views, request, Revision::OF_SEVERAL_SHARDS, stop)
 }
 
 /// A connection to an empty database with the virtual tables.
-fn open(session: &Arc<QuerySession>) -> rusqlite::Result<(Connection, Views)> {
+fn open(
+    session: &Arc<QuerySession>,
+    has_shard_column: bool,
+) -> rusqlite::Result<(Connection, Views)> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_in_memory_with_flags(flags)?;
     configure(&connection)?;
     let views = views::none(&connection)?;
-    table::register(&connection, session, &views.column_use())?;
+    table::register(&connection, session, &views.column_use(), has_shard_column)?;
     connection.pragma_update(None, "query_only", true)?;
     Ok((connection, views))
 }

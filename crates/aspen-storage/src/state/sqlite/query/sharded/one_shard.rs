@@ -13,6 +13,7 @@ use aspen_core::{
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
+use super::shard_name::ShardName;
 use super::{QueriedShards, ShardedSql};
 use crate::state::StateMachine;
 
@@ -48,8 +49,9 @@ impl ShardedSql {
         source: Source,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        if !matches!(&result, Err(SqlError::InvalidSql(message)) if misses_shard_column(message)) {
-            return result;
+        match (ShardName::in_query(&request.query), &result) {
+            (ShardName::AliasOrColumn, Err(SqlError::InvalidSql(_))) | (ShardName::Column, _) => {}
+            _ => return result,
         }
         let revision = Mutex::new(source.revision());
         let one = Arc::new(OneShard { shard, source, revision });
@@ -58,10 +60,6 @@ impl ShardedSql {
         let reply = self.run(one.clone(), request).await?;
         Ok(SqlReply { revision: *one.revision.lock(), ..reply })
     }
-}
-
-fn misses_shard_column(message: &str) -> bool {
-    message.contains("column") && message.to_ascii_lowercase().contains("shard")
 }
 
 enum Source {

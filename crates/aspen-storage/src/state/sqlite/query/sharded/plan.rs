@@ -1,6 +1,6 @@
 //! The tables, and the plan by which a query reads one: its conditions, order and columns.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::{CStr, CString, c_int};
 
 use aspen_core::{Projection, ScanOrder};
 use rusqlite::types::ValueRef;
@@ -35,28 +35,25 @@ impl Table {
 
     /// The columns of the view of the same name in one shard, and `shard`, which `SELECT *` leaves
     /// out where a row's key determines it.
-    pub(super) const fn definition(self) -> &'static CStr {
-        match self {
-            Self::Kv => {
-                c"CREATE TABLE kv (key TEXT PRIMARY KEY, value TEXT, version INTEGER,
-                  create_revision INTEGER, mod_revision INTEGER, lease INTEGER,
-                  shard INTEGER HIDDEN) WITHOUT ROWID"
-            }
-            Self::KvRaw => {
-                c"CREATE TABLE kv_raw (key BLOB PRIMARY KEY, value BLOB, version INTEGER,
-                  create_revision INTEGER, mod_revision INTEGER, lease INTEGER,
-                  shard INTEGER HIDDEN) WITHOUT ROWID"
-            }
-            Self::KvHistory => {
-                c"CREATE TABLE kv_history (key TEXT, revision INTEGER, value TEXT, version INTEGER,
-                  create_revision INTEGER, lease INTEGER, superseded_at INTEGER, shard INTEGER,
-                  PRIMARY KEY (key, revision)) WITHOUT ROWID"
-            }
-            Self::KvState => {
-                c"CREATE TABLE kv_state (revision INTEGER, horizon INTEGER,
-                  shard INTEGER PRIMARY KEY) WITHOUT ROWID"
-            }
-        }
+    pub(super) fn definition(self, has_shard_column: bool) -> CString {
+        let shard = match self {
+            // The column keeps its place, under a name that no query uses.
+            _ if !has_shard_column => r#""shard of the row" INTEGER HIDDEN"#,
+            Self::Kv | Self::KvRaw => "shard INTEGER HIDDEN",
+            Self::KvHistory | Self::KvState => "shard INTEGER",
+        };
+        let counters = "version INTEGER, create_revision INTEGER";
+        let live = format!("{counters}, mod_revision INTEGER, lease INTEGER, {shard}");
+        let columns = match self {
+            Self::Kv => format!("key TEXT PRIMARY KEY, value TEXT, {live}"),
+            Self::KvRaw => format!("key BLOB PRIMARY KEY, value BLOB, {live}"),
+            Self::KvHistory => format!(
+                "key TEXT, revision INTEGER, value TEXT, {counters}, lease INTEGER, \
+                 superseded_at INTEGER, {shard}, PRIMARY KEY (key, revision)"
+            ),
+            Self::KvState => format!("revision INTEGER, horizon INTEGER, {shard} PRIMARY KEY"),
+        };
+        CString::new(format!("CREATE TABLE x ({columns}) WITHOUT ROWID")).unwrap_or_default()
     }
 
     const fn key_column(self) -> Option<c_int> {

@@ -17,10 +17,11 @@ pub(super) fn register(
     connection: &Connection,
     session: &Arc<QuerySession>,
     uses_columns: &Arc<AtomicBool>,
+    has_shard_column: bool,
 ) -> rusqlite::Result<()> {
     const MODULE: Module<'_, ShardTable> = Module::eponymous_only_module().without_rowid();
     for table in Table::ALL {
-        let aux = (table, session.clone(), uses_columns.clone());
+        let aux = (table, session.clone(), uses_columns.clone(), has_shard_column);
         connection.create_module(table.name(), &MODULE, Some(aux))?;
         // The first use reports the columns of the definition as read: not those of the query.
         connection.prepare(&format!("SELECT 1 FROM {}", table.name().to_string_lossy()))?;
@@ -40,7 +41,7 @@ pub(super) struct ShardTable {
 // SAFETY: the struct is `repr(C)` and begins with `sqlite3_vtab`.
 #[allow(unsafe_code, reason = "the trait demands a layout that the compiler cannot check")]
 unsafe impl VTab<'_> for ShardTable {
-    type Aux = (Table, Arc<QuerySession>, Arc<AtomicBool>);
+    type Aux = (Table, Arc<QuerySession>, Arc<AtomicBool>, bool);
     type Cursor = ShardCursor;
 
     fn connect(
@@ -51,10 +52,10 @@ unsafe impl VTab<'_> for ShardTable {
         _table: &[u8],
         _arguments: &[&[u8]],
     ) -> rusqlite::Result<(Cow<'static, CStr>, Self)> {
-        let (table, session, uses_columns) =
+        let (table, session, uses_columns, has_shard_column) =
             aux.cloned().ok_or_else(|| Error::ModuleError("a table has no shards".to_owned()))?;
         let created = Self { base: sqlite3_vtab::default(), table, session, uses_columns };
-        Ok((Cow::Borrowed(table.definition()), created))
+        Ok((Cow::Owned(table.definition(has_shard_column)), created))
     }
 
     fn best_index(&self, info: &mut IndexInfo) -> rusqlite::Result<bool> {

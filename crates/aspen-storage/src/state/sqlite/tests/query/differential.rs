@@ -201,6 +201,9 @@ async fn joins_collations_and_affinities_agree_with_sqlite() {
         "SELECT key FROM kv WHERE key IN (SELECT CAST(value AS INTEGER) FROM kv)",
         r#"SELECT key FROM kv WHERE key IN (SELECT value FROM json_each('[1,2,"a"]'))"#,
         "SELECT a.key FROM kv a LEFT JOIN kv b ON b.key = a.version",
+        "SELECT version AS shard, count(*) FROM kv GROUP BY shard",
+        "SELECT count(*) FROM kv_history NATURAL JOIN (SELECT 'a' AS key, 9 AS shard)",
+        "SELECT count(*) FROM kv, kv_raw, (SELECT 9 AS shard) WHERE shard = 9",
         "SELECT key FROM kv WHERE (key, 1) IN (SELECT version, 1 FROM kv)",
         "SELECT key FROM kv WHERE key = (SELECT '1' UNION ALL SELECT version FROM kv)",
         "SELECT key FROM kv WHERE key < (SELECT '!' UNION ALL SELECT version FROM kv)",
@@ -219,6 +222,7 @@ async fn one_shard_has_the_shard_column_too() {
     for store in [&stores.one as &dyn Queried, &memory(writes())] {
         let grouped = "SELECT shard, count(*) FROM kv GROUP BY shard";
         assert_eq!(lines(store, grouped).await, [format!("0|{}", DATA.len())]);
+        assert_eq!(lines(store, r#"SELECT DISTINCT "shard" FROM kv"#).await, ["0"]);
         let deleted = "SELECT h.shard, count(*) FROM kv_history h WHERE value IS NULL";
         assert_eq!(lines(store, deleted).await, ["0|4"]);
         let reply = ask(store, "SELECT * FROM kv WHERE shard = 0 AND key = 'c'").await.unwrap();

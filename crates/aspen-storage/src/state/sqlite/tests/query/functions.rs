@@ -24,6 +24,8 @@ async fn math_functions_follow_sqlite() {
         ("round(sin(1), 3), round(cos(1), 3), round(tan(1), 3), round(atan2(1, 2), 3)", {
             "0.841|0.54|1.557|0.464"
         }),
+        ("round(asinh(-1e308)), round(acosh(1e308))", "-710.0|710.0"),
+        ("median(column1) FROM (VALUES (1e308), (-1e308))", "0.0"),
         ("round(asin(sin(1)) + acos(cos(1)) + atan(tan(1)), 9)", "3.0"),
         ("round(asinh(sinh(1)) + acosh(cosh(1)) + atanh(tanh(1)), 9)", "3.0"),
     ] {

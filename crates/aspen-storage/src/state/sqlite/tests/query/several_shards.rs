@@ -140,7 +140,16 @@ async fn rows_tell_their_shard() {
     let columns = ["key", "value", "version", "create_revision", "mod_revision", "lease"];
     assert_eq!(reply.columns, columns);
     assert_eq!(lines(&shards, "SELECT key, shard FROM kv").await, ["key-00001|1"]);
-    assert_eq!(lines(&shards, "SELECT * FROM kv_state").await, ["2|0|0", "2|0|1"]);
+    for query in [
+        "SELECT * FROM kv_state",
+        "SELECT * FROM kv_state ORDER BY shard",
+        "SELECT * FROM kv_state /* each shard's */ WHERE 'shard' > '' -- shard",
+    ] {
+        assert_eq!(lines(&shards, query).await, ["2|0|0", "2|0|1"]);
+    }
+    let counts = "SELECT (SELECT count(*) FROM kv WHERE shard = s.shard) FROM kv_state s";
+    assert_eq!(lines(&shards, counts).await, ["0", "1"]);
+    assert_eq!(lines(&shards, "SELECT 7 AS shard FROM kv_state").await, ["7", "7"]);
     assert_eq!(
         lines(&shards, "SELECT * FROM kv_history ORDER BY key, revision").await,
         [
