@@ -21,12 +21,14 @@ groups:
 
       # With service discovery, nodes that are gone have no `up` series at all.
       - alert: AspenNoTargets
-        expr: absent(up{job=~".*aspen.*"})
+        expr: |
+          absent(up{job=~".*aspen.*"})
+            or (max by (job) (max_over_time(up{job=~".*aspen.*"}[1h])) unless max by (job) (up))
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "Prometheus has no Aspen node to scrape."
+          summary: "Prometheus has no Aspen node to scrape {{ with $labels.job }}in {{ . }}{{ end }}"
 
       - alert: AspenNoLeader
         expr: aspen_raft_groups_without_leader > 0
@@ -43,6 +45,15 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} groups on {{ $labels.instance }} do not hear from a majority."
+
+      # The two rules above need a surviving replica. `min` ignores one node that is cut off.
+      - alert: AspenShardsUnreachable
+        expr: min by (job) (aspen_shards_unreachable) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} have lost a majority of their replicas."
 
       - alert: AspenReplicaStopped
         expr: aspen_raft_groups_stopped > 0
@@ -194,14 +205,18 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day."
 
-      # Also fires if the metric disappears with the backup's machine, until a day has passed.
+      # Also fires for a day if a job's last backup disappears with its machine.
       - alert: AspenBackupStalled
-        expr: time() - max_over_time(aspen_backup_last_time_seconds[1d]) > 300
+        expr: |
+          time() - (
+            aspen_backup_last_time_seconds
+              or on (job) max by (job) (max_over_time(aspen_backup_last_time_seconds[1d]))
+          ) > 300
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "The continuous backup on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+          summary: "The continuous backup on {{ or $labels.instance $labels.job }} is {{ $value | humanizeDuration }} behind."
 
       - alert: AspenBackupGap
         expr: increase(aspen_backup_gaps_total[1h]) > 0

@@ -8,8 +8,8 @@ const PROBE_TIMEOUT_MS: u64 = 2_500;
 
 /// What to do when no node responds.
 pub(crate) const ADVICE: &str = "check that the nodes are running (`systemctl status aspen`, and \
-    `aspen doctor --dir DIR` on their machines) and that UDP reaches these addresses; if the nodes \
-    have moved, use the file `ticket` in a data directory";
+    `aspen doctor --dir DIR` on their machines) and that their addresses resolve and accept UDP; \
+    if the nodes have moved, use the file `ticket` in a data directory";
 
 /// Contacts each node of a ticket on its own.
 #[derive(Clone)]

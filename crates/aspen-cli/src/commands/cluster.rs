@@ -11,6 +11,7 @@ use serde_json::json;
 use super::{cluster_view, replication, upgrade};
 use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
+use crate::cluster_sample::without_stale_leaders;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -70,7 +71,7 @@ pub(super) async fn run_node(
     command: NodeCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let status = client.status().await?;
+    let status = without_stale_leaders(client.status().await?);
     match command {
         NodeCommand::List => cluster_view::nodes(&status, output),
         NodeCommand::Show { id } => cluster_view::node(&status, id, output),

@@ -6,6 +6,7 @@ use aspen_core::{ControlRequest, ResizeRequest, ShardId};
 use super::cluster::change;
 use super::{cluster_view, interrupt, resize};
 use crate::args::shard::ShardCommand;
+use crate::cluster_sample::without_stale_leaders;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -16,11 +17,16 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     match command {
         ShardCommand::List => {
-            let (status, resize) = (client.status().await?, resize::last(client).await);
+            let (status, resize) =
+                (without_stale_leaders(client.status().await?), resize::last(client).await);
             cluster_view::shards(&status, resize.as_ref(), output)
         }
         ShardCommand::Show { shard } => {
-            match cluster_view::shard(&client.status().await?, shard, output)? {
+            match cluster_view::shard(
+                &without_stale_leaders(client.status().await?),
+                shard,
+                output,
+            )? {
                 true => Ok(()),
                 false => missing(shard),
             }

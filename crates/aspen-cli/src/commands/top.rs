@@ -61,7 +61,7 @@ async fn print_once(
 ) -> Result<(), CliError> {
     match loader::sample(client).await {
         Err(error @ ControlError::Unavailable(_)) => {
-            app.update(Message::Unreachable(probe.run().await));
+            app.update(loader::outage(probe).await);
             output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))?;
             return Err(error.into());
         }

@@ -11,7 +11,8 @@ use iroh::endpoint::{
     BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
 };
 use iroh::tls::CaTlsConfig;
-use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, RelayUrl, TransportAddr};
+use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, RelayUrl, TransportAddr, Watcher};
+use tokio::sync::watch;
 
 use crate::address::ADDRESSES_PER_PEER_MAX;
 use crate::connection::congestion::CooperativeCubicFactory;
@@ -35,6 +36,9 @@ const INITIAL_RTT: Duration = Duration::from_millis(5);
 /// How often binding an endpoint is tried, and the pause between tries.
 const BIND_TRIES: u32 = 20;
 const BIND_RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// How often a node checks that it is connected to its relay.
+const RELAY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long closing may wait for the last packets to be sent.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,6 +88,9 @@ pub(crate) async fn trusted_roots(reach: &Reach) -> CaTlsConfig {
     let found = found.unwrap_or_default();
     for error in &found.errors {
         tracing::warn!(%error, "cannot load the system's CA certificates");
+    }
+    if found.certs.is_empty() && std::env::var_os("SSL_CERT_FILE").is_some() {
+        tracing::warn!("SSL_CERT_FILE has no certificate in PEM format");
     }
     CaTlsConfig::embedded().with_extra_roots(found.certs)
 }
@@ -149,6 +156,32 @@ pub(crate) async fn bind_when_free(
 pub(crate) async fn close(endpoint: &Endpoint) {
     if runtime::timeout(CLOSE_TIMEOUT, endpoint.close()).await.is_err() {
         tracing::warn!("the endpoint did not close in time");
+    }
+}
+
+/// Logs once for each period in which the relay cannot be reached, which iroh does not.
+pub(crate) async fn watch_relay(
+    endpoint: Endpoint,
+    relay: RelayUrl,
+    mut stop: watch::Receiver<()>,
+) {
+    let mut is_logged = false;
+    // The channel changes only when the node is dropped.
+    while runtime::timeout(RELAY_CHECK_INTERVAL, stop.changed()).await.is_err()
+        && !endpoint.is_closed()
+    {
+        let relays = endpoint.home_relay_status().get();
+        let is_down = !relays.iter().any(|status| status.is_connected());
+        if is_down && !is_logged {
+            let error =
+                relays.iter().find_map(|status| Some(format!("{:#}", status.last_error()?)));
+            tracing::warn!(
+                %relay, error,
+                "cannot connect to the relay; check its URL, and that its certificate's CA is in \
+                 the system's trust store or in SSL_CERT_FILE"
+            );
+        }
+        is_logged = is_down;
     }
 }
 

@@ -229,6 +229,13 @@ impl NodeNet {
         runtime::spawn(server.run(self.alive.subscribe()));
         let (transport, stop) = (Arc::clone(&self.transport), self.alive.subscribe());
         runtime::spawn(keep_connected(self.endpoint.clone(), transport, stop));
+        if let Some(relay) = self.dialer.relay.clone() {
+            runtime::spawn(endpoint::watch_relay(
+                self.endpoint.clone(),
+                relay,
+                self.alive.subscribe(),
+            ));
+        }
         let names = host_names::from_addresses(&self.options.advertise);
         if !names.is_empty() {
             runtime::spawn(keep_resolving(Arc::clone(&self.dialer), names, self.alive.subscribe()));

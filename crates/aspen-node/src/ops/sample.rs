@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_client::version::{COMMIT, VERSION};
-use aspen_core::runtime;
+use aspen_core::{NodeId, runtime};
 use aspen_net::NetMetrics;
 use aspen_raft::{Group, HostMetrics};
 use aspen_storage::RedbLogStore;
@@ -101,6 +101,11 @@ impl Monitor {
                 "Replicas that this node, as leader of the meta group, has added or removed.",
                 moves,
             ),
+            Family::gauge(
+                "aspen_shards_unreachable",
+                "Shards of the cluster with no majority of replicas connected to this node.",
+                unreachable_shards(core),
+            ),
             Family::gauge("aspen_watches", "Open watches.", core.watches.count()),
             Family::gauge(
                 "aspen_upgrade_pending_capabilities",
@@ -157,6 +162,15 @@ impl Monitor {
         families.extend(deprecated::log_families(&log));
         families
     }
+}
+
+/// Covers shards that have no replica left to report on them.
+fn unreachable_shards(core: &Core) -> usize {
+    let Some(topology) = core.topology() else { return 0 };
+    let replicas = topology.shards().iter().map(|shard| &shard.replicas);
+    let online =
+        |nodes: &[NodeId]| nodes.iter().filter(|node| core.links.peer_online(**node)).count();
+    replicas.filter(|nodes| 2 * online(nodes) <= nodes.len()).count()
 }
 
 fn raft_metrics(raft: HostMetrics) -> Vec<Family> {

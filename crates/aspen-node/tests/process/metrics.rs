@@ -161,7 +161,7 @@ async fn process_metrics_move_when_what_they_measure_happens() {
     set(&first, "k", "without the third").await;
     moved.until(&["aspen_raft_follower_lag_entries", "aspen_raft_messages_failed_total"]).await;
     moved.stop(second, at[1]).await;
-    moved.until(&["aspen_raft_groups_without_majority"]).await;
+    moved.until(&["aspen_raft_groups_without_majority", "aspen_shards_unreachable"]).await;
     first.shutdown().await;
 
     let mut still = named_metrics();

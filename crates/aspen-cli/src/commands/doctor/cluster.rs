@@ -31,7 +31,7 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
     for node in &sample.status.nodes {
         let id = node.record.id;
         if node.state == NodeState::Offline {
-            findings.push(offline(node));
+            findings.push(offline(sample, node));
             continue;
         }
         findings.extend(
@@ -96,12 +96,13 @@ fn leaders(sample: &ClusterSample) -> Option<Finding> {
     Some(Critical.of("no_leader", format!("nobody leads {groups}"), action))
 }
 
-fn offline(node: &NodeStatus) -> Finding {
+fn offline(sample: &ClusterSample, node: &NodeStatus) -> Finding {
     let (id, addresses) = (node.record.id, node.record.addresses.join(" "));
-    let action = format!(
-        "start it; if it has moved, run `aspen cluster connect`; if it is lost, \
-         `aspen cluster remove-node {id}`"
-    );
+    let mut action = "start it; if it has moved, run `aspen cluster connect`".to_owned();
+    // A removal needs the meta group's majority.
+    if sample.group(GroupId::META).is_some_and(|meta| meta.leader.is_some()) {
+        action += &format!("; if it is lost, `aspen cluster remove-node {id}`");
+    }
     Warning.of("offline", format!("node {id} does not answer at {addresses}"), action)
 }
 

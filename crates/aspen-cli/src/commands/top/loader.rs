@@ -17,7 +17,7 @@ use super::app::{App, Message, Screen};
 use super::key_tree::{self, folder_of};
 use crate::cluster_sample::ClusterSample;
 use crate::commands::resize;
-use crate::outage::OutageProbe;
+use crate::outage::{ADVICE, OutageProbe};
 use crate::text;
 
 /// How many changes are kept for the screen.
@@ -121,6 +121,7 @@ impl ClusterLink {
                 Err(_) => {
                     if !is_down {
                         self.tell(Message::Unreachable(vec!["still waiting…".to_owned()])).await;
+                        self.tell(outage(&probe).await).await;
                     }
                     sampling.await
                 }
@@ -128,7 +129,7 @@ impl ClusterLink {
             is_down = sample.is_err();
             self.tell(match sample {
                 Ok(sample) => sample,
-                Err(ControlError::Unavailable(_)) => Message::Unreachable(probe.run().await),
+                Err(ControlError::Unavailable(_)) => outage(&probe).await,
                 Err(error) => Message::Unreachable(vec![error.to_string()]),
             })
             .await;
@@ -211,6 +212,12 @@ fn notice(text: impl ToString) -> Message {
 
 pub(super) async fn sample(client: &Client) -> Result<Message, ControlError> {
     Ok(Message::Sample(Box::new(ClusterSample::take(client).await?)))
+}
+
+/// Tries each node, and returns what happened and what to do.
+pub(super) async fn outage(probe: &OutageProbe) -> Message {
+    let advice = [String::new(), format!("Next, {ADVICE}.")];
+    Message::Unreachable(probe.run().await.into_iter().chain(advice).collect())
 }
 
 /// Loads the open folder and the selected key, and waits for both.

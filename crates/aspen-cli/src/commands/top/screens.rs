@@ -8,7 +8,7 @@ use ratatui::widgets::{Block, Paragraph, Wrap};
 
 use super::app::{App, Mode, SCREENS, Screen};
 use super::input::HELP;
-use crate::{outage, text};
+use crate::text;
 
 pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
     let lines = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
@@ -18,7 +18,7 @@ pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
         (Mode::Help, _) => Paragraph::new(HELP).block(panel("help")).render(body, buffer),
         _ if app.outage.is_some() => {
             let outage = Paragraph::new(outage_text(app)).wrap(Wrap { trim: false });
-            outage.block(panel("no node responds")).render(body, buffer);
+            outage.block(panel("cannot reach the cluster")).render(body, buffer);
         }
         (_, Screen::Keys) => keys::draw(app, body, buffer),
         _ => cluster::draw(app, body, buffer),
@@ -64,8 +64,7 @@ pub(super) fn row_count(app: &App) -> usize {
 }
 
 fn outage_text(app: &App) -> Text<'static> {
-    let tried = app.outage.iter().flatten().map(|line| text::escape(line.as_bytes()).red());
-    tried.chain(["".into(), format!("Next, {}.", outage::ADVICE).into()]).collect()
+    app.outage.iter().flatten().map(|line| text::escape(line.as_bytes()).red()).collect()
 }
 
 /// Returns a warning if groups have no leader, so that what is shown of them may be out of date.

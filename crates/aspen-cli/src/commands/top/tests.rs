@@ -139,7 +139,7 @@ async fn nothing_stale_is_shown_as_current() {
     tested.app.update(Message::Unreachable(vec!["10.0.0.1:4700: no answer".to_owned()]));
     for screen in ["1", "2", "3", "4"] {
         let frame = tested.press(screen).await;
-        assert!(frame.contains("10.0.0.1:4700: no answer") && frame.contains("UDP"), "{frame}");
+        assert!(frame.contains("10.0.0.1:4700: no answer"), "{frame}");
         assert!(!frame.contains("online") && !frame.contains("motd"), "{frame}");
     }
 }

@@ -129,6 +129,29 @@ mod tests {
         }
     }
 
+    proptest::proptest! {
+        /// A column is either read as it was written or refused, and its flag always settles it.
+        #[test]
+        fn written_numbers_are_read_back(
+            numbers in proptest::collection::vec((0..3_000_000_u32, "[0-9]{0,4}"), 1..4),
+            is_comma in proptest::bool::ANY,
+            is_grouped in proptest::bool::ANY,
+        ) {
+            let (mark, group) = if is_comma { (',', ".") } else { ('.', ",") };
+            let written = |(whole, fraction): &(u32, String)| {
+                let digits = whole.to_string();
+                let groups = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy);
+                let whole = groups.collect::<Vec<_>>().join(if is_grouped { group } else { "" });
+                format!("{whole}{mark}{fraction}").trim_end_matches(mark).to_owned()
+            };
+            let cells = numbers.iter().map(written).collect::<Vec<_>>().join("|");
+            let exact = |(whole, fraction): &(u32, String)| format!("{whole}.{fraction}").parse();
+            let expected: Vec<f64> = numbers.iter().flat_map(exact).collect();
+            assert_eq!(column(&cells, Some(mark), b';'), Ok(expected.clone()), "{cells}");
+            assert!(column(&cells, None, b';').map_or(true, |read| read == expected), "{cells}");
+        }
+    }
+
     #[test]
     fn an_ambiguous_number_is_refused_with_the_flags() {
         for (cells, mark, separator, expected) in [

@@ -35,6 +35,32 @@ async fn a_value_has_every_cell_of_its_row() {
 }
 
 #[tokio::test]
+async fn files_keep_their_meaning_however_they_were_saved() {
+    for (content, flags, expected) in [
+        (
+            "\u{feff}No;Name;Price\r\nM4;Bolt, M;0,05\r\nK7;\"Rope; 5 m\";1\r\nK7;Rope;2\r\n",
+            "csv --header",
+            &["K7=Rope,2", "M4=\"Bolt, M\",\"0,05\""][..],
+        ),
+        ("\u{feff}\"A, long\",12,blue\r\nB,7,red\r\n", "csv", &["A, long=12,blue", "B=7,red"]),
+        ("a\ton\r\nb\toff\r\n", "tsv", &["a=on", "b=off"]),
+        ("a\t\"top\n dry\"\nb\t\"see\npage\tB, left\"\nc\t5\n", "tsv", {
+            &["a=top\n dry", "b=see\npage\tB, left", "c=5"]
+        }),
+        (
+            "\u{feff}{\"key\":\"a\",\"value\":\"1\"}\n\n{\"key\":\"b\",\"value\":\"2\"}\n\n",
+            "jsonl",
+            { &["a=1", "b=2"] },
+        ),
+        // The output of the guide's commands for etcd and Consul.
+        (r#"{"key_base64":"Z3LDvG4=","value_base64":""}"#, "jsonl", &["grün="]),
+        (r#"{"key":"per page","value_base64":"YQpi"}"#, "jsonl", &["per page=a\nb"]),
+    ] {
+        assert_eq!(imported(content.as_bytes(), flags).await.unwrap().1, expected, "{content}");
+    }
+}
+
+#[tokio::test]
 async fn doubtful_tables_are_imported_with_a_warning() {
     for (content, flags, warning, stored) in [
         ("value,key\nHello,greeting\n", "--header", "--key-column \"key\"", "Hello=greeting"),
@@ -66,6 +92,9 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("k,v\na,1\n", "csv --key-column v", "or a name with --header"),
         ("k,v\na,1\n", "csv --header --value-column k", "choose another with --key-column"),
         ("a,1\n", "csv --value-column 3", "line 1: there is no column 3"),
+        // The exports of etcd and Consul, without the guide's conversion.
+        (r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#, "jsonl", "field \"key\": missing"),
+        ("[\n{\"key\": \"a\", \"flags\": 0, \"value\": \"\"}\n]\n", "jsonl", "jq -c '.[]'"),
         ("{}", "jsonl --key-column id", "go with --format csv"),
     ] {
         let refused = imported(content.as_bytes(), flags).await.unwrap_err();
