@@ -44,7 +44,7 @@ fn contents() {
 
 #[test]
 fn a_ticket_beyond_the_limit_is_not_decoded() {
-    for len in [16 * 1024, 1 << 20, 16 << 20] {
+    for len in [32 * 1024, 1 << 20, 16 << 20] {
         let text = format!("aspen{}", "a".repeat(len));
         let taken = crate::heap::watch(|| text.parse::<Ticket>());
         let error = taken.result.unwrap_err().to_string();

@@ -74,7 +74,8 @@ impl Cluster {
     pub(crate) async fn new(count: u64, options: RaftOptions) -> Self {
         let cluster = Self::started(count, options).await;
         cluster.host(1).init(GROUP, (1..=count).map(record).collect()).await.unwrap();
-        cluster.leader().await;
+        // A leader that no follower has acknowledged yet refuses writes.
+        cluster.wait(cluster.leader().await, |metrics| metrics.committed.is_some()).await;
         for id in cluster.ids() {
             cluster.wait(id, |metrics| !metrics.voters.is_empty()).await;
         }
