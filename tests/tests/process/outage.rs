@@ -20,6 +20,9 @@ fn process_top_and_doctor_explain_an_outage() {
 
     drop(second);
     eventually(|| with("no leader in meta", output(&mut aspen(&ticket, "top --once groups"))?));
+    for command in ["shard list --json", "shard show 0 --json", "cluster status --json"] {
+        with(r#""leader":null"#, output(&mut aspen(&ticket, command)).unwrap()).unwrap();
+    }
 
     drop(first);
     for command in ["doctor", "doctor --json", "top --once"] {

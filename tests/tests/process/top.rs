@@ -53,6 +53,6 @@ async fn process_top_follows_a_cluster_and_leaves_the_terminal_as_it_was() {
     terminal.press(&["e!", "Enter"], ": third!");
     assert_eq!(run("kv get users/alice"), "third!\n");
     cluster.kill(1);
-    terminal.press(&["1"], "the figures are old");
+    assert!(!terminal.press(&["1"], "check that the nodes are running").contains("online"));
     assert!(!terminal.press(&["q"], "restored").contains("online"));
 }
