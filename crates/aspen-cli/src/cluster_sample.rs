@@ -96,11 +96,16 @@ impl ClusterSample {
         self.reports.iter().flat_map(|report| &report.groups).copied()
     }
 
+    /// Returns the meta group and the groups of the current shards.
+    pub(crate) fn groups_in_use(&self) -> impl Iterator<Item = GroupId> {
+        let shards = self.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
+        [GroupId::META].into_iter().chain(shards)
+    }
+
     /// Returns the groups in use that have no leader, or of which no replica responds.
     pub(crate) fn unavailable_groups(&self) -> Vec<GroupId> {
-        let shards = self.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
         let is_led = |id: &GroupId| self.group(*id).is_some_and(|group| group.leader.is_some());
-        [GroupId::META].into_iter().chain(shards).filter(|id| !is_led(id)).collect()
+        self.groups_in_use().filter(|id| !is_led(id)).collect()
     }
 
     /// Returns whether a node's lag is known: it responds, and all of its groups have a leader.
@@ -123,7 +128,12 @@ impl ClusterSample {
     }
 }
 
-fn is_online(status: &ClusterStatus, id: NodeId) -> bool {
+/// Whether a group has a majority among some nodes.
+pub(crate) fn has_majority(group: &GroupMetrics, counts: impl Fn(NodeId) -> bool) -> bool {
+    2 * group.voters.iter().filter(|id| counts(**id)).count() > group.voters.len()
+}
+
+pub(crate) fn is_online(status: &ClusterStatus, id: NodeId) -> bool {
     status.nodes.iter().any(|node| node.record.id == id && node.state == NodeState::Online)
 }
 
@@ -132,9 +142,9 @@ fn is_online(status: &ClusterStatus, id: NodeId) -> bool {
 pub(crate) fn without_stale_leaders(mut status: ClusterStatus) -> ClusterStatus {
     let mut groups = std::mem::take(&mut status.groups);
     for group in groups.iter_mut().map(|group| &mut group.metrics) {
-        let online = group.voters.iter().filter(|voter| is_online(&status, **voter)).count();
+        let has_quorum = has_majority(group, |voter| is_online(&status, voter));
         let is_leader_online = group.leader.is_some_and(|leader| is_online(&status, leader));
-        if 2 * online <= group.voters.len() || !is_leader_online {
+        if !has_quorum || !is_leader_online {
             group.leader = None;
             group.replication.clear();
         }

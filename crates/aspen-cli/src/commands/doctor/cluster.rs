@@ -6,7 +6,7 @@ use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState
 
 use super::finding::Severity::{Critical, Note, Warning};
 use super::finding::{Finding, judge_disk, judge_syncs};
-use crate::cluster_sample::ClusterSample;
+use crate::cluster_sample::{ClusterSample, has_majority, is_online};
 use crate::commands::cluster_view::ids;
 use crate::commands::cluster_view::resize::{has_ended, sentence};
 use crate::commands::upgrade::summary;
@@ -54,23 +54,13 @@ fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {
     sample.status.nodes.iter().find(|node| node.record.id == id)
 }
 
-fn is_online(sample: &ClusterSample, id: NodeId) -> bool {
-    node(sample, id).is_some_and(|node| node.state == NodeState::Online)
-}
-
-/// Whether a group has a majority among some nodes.
-fn has_majority(group: &GroupMetrics, counts: impl Fn(NodeId) -> bool) -> bool {
-    2 * group.voters.iter().filter(|id| counts(**id)).count() > group.voters.len()
-}
-
 /// The names of the groups in use for which something holds; `None` when there are none. A group of
 /// which no replica has answered has no metrics.
 fn groups_where(
     sample: &ClusterSample,
     holds: impl Fn(Option<&GroupMetrics>) -> bool,
 ) -> Option<String> {
-    let shards = sample.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
-    let found = [GroupId::META].into_iter().chain(shards).filter(|id| holds(sample.group(*id)));
+    let found = sample.groups_in_use().filter(|id| holds(sample.group(*id)));
     let names: Vec<String> = found.map(|id| id.to_string()).collect();
     match names.split_at_checked(GROUPS_NAMED_MAX) {
         Some((named, rest @ [_, ..])) => {
@@ -81,7 +71,7 @@ fn groups_where(
 }
 
 fn majorities(sample: &ClusterSample) -> Option<Finding> {
-    let answers = |group: &GroupMetrics| has_majority(group, |id| is_online(sample, id));
+    let answers = |group: &GroupMetrics| has_majority(group, |id| is_online(&sample.status, id));
     let groups = groups_where(sample, |group| !group.is_some_and(answers))?;
     let action = "start the nodes that are down; if they are lost, see `aspen-node recover --help`";
     Some(Critical.of("no_majority", format!("no majority of {groups} answers"), action))
@@ -89,7 +79,7 @@ fn majorities(sample: &ClusterSample) -> Option<Finding> {
 
 fn leaders(sample: &ClusterSample) -> Option<Finding> {
     let could_elect = |group: &GroupMetrics| {
-        group.role != GroupRole::Leader && has_majority(group, |id| is_online(sample, id))
+        group.role != GroupRole::Leader && has_majority(group, |id| is_online(&sample.status, id))
     };
     let groups = groups_where(sample, |group| group.is_some_and(could_elect))?;
     let action = "an election takes seconds; if this lasts, read the logs of the voters";
@@ -205,7 +195,7 @@ fn syncs(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<
 
 fn disconnected(sample: &ClusterSample, report: &NodeReport) -> Option<Finding> {
     let peers = report.disconnected_peers.iter().copied();
-    let running: Vec<NodeId> = peers.filter(|id| is_online(sample, *id)).collect();
+    let running: Vec<NodeId> = peers.filter(|id| is_online(&sample.status, *id)).collect();
     let problem = format!("node {} cannot reach running nodes: {}", report.node, ids(&running));
     let action = "let UDP pass between them, and check their setting `advertise`";
     (!running.is_empty()).then(|| Warning.of("disconnected", problem, action))
