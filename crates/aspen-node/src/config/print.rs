@@ -4,8 +4,8 @@ use super::SecretText;
 use super::{Config, ConfigError, NodeOptions};
 
 impl Config {
-    /// The configuration as a TOML file that gives it again, except for the cookie and the ticket
-    /// in `join`, which are not shown.
+    /// The configuration as a TOML file that gives it again, except for the cookie, the ticket in
+    /// `join` and credentials in URLs, which are not shown.
     ///
     /// # Errors
     /// When a path is not Unicode.
@@ -15,6 +15,9 @@ impl Config {
             shown.cookie = SecretText::new("(redacted)");
         }
         shown.join = shown.join.map(|_| "(redacted)".to_owned());
+        for url in [&mut shown.relay_url, &mut shown.lookup_pkarr, &mut shown.otlp_url] {
+            *url = url.as_deref().map(without_credentials);
+        }
         Ok(aspen_net::Ticket::redact(&to_toml(&shown)?))
     }
 }
@@ -26,6 +29,16 @@ impl NodeOptions {
     /// When a path is not Unicode.
     pub fn to_toml(&self) -> Result<String, ConfigError> {
         Ok(self.config.to_toml()? + &to_toml(&self.open)?)
+    }
+}
+
+/// Hides the user information and the query of a URL: both can hold a password or token.
+fn without_credentials(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + 3));
+    let rest = rest.rsplit_once('@').map_or(rest.into(), |(_, host)| format!("(redacted)@{host}"));
+    match rest.split_once('?') {
+        Some((path, _)) => format!("{scheme}{path}?(redacted)"),
+        None => format!("{scheme}{rest}"),
     }
 }
 

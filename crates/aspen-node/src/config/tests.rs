@@ -323,6 +323,11 @@ fn errors_in_a_file_do_not_show_secrets() {
         assert!(!detail.contains("s3cret") && !detail.contains("7531"), "{error}");
     }
     assert!(!from_file("join = 's3cret'").unwrap().to_toml().unwrap().contains("s3cret"));
+    for name in ["relay_url", "lookup_pkarr", "otlp_url"] {
+        let config = from_file(&format!("{name} = 'https://me:s3cret@host/v1?token=s3cret'"));
+        let printed = config.unwrap().to_toml().unwrap();
+        assert!(printed.contains("https://(redacted)@host/v1?(redacted)"), "{printed}");
+    }
 }
 
 #[test]
