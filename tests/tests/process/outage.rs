@@ -23,6 +23,9 @@ fn process_top_and_doctor_explain_an_outage() {
     for command in ["shard list --json", "shard show 0 --json", "cluster status --json"] {
         with(r#""leader":null"#, output(&mut aspen(&ticket, command)).unwrap()).unwrap();
     }
+    let keys = aspen(&ticket, "top --once keys --timeout 5s").output().unwrap();
+    assert_eq!(keys.status.code(), Some(1), "{keys:?}");
+    assert!(String::from_utf8_lossy(&keys.stdout).contains("no leader in meta"), "{keys:?}");
 
     drop(first);
     for command in ["doctor", "doctor --json", "top --once"] {

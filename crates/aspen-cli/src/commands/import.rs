@@ -60,6 +60,12 @@ pub(super) async fn run(
         open(&args, documents, earlier)?;
     warnings.iter().for_each(|warning| output.remark(warning));
     import::skip_done(&mut source, &checkpoint)?;
+    if earlier.records > 0 && file_bytes != Some(earlier.bytes) {
+        let line = earlier.lines;
+        output.remark(format!(
+            "resuming after line {line}; duplicates of earlier lines are not reported"
+        ));
+    }
     if file_bytes.is_some() {
         check_file(source, options.clone(), file_bytes).await?;
         source = input(&args)?.source;

@@ -67,14 +67,21 @@ async fn print_once(
         }
         sample => app.update(sample?),
     }
+    let mut outcome = Ok(());
     match app.screen {
         Screen::Nodes => {
             runtime::sleep(args.interval).await;
             app.update(loader::sample(client).await?);
         }
         Screen::Shards => app.update(Message::Resize(super::resize::last(client).await)),
-        Screen::Keys => loader::load_keys(client, &mut app).await?,
+        Screen::Keys => {
+            outcome = loader::load_keys(client, &mut app).await;
+            if let Err(error) = &outcome {
+                app.update(Message::Notice(error.to_string()));
+            }
+        }
         Screen::Groups => {}
     }
-    output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))
+    output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))?;
+    Ok(outcome?)
 }

@@ -139,6 +139,7 @@ async fn an_input_that_ends_behind_a_batch_goes_on() {
     import_into(&store, 1, input.path(), &rest).await.unwrap();
     std::fs::write(input.path(), "a\t1\nb\t2\nc\t3\n").unwrap();
     let more = import_into(&store, 1, input.path(), &rest).await.unwrap();
-    assert_eq!(more, "imported 1 records after 2 earlier ones\n");
+    let warning = "aspen: resuming after line 2; duplicates of earlier lines are not reported";
+    assert_eq!(more, format!("{warning}\nimported 1 records after 2 earlier ones\n"));
     assert_eq!(entries(&store).await.len(), 3);
 }

@@ -118,12 +118,17 @@ impl ClusterLink {
             let mut sampling = pin!(sample(&self.client));
             let sample = match runtime::timeout(SAMPLE_STALE_AFTER, &mut sampling).await {
                 Ok(sample) => sample,
+                Err(_) if is_down => sampling.await,
                 Err(_) => {
-                    if !is_down {
-                        self.tell(Message::Unreachable(vec!["still waiting…".to_owned()])).await;
-                        self.tell(outage(&probe).await).await;
+                    self.tell(Message::Unreachable(vec!["still waiting…".to_owned()])).await;
+                    tokio::select! {
+                        biased;
+                        sample = &mut sampling => sample,
+                        found = outage(&probe) => {
+                            self.tell(found).await;
+                            sampling.await
+                        }
                     }
-                    sampling.await
                 }
             };
             is_down = sample.is_err();

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use aspen_layers::time_series::{Point, Series};
-use serde::Deserialize;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::cell_formats::{CellFormats, Sample};
@@ -199,8 +200,25 @@ struct JsonPoint<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
     metric: Option<String>,
-    #[serde(default)]
-    tags: std::collections::BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "all_tags")]
+    tags: Vec<(String, String)>,
+}
+
+/// Reads an object as a list. A map would silently drop a repeated tag.
+fn all_tags<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(String, String)>, D::Error> {
+    struct Tags;
+    impl<'de> Visitor<'de> for Tags {
+        type Value = Vec<(String, String)>;
+
+        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.write_str("an object of tags")
+        }
+
+        fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
+            std::iter::from_fn(|| map.next_entry().transpose()).collect()
+        }
+    }
+    input.deserialize_map(Tags)
 }
 
 /// A string's content, or the text of anything else.

@@ -102,6 +102,10 @@ async fn lines_that_are_no_points_are_named() {
     assert_eq!(done, json!({"points": 1, "too_old": 0, "skipped": 3, "replaced": 0}));
     let done = parsed(&store, &format!("ts ingest m {path} --skip-bad 3 --metric other")).await;
     assert_eq!(done["points"], 2);
+    let repeated = r#"{"metric": "cpu", "time": 1, "value": 1, "tags": {"a": "1", "a": "2"}}"#;
+    let (_dir, path) = file("points.jsonl", repeated);
+    let (message, _) = failure(&store, &format!("ts ingest m {path}")).await;
+    assert!(message.contains("line 1: ") && message.contains("tag \"a\""), "{message}");
 
     for (content, expected) in [
         ("metric,time\ncpu,1\n", "no column \"value\"; the first row has metric, time"),
