@@ -13,6 +13,9 @@ use std::process::{Child, Command, Stdio};
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 pub(crate) struct SimArguments {
+    /// Build with full optimization, which pays off for thousands of seeds. Must come first.
+    #[arg(long)]
+    optimized: bool,
     /// Passed on to the simulator; `--help` lists what it takes.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     passed_on: Vec<OsString>,
@@ -25,6 +28,9 @@ const FIXED_SEEDS: [u64; 6] = [42, 123, 456, 789, 1_024, 2_048];
 /// features, and would be built again.
 const PACKAGES: [&str; 6] = ["-p", "aspen-tests", "-p", "aspen-raft", "-p", "aspen-layers"];
 
+/// The cargo profile of the simulator's tests, and of the simulator by default.
+const PROFILE: &str = "sim";
+
 const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
 
 /// The tests of consensus alone, of collections with planted bugs and of the simulator itself, and
@@ -33,30 +39,28 @@ pub(crate) const SIMULATION: Check = Check { name: "simulation", run: simulation
 
 /// Runs the simulator with these arguments.
 pub(crate) fn run(arguments: &SimArguments) -> Outcome {
-    simulate(&arguments.passed_on)
+    let profile = if arguments.optimized { "sim-optimized" } else { PROFILE };
+    build_simulator(profile)?;
+    run_simulator(profile, &arguments.passed_on)
 }
 
-fn simulate(arguments: &[OsString]) -> Outcome {
-    build_simulator()?;
-    run_simulator(arguments)
+fn build_simulator(profile: &str) -> Outcome {
+    run_command(simulating("build", profile).args(["--bin", "aspen-sim"]))
 }
 
-fn build_simulator() -> Outcome {
-    run_command(simulating("build").args(["--bin", "aspen-sim"]))
-}
-
-fn run_simulator(arguments: &[OsString]) -> Outcome {
-    run_command(Command::new(program()).args(arguments).current_dir(workspace::root()))
+fn run_simulator(profile: &str, arguments: &[OsString]) -> Outcome {
+    let program = target().join(profile).join("aspen-sim");
+    run_command(Command::new(program).args(arguments).current_dir(workspace::root()))
 }
 
 fn simulation(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-tests") {
         return Ok(Verdict::Skipped("nothing that it simulates has changed"));
     }
-    run_command(simulating("test").args(TESTS))?;
-    build_simulator()?;
+    run_command(simulating("test", PROFILE).args(TESTS))?;
+    build_simulator(PROFILE)?;
     for seed in FIXED_SEEDS {
-        run_simulator(&["--seed".into(), seed.to_string().into()])?;
+        run_simulator(PROFILE, &["--seed".into(), seed.to_string().into()])?;
     }
     Ok(Verdict::Passed)
 }
@@ -67,7 +71,7 @@ pub(crate) struct BackgroundBuild(Option<Child>);
 
 impl BackgroundBuild {
     pub(crate) fn start() -> Self {
-        let (build, mut nice) = (simulating("test"), Command::new("nice"));
+        let (build, mut nice) = (simulating("test", PROFILE), Command::new("nice"));
         for (name, value) in build.get_envs() {
             match value {
                 Some(value) => nice.env(name, value),
@@ -97,17 +101,13 @@ impl Drop for BackgroundBuild {
 
 /// `cargo build` or `cargo test` for a simulating build. It has a target directory of its own,
 /// since the flag changes every crate.
-fn simulating(subcommand: &str) -> Command {
+fn simulating(subcommand: &str, profile: &str) -> Command {
     let mut command = cargo([subcommand]);
-    command.args(PACKAGES).args(["--profile", "sim", "--target-dir"]).arg(target());
+    command.args(PACKAGES).args(["--profile", profile, "--target-dir"]).arg(target());
     command.env("RUSTFLAGS", "--cfg madsim");
     command
 }
 
 fn target() -> PathBuf {
     workspace::target().join("sim")
-}
-
-fn program() -> PathBuf {
-    target().join("sim/aspen-sim")
 }
