@@ -76,7 +76,13 @@ pub(crate) struct GlobalArgs {
     pub(crate) cookie_file: Option<PathBuf>,
     /// Connect through this relay server (`https://…`). Use it if the ticket has no relay or
     /// another one is closer.
-    #[arg(long, global = true, value_name = "URL", env = "ASPEN_RELAY_URL")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "URL",
+        env = "ASPEN_RELAY_URL",
+        hide_env_values = true
+    )]
     pub(crate) relay_url: Option<String>,
     /// Print JSON instead of tables.
     #[arg(long, global = true)]

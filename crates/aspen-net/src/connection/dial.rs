@@ -130,6 +130,7 @@ impl Dialer {
                 Err(error) if attempt < HANDSHAKES_PER_DIAL_MAX && is_failed_handshake(&error) => {
                     attempt += 1;
                 }
+                Err(error) if is_timeout(&error) => return Err(self.timed_out(peer)),
                 Err(error) => return Err(DialError::unreachable(format_args!("{error:#}"))),
             }
         }
@@ -200,6 +201,11 @@ impl Dialer {
         let (timeout_ms, tried) = (self.timings.connect_timeout_ms, tried.join(", "));
         DialError::unreachable(format_args!("no answer within {timeout_ms} ms at {tried}"))
     }
+}
+
+fn is_timeout(error: &ConnectError) -> bool {
+    let ConnectError::Connecting { source, .. } = error else { return false };
+    matches!(source, ConnectingError::ConnectionError { source: ConnectionError::TimedOut, .. })
 }
 
 /// Whether a process answered but the handshake failed, as it does when its key is not the peer's.

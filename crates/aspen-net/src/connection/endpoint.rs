@@ -195,12 +195,21 @@ pub(crate) fn relay_url(reach: &Reach) -> Result<Option<RelayUrl>, InvalidNetOpt
             );
             Err(invalid("reach", &detail))
         }
-        Reach::Relay { url: Some(url) } => url
-            .parse()
-            .map(Some)
-            .map_err(|error| invalid("reach", &format!("relay url {url:?}: {error}"))),
+        Reach::Relay { url: Some(url) } => parse_relay_url(url).map(Some),
         _ => Ok(None),
     }
+}
+
+fn parse_relay_url(text: &str) -> Result<RelayUrl, InvalidNetOptions> {
+    let url = text.parse::<RelayUrl>();
+    let mut url = (*url.map_err(|error| invalid("reach", &format!("relay url: {error}")))?).clone();
+    if !matches!(url.scheme(), "http" | "https" | "ws" | "wss") {
+        return Err(invalid("reach", "a relay url must begin with http:// or https://"));
+    }
+    // Relays do not use them, and the URL ends up in tickets and logs. This fails only for a URL
+    // without a host, which these schemes do not allow.
+    let _ = (url.set_username(""), url.set_password(None));
+    Ok(url.into())
 }
 
 /// The peer's address in iroh's terms; `None` when the key is no point of the curve.
@@ -278,4 +287,20 @@ fn transport_config(
             .receive_window(VarInt::from_u32(UNAUTHENTICATED_WINDOW_BYTES)),
     };
     Ok(config.build())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relay_url_needs_a_scheme_and_loses_its_credentials() {
+        let url = parse_relay_url("https://me:s3cret@relay.test:8443").unwrap();
+        assert_eq!(url, "https://relay.test:8443".parse().unwrap());
+        for text in ["relay.test:8443", "ftp://me:s3cret@relay.test", "https://me:s3cret@"] {
+            let error = parse_relay_url(text).unwrap_err().to_string();
+            assert!(error.contains("relay url") && !error.contains("s3cret"), "{error}");
+        }
+    }
 }
