@@ -20,12 +20,12 @@ pub(super) fn families(groups: &[GroupSample]) -> Vec<Family> {
         Family::gauge(
             "aspen_raft_groups_without_leader",
             "Groups here that know no leader.",
-            count(|it| it.metrics.leader.is_none()),
+            count(|it| !it.is_retired && it.metrics.leader.is_none()),
         ),
         Family::gauge(
             "aspen_raft_groups_without_majority",
             "Groups here that hear from no majority.",
-            count(|it| !it.hears_majority),
+            count(|it| !it.is_retired && !it.hears_majority),
         ),
         Family::gauge(
             "aspen_raft_groups_stopped",

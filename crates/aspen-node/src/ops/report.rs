@@ -34,6 +34,8 @@ pub(crate) struct Report {
 pub(crate) struct GroupSample {
     /// The metrics of its consensus.
     pub(crate) metrics: GroupMetrics,
+    /// Whether a resize has replaced it. It then gets no new voters, and only serves old reads.
+    pub(crate) is_retired: bool,
     /// Whether it still has to apply what was committed a while ago.
     pub(crate) is_behind: bool,
     /// Whether a majority of the group answers, as far as this node knows.
@@ -87,7 +89,7 @@ impl Report {
         let mut problems: Vec<String> = self
             .groups
             .iter()
-            .filter(|group| group.metrics.leader.is_none())
+            .filter(|group| !group.is_retired && group.metrics.leader.is_none())
             .map(|group| format!("{} has no leader", group.metrics.group))
             .collect();
         if self.disk_level == DiskLevel::Full {
@@ -113,7 +115,7 @@ impl Report {
             }
             if metrics.role == GroupRole::Stopped {
                 problems.push(format!("{} has stopped", metrics.group));
-            } else if !hears_majority && metrics.leader.is_some() {
+            } else if !hears_majority && metrics.leader.is_some() && !group.is_retired {
                 problems.push(format!("{} does not hear from a majority", metrics.group));
             }
             if *is_behind {

@@ -16,6 +16,7 @@ use super::http::Response;
 use super::{Family, GroupSample, Report, deprecated};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
+use crate::registry::GroupEra;
 use crate::upgrade;
 
 /// How long a healthy replica may take to apply committed entries. Under writes there is always
@@ -55,8 +56,10 @@ impl Monitor {
         let limit = if path == "/ready" { APPLIES_WITHIN } else { Duration::ZERO };
         let behind = join_all(groups.iter().map(|group| is_behind(group, limit)));
         let ((write_problem, node_metrics), behind) = join(self.node_state(path), behind).await;
+        let registry = core.registry();
         let sample = |(group, is_behind): (&Arc<Group>, bool)| GroupSample {
             metrics: group.metrics(),
+            is_retired: matches!(registry.era_of(group.id()), GroupEra::Past | GroupEra::Forgotten),
             is_behind,
             hears_majority: group.hears_majority(),
             log_conflicts: group.log_conflicts(),

@@ -29,6 +29,7 @@ fn report() -> Report {
     };
     let group = GroupSample {
         metrics,
+        is_retired: false,
         is_behind: false,
         hears_majority: true,
         log_conflicts: Vec::new(),
@@ -69,6 +70,19 @@ fn a_node_in_order_is_healthy_and_ready() {
     assert_eq!((status("/health", |_| ()), status("/ready", |_| ())), (Status::Ok, Status::Ok));
     assert!(answer("/health", |_| ()).body.contains("\"status\":\"ok\""));
     assert!(report().answer("/").is_none());
+}
+
+#[test]
+fn a_retired_group_needs_neither_a_majority_nor_a_leader() {
+    for leader in [None, Some(NodeId::new(1))] {
+        let retire = |report: &mut Report| {
+            let group = &mut report.groups[0];
+            (group.is_retired, group.hears_majority, group.metrics.leader) = (true, false, leader);
+        };
+        assert_eq!(status("/ready", retire), Status::Ok);
+        has_line(&answer("/metrics", retire).body, "aspen_raft_groups_without_majority 0");
+        has_line(&answer("/metrics", retire).body, "aspen_raft_groups_without_leader 0");
+    }
 }
 
 #[test]
