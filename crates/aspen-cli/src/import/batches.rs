@@ -135,7 +135,7 @@ impl BatchBuilder<'_> {
         let content = content.map_err(|error| self.explained(&error))?;
         let record = match (content, &self.options.documents) {
             (Content::Text(text), Some(documents)) => {
-                return Ok((documents.item(&text, line)?, text.len()));
+                return Ok((documents.item(&text, line, &mut self.batch.warnings)?, text.len()));
             }
             (Content::Text(text), None) => {
                 self.options.format.parse(&text).map_err(|error| error.to_string())?

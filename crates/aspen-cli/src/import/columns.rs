@@ -22,6 +22,8 @@ pub(crate) struct Columns {
     pub(super) width: usize,
     /// Whether `width` comes from a header, and not from the first rows.
     pub(super) is_named: bool,
+    /// The header's cells, if there is one.
+    pub(super) header: Vec<String>,
 }
 
 impl Columns {
@@ -30,7 +32,7 @@ impl Columns {
         header: &Row,
         chosen: ChosenColumns<'_>,
     ) -> Result<(Self, Vec<String>), String> {
-        let names: Vec<&str> = header.cells().take(header.width()).collect();
+        let names: Vec<&str> = header.cells().collect();
         if let [title] = names.iter().filter(|name| !name.is_empty()).collect::<Vec<_>>()[..]
             && chosen.values.is_empty()
         {
@@ -40,7 +42,10 @@ impl Columns {
                  no name, choose the value with --value-column"
             ));
         }
-        let columns = Self::choose(&names, names.len(), chosen)?;
+        let mut columns = Self::choose(&names, header.width(), chosen)?;
+        // An unnamed column at the end counts only if it is chosen.
+        columns.width = columns.width.max(columns.last_chosen() + 1);
+        columns.header = names.iter().map(|name| (*name).to_owned()).collect();
         let mut warnings = columns.suggestions(&names, chosen);
         warnings.extend(columns.omission(&names));
         Ok((Self { is_named: true, ..columns }, warnings))
@@ -68,7 +73,12 @@ impl Columns {
         if chosen.key.is_none() && values.contains(&key) {
             return Err("the first column is the key; choose another with --key-column".to_owned());
         }
-        Ok(Self { key, values, width, is_named: false })
+        Ok(Self { key, values, width, ..Self::default() })
+    }
+
+    /// Returns the index of the last column that is the key or was chosen for the value.
+    pub(super) fn last_chosen(&self) -> usize {
+        self.values.iter().copied().fold(self.key, usize::max)
     }
 
     /// Returns warnings about names that suggest another key or value column.

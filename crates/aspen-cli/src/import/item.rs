@@ -39,8 +39,16 @@ pub(crate) struct DocumentImport {
 impl DocumentImport {
     /// The document of a line, checked against the collection's schema. A saved document has its
     /// id beside it.
-    pub(super) fn item(&self, text: &[u8], line: u64) -> Result<Item, String> {
+    pub(super) fn item(
+        &self,
+        text: &[u8],
+        line: u64,
+        warnings: &mut Vec<String>,
+    ) -> Result<Item, String> {
         let json = parse(text).map_err(|error| explained(&error, text))?;
+        if written_fields(text) > parsed_fields(&json) {
+            warnings.push(format!("line {line} has a field twice; the last one wins"));
+        }
         let (id, document) = match &self.id_field {
             Some(path) => (id_at(path, &json)?, json),
             None => saved(json).unwrap_or_else(|json| (self.line_ids.id(line), json)),
@@ -48,6 +56,29 @@ impl DocumentImport {
         self.collection.check(&document).map_err(|error| error.to_string())?;
         let id = DocumentId::new(id).map_err(|error| error.to_string())?;
         Ok(Item::Document(id, document, line))
+    }
+}
+
+/// Counts the fields in valid JSON: each has one colon outside of strings.
+fn written_fields(text: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut fields) = (text.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b':' if !is_in_string => fields += 1,
+            _ => {}
+        }
+    }
+    fields
+}
+
+/// Counts the fields at any depth. The parser limits the depth.
+fn parsed_fields(json: &Json) -> usize {
+    match json {
+        Json::Object(fields) => fields.len() + fields.values().map(parsed_fields).sum::<usize>(),
+        Json::Array(items) => items.iter().map(parsed_fields).sum(),
+        _ => 0,
     }
 }
 
@@ -135,6 +166,18 @@ mod tests {
             "[]",
         ] {
             assert_eq!(saved(other).unwrap_err(), serde_json::from_str::<Json>(other).unwrap());
+        }
+    }
+
+    #[test]
+    fn a_repeated_field_is_noticed_at_any_depth() {
+        for (text, repeated) in [
+            (r#"{"a": 1, "a": 2}"#, 1),
+            (r#"{"a": [{"b": 1, "\u0062": 2}], "b": 3}"#, 1),
+            (r#"{"a:": "\":\\", "b": {"a:": "10:00"}}"#, 0),
+        ] {
+            let parsed = parsed_fields(&serde_json::from_str(text).unwrap());
+            assert_eq!(written_fields(text.as_bytes()) - parsed, repeated, "{text}");
         }
     }
 

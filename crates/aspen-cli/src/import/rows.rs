@@ -20,6 +20,10 @@ pub(crate) struct RowConverter {
     /// The fewest cells that an earlier row had.
     cells_min: Option<usize>,
     has_short_rows: bool,
+    /// The first column of which an empty cell was left out, and the line of that cell.
+    left_out: Option<(usize, u64)>,
+    /// The most cells that a row has filled, and its line.
+    widest: (usize, u64),
     /// Without a header, one cell with a comma can look like the record of several cells. These
     /// hold the values of both kinds, and the last line of each kind.
     values: Duplicates,
@@ -35,6 +39,8 @@ impl RowConverter {
             columns,
             cells_min: None,
             has_short_rows: false,
+            left_out: None,
+            widest: (0, 0),
             values: Duplicates::with_limit(COMPARED_VALUES_MAX),
             last_lines: [None; 2],
             is_values_full: false,
@@ -50,21 +56,25 @@ impl RowConverter {
         is_unterminated: bool,
     ) -> Result<Record, String> {
         self.check_length(row, line, is_unterminated)?;
-        let Columns { key, ref values, width, is_named } = self.columns;
+        self.warn_of_another_file(row, line);
+        let Columns { key, ref values, width, is_named, .. } = self.columns;
         // Spreadsheets pad rows with empty cells, and omit empty cells at the end.
         let end = if is_named { width } else { row.width().max(width.min(row.len())).max(2) };
         let others = (0..end).filter(|at| values.is_empty() && *at != key);
         let cells = values.iter().copied().chain(others).map(|at| row.cell(at));
         let is_record = cells.clone().nth(1).is_some();
         let value = if is_record { csv_record(cells) } else { cells.collect::<String>().into() };
-        if !is_named && values.is_empty() && value.contains(&b',') {
-            self.check_distinct(&value, is_record, line)?;
+        if !is_named && values.is_empty() {
+            self.check_padding(row, end, line)?;
+            if value.contains(&b',') {
+                self.check_distinct(&value, is_record, line)?;
+            }
         }
         Ok(Record { key: row.cell(key).as_bytes().to_vec(), value })
     }
 
     fn check_length(&mut self, row: &Row, line: u64, is_unterminated: bool) -> Result<(), String> {
-        let Columns { key, ref values, width, is_named } = self.columns;
+        let Columns { width, is_named, ref header, .. } = self.columns;
         let cells = row.len();
         if cells < 2 {
             let cell = text::excerpt(row.cell(0).as_bytes(), 40);
@@ -76,7 +86,13 @@ impl RowConverter {
             ));
         }
         if is_named && row.width() > width {
-            let problem = "does a cell with a separator lack its quotes?";
+            let problem = match row.width() <= header.len() {
+                true => {
+                    "to import a column without a name, give --value-column its \
+                         number; or does a cell with a separator lack its quotes?"
+                }
+                false => "does a cell with a separator lack its quotes?",
+            };
             return Err(format!(
                 "{} cells, but {width} named columns: {problem}{RAW}",
                 row.width()
@@ -89,7 +105,7 @@ impl RowConverter {
                  be cut off; if it is complete, end it with a line break"
             ));
         }
-        let last_chosen = values.iter().copied().fold(key, usize::max);
+        let last_chosen = self.columns.last_chosen();
         if !is_named && last_chosen >= cells {
             return Err(format!("there is no column {}: the row has {cells}", last_chosen + 1));
         }
@@ -101,6 +117,35 @@ impl RowConverter {
             ));
         }
         Ok(())
+    }
+
+    /// Fails if a column that was taken for padding, because the first rows leave it empty, holds
+    /// data after all. `end` is the number of this row's cells that are stored.
+    fn check_padding(&mut self, row: &Row, end: usize, line: u64) -> Result<(), String> {
+        let own = (row.len() > end).then_some((end, line));
+        let left_out = self.left_out.into_iter().chain(own).min();
+        let widest = if row.width() > self.widest.0 { (row.width(), line) } else { self.widest };
+        if let Some((_, empty_at)) = left_out.filter(|(column, _)| *column < widest.0) {
+            return Err(format!(
+                "line {empty_at} ends in empty cells that look like padding, but line {} fills \
+                 column {}; add a header row and pass --header, or use --value-column",
+                widest.1, widest.0
+            ));
+        }
+        (self.left_out, self.widest) = (left_out, widest);
+        Ok(())
+    }
+
+    /// Warns of the first row of another file, as `cat` leaves it when it joins exports.
+    fn warn_of_another_file(&mut self, row: &Row, line: u64) {
+        let sign = if row.cell(0).starts_with('\u{feff}') {
+            "begins with a byte order mark"
+        } else if row.cells().eq(self.columns.header.iter().map(String::as_str)) {
+            "repeats the header"
+        } else {
+            return;
+        };
+        self.warnings.push(format!("line {line} {sign}, and is imported as it is"));
     }
 
     /// Fails if an earlier row with other cells has the same value.

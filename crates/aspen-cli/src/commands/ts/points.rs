@@ -32,6 +32,7 @@ pub(super) struct PointReader {
     columns: Option<PointColumns>,
     metric: Option<String>,
     has_padded_rows: bool,
+    has_rounded_integers: bool,
     pub(super) formats: CellFormats,
 }
 
@@ -93,6 +94,7 @@ impl PointReader {
             columns: None,
             metric: args.metric.clone(),
             has_padded_rows: false,
+            has_rounded_integers: false,
             formats,
         }
     }
@@ -117,6 +119,13 @@ impl PointReader {
                     self.formats.warnings.push(format!(
                         "line {line} has more cells than the header; if a value contains the \
                          separator, it needs quotes"
+                    ));
+                }
+                let is_rounded = raw.value.parse().is_ok_and(|it: i128| it != point.value as i128);
+                if is_rounded && !std::mem::replace(&mut self.has_rounded_integers, true) {
+                    self.formats.warnings.push(format!(
+                        "line {line}: {} is stored as {:.0}; values are 64-bit floats",
+                        raw.value, point.value
                     ));
                 }
             }

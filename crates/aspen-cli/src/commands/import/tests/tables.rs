@@ -70,6 +70,9 @@ async fn doubtful_tables_are_imported_with_a_warning() {
         ("k,a,b\nx,1\n", "--header", "line 2 has 2 of 3 cells", "x=1,"),
         ("key,value\n", "", "looks like a header", "key=value"),
         ("k, v\na, 1\n", "--header", "spaces around cells are removed", "a=1"),
+        ("k,v\nk,v\n", "--header", "line 2 repeats the header", "k=v"),
+        ("k,v\n\u{feff}a,1\n", "--header", "line 2 begins with a byte order", "\u{feff}a=1"),
+        ("k,v,\na,1,x\n", "--header --value-column 3", "not imported: \"v\"", "a=x"),
     ] {
         let (printed, entries) =
             imported(content.as_bytes(), &format!("csv {flags}")).await.unwrap();
@@ -91,6 +94,7 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("k,v,v\na,1,2\n", "csv --header --value-column v", "several columns have this name"),
         ("k,v\na,1\n", "csv --key-column v", "or a name with --header"),
         ("k,v\na,1\n", "csv --header --value-column k", "choose another with --key-column"),
+        ("k,v,\na,1,x\n", "csv --header", "give --value-column its number"),
         ("a,1\n", "csv --value-column 3", "line 1: there is no column 3"),
         // The exports of etcd and Consul, without the guide's conversion.
         (r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#, "jsonl", "field \"key\": missing"),
@@ -100,6 +104,21 @@ async fn tables_that_would_lose_cells_are_refused() {
         let refused = imported(content.as_bytes(), flags).await.unwrap_err();
         assert!(refused.contains(problem), "{refused}");
     }
+}
+
+/// The empty cells of a column that was first filled beyond the sample were dropped.
+#[tokio::test]
+async fn a_column_that_is_filled_late_is_not_padding() {
+    let rows = |end: &str| -> String {
+        (0..300).map(|row| format!("{row},{}{end}\n", "v".repeat(1_000))).collect()
+    };
+    for content in [rows(",") + "a,1,x\n", rows("") + "a,1,x\nb,2,\n"] {
+        let refused = imported(content.as_bytes(), "csv").await.unwrap_err();
+        assert!(refused.contains("line 301 fills column 3"), "{refused}");
+    }
+    let flags = "csv --value-column 2 --value-column 3";
+    let (_, stored) = imported((rows(",") + "a,1,x\n").as_bytes(), flags).await.unwrap();
+    assert!(stored[0].ends_with("v,") && stored[300] == "a=1,x");
 }
 
 #[tokio::test]
