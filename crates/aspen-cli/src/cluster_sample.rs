@@ -5,17 +5,20 @@ pub(crate) mod example;
 
 use std::time::Duration;
 
-use aspen_client::Client;
 use aspen_client::sharding::placement::GrowthAdvice;
+use aspen_client::{Client, PeerAddress};
 use aspen_core::request::backup::GetRestoringGroups;
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
     ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, GroupRole, NodeId, NodeReport,
     NodeState, ResizeStatus, runtime,
 };
-use futures_util::future::{OptionFuture, join4};
+use futures_util::StreamExt;
+use futures_util::future::{OptionFuture, join, join4};
+use futures_util::stream::FuturesUnordered;
 
 use crate::commands::resize::last as last_resize;
+use crate::outage::OutageProbe;
 
 /// How long to wait for the reports. Nodes of version 0.1.0 never give any.
 const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -35,8 +38,31 @@ pub(crate) struct ClusterSample {
 }
 
 impl ClusterSample {
-    pub(crate) async fn take(client: &Client) -> Result<Self, ControlError> {
-        let status = without_stale_leaders(client.status().await?);
+    /// Takes a sample. A node that is cut off from its peers reports them as offline, so a lost
+    /// majority is reported only if none of those nodes knows better.
+    pub(crate) async fn take(client: &Client, probe: &OutageProbe) -> Result<Self, ControlError> {
+        let status = client.status().await?;
+        let offline = status.nodes.iter().filter(|node| node.state == NodeState::Offline);
+        let others: FuturesUnordered<_> = offline
+            .filter(|_| !has_meta_majority(&status))
+            .map(|node| Self::from_majority(probe, PeerAddress::from(&node.record)))
+            .collect();
+        let mut others = others.filter_map(std::future::ready);
+        let (own, other) = join(Self::complete(client, status), others.next()).await;
+        Ok(other.unwrap_or(own))
+    }
+
+    /// Returns the sample of one node, if that responds and is in contact with a majority.
+    async fn from_majority(probe: &OutageProbe, peer: PeerAddress) -> Option<Self> {
+        let client = probe.connect(peer).await.ok()?;
+        let status = client.status().await.ok().filter(has_meta_majority);
+        let sample = OptionFuture::from(status.map(|it| Self::complete(&client, it))).await;
+        client.close().await;
+        sample
+    }
+
+    async fn complete(client: &Client, status: ClusterStatus) -> Self {
+        let status = without_stale_leaders(status);
         let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
@@ -51,7 +77,7 @@ impl ClusterSample {
         let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
         let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
-        Ok(Self { status, reports, upgrade, resize, restoring })
+        Self { status, reports, upgrade, resize, restoring }
     }
 
     /// Describes an unfinished restore.
@@ -131,6 +157,11 @@ impl ClusterSample {
 /// Whether a group has a majority among some nodes.
 pub(crate) fn has_majority(group: &GroupMetrics, counts: impl Fn(NodeId) -> bool) -> bool {
     2 * group.voters.iter().filter(|id| counts(**id)).count() > group.voters.len()
+}
+
+fn has_meta_majority(status: &ClusterStatus) -> bool {
+    let meta = status.groups.iter().find(|it| it.metrics.group == GroupId::META);
+    meta.is_some_and(|meta| has_majority(&meta.metrics, |voter| is_online(status, voter)))
 }
 
 pub(crate) fn is_online(status: &ClusterStatus, id: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! Explains why no node of a cluster responds.
 
-use aspen_client::{Client, ClientOptions, PeerAddress, Ticket};
+use aspen_client::{Client, ClientOptions, ConnectError, PeerAddress, Ticket};
 use futures_util::future::join_all;
 
 /// How long each node gets to respond: more than an attempt to connect and a status take.
@@ -24,11 +24,16 @@ impl OutageProbe {
         join_all(self.ticket.peers.iter().map(|peer| self.probe(peer))).await
     }
 
-    async fn probe(&self, peer: &PeerAddress) -> String {
-        let ticket = Ticket { peers: vec![peer.clone()], ..self.ticket.clone() };
+    /// Returns a client whose first request goes to this node.
+    pub(crate) async fn connect(&self, peer: PeerAddress) -> Result<Client, ConnectError> {
+        let ticket = Ticket { peers: vec![peer], ..self.ticket.clone() };
         let options =
             ClientOptions { request_timeout_ms: PROBE_TIMEOUT_MS, ..self.options.clone() };
-        let outcome = match Client::connect_with(ticket, options).await {
+        Client::connect_with(ticket, options).await
+    }
+
+    async fn probe(&self, peer: &PeerAddress) -> String {
+        let outcome = match self.connect(peer.clone()).await {
             Ok(client) => {
                 let status = client.status().await;
                 client.close().await;

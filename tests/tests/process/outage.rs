@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use aspen_client::Ticket;
+use aspen_db::testing::TestCluster;
 use aspen_tests::program;
 
 use crate::shell::{Daemon, aspen, eventually, output, read, wait_for_voters, with};
@@ -36,4 +38,27 @@ fn process_top_and_doctor_explain_an_outage() {
             assert!(printed.contains(part), "no {part} in {printed}");
         }
     }
+}
+
+/// `doctor` took the view of the node that responded first, and advised `recover`.
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_node_that_is_cut_off_is_not_a_lost_majority() {
+    let cluster = TestCluster::start(3).await.unwrap();
+    let mut ticket: Ticket = cluster.ticket().parse().unwrap();
+    let status = cluster.node(1).unwrap().client().status().await.unwrap();
+    let first = status.nodes.iter().find(|node| node.record.id.get() == 1).unwrap();
+    ticket.peers = vec![(&first.record).into()];
+    cluster.partition(&[1]).unwrap();
+    cluster.node(2).unwrap().put("elected", "").await.unwrap();
+
+    let ticket = ticket.to_string();
+    let done = tokio::task::block_in_place(|| aspen(&ticket, "doctor").output().unwrap());
+    let printed = String::from_utf8_lossy(&done.stdout);
+    assert!(
+        printed.contains("node 1 does not answer") && !printed.contains("majority"),
+        "{done:?}"
+    );
+    let status = tokio::task::block_in_place(|| output(&mut aspen(&ticket, "cluster status")));
+    assert_eq!(status.unwrap().matches("offline").count(), 1);
+    cluster.shutdown().await;
 }

@@ -13,16 +13,18 @@ use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
 use crate::cluster_sample::without_stale_leaders;
 use crate::exit::CliError;
+use crate::outage::OutageProbe;
 use crate::output::Output;
 
 pub(super) async fn run(
     client: &Client,
+    probe: &OutageProbe,
     command: ClusterCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
     match command {
         ClusterCommand::Status => {
-            let sample = ClusterSample::take(client).await?;
+            let sample = ClusterSample::take(client, probe).await?;
             cluster_view::status(&sample, output)
         }
         ClusterCommand::Replication { factor, detach } => {

@@ -15,12 +15,12 @@ use aspen_core::{ControlError, runtime};
 use serde_json::json;
 
 use self::finding::{Finding, Severity};
-use super::{outage_probe, with_client};
+use super::with_probe;
 use crate::args::GlobalArgs;
 use crate::args::operator::DoctorArgs;
 use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
-use crate::outage;
+use crate::outage::{self, OutageProbe};
 use crate::output::Output;
 
 /// The time between the two looks at a cluster, which tell what lasts from what passes.
@@ -37,8 +37,9 @@ pub(super) async fn run(
         return report(Vec::from_iter(finding.flatten().map_err(failed)?), output);
     }
     let Some(dir) = args.dir else {
-        let examine = async |client: Arc<Client>| examine_cluster(&client, global, output).await;
-        return with_client(global, examine).await;
+        let examine =
+            async |client: Arc<Client>, probe| examine_cluster(&client, &probe, output).await;
+        return with_probe(global, examine).await;
     };
     let failed = CliError::io(format!("cannot examine {}", dir.display()));
     let findings = runtime::spawn_blocking(move || directory::examine(&dir)).await;
@@ -47,18 +48,18 @@ pub(super) async fn run(
 
 async fn examine_cluster(
     client: &Client,
-    global: &GlobalArgs,
+    probe: &OutageProbe,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let observe = async {
-        let earlier = ClusterSample::take(client).await?;
+        let earlier = ClusterSample::take(client, probe).await?;
         runtime::sleep(OBSERVATION).await;
-        Ok(cluster::examine(&earlier, &ClusterSample::take(client).await?))
+        Ok(cluster::examine(&earlier, &ClusterSample::take(client, probe).await?))
     };
     match observe.await {
         Ok(findings) => report(findings, output),
         Err(error @ ControlError::Unavailable(_)) => {
-            let tried = outage_probe(global)?.run().await.join("\n    ");
+            let tried = probe.run().await.join("\n    ");
             let problem = format!("no node responds; tried:\n    {tried}");
             let finding = Severity::Critical.of("unreachable", problem, outage::ADVICE);
             // An unreachable cluster has an exit code of its own.
@@ -66,6 +67,10 @@ async fn examine_cluster(
                 Err(CliError::Negative) => Err(error.into()),
                 printed => printed,
             }
+        }
+        Err(error @ ControlError::Denied(_)) => {
+            output.remark("use a current ticket: each node has one in the file `ticket` of its data directory");
+            Err(error.into())
         }
         Err(error) => Err(error.into()),
     }

@@ -19,7 +19,7 @@ use aspen_client::Client;
 use aspen_core::{ControlError, runtime};
 
 use self::app::{App, Message, Screen};
-use super::{outage_probe, with_client};
+use super::with_probe;
 use crate::args::GlobalArgs;
 use crate::args::operator::TopArgs;
 use crate::exit::CliError;
@@ -44,8 +44,7 @@ pub(super) async fn run(
     }
     let mut app = App { may_write: args.write, ..App::default() };
     app.jump(&args.place);
-    let probe = outage_probe(global)?;
-    with_client(global, async |client: Arc<Client>| match args.once {
+    with_probe(global, async |client: Arc<Client>, probe| match args.once {
         true => print_once(&client, &probe, app, &args, output).await,
         false => terminal::run(client, probe, app, args.interval).await,
     })
@@ -59,7 +58,7 @@ async fn print_once(
     args: &TopArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    match loader::sample(client).await {
+    match loader::sample(client, probe).await {
         Err(error @ ControlError::Unavailable(_)) => {
             app.update(loader::outage(probe).await);
             output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))?;
@@ -71,7 +70,7 @@ async fn print_once(
     match app.screen {
         Screen::Nodes => {
             runtime::sleep(args.interval).await;
-            app.update(loader::sample(client).await?);
+            app.update(loader::sample(client, probe).await?);
         }
         Screen::Shards => app.update(Message::Resize(super::resize::last(client).await)),
         Screen::Keys => {

@@ -115,7 +115,7 @@ impl ClusterLink {
     async fn sample_every(self, interval: Duration, probe: OutageProbe) {
         let mut is_down = false;
         loop {
-            let mut sampling = pin!(sample(&self.client));
+            let mut sampling = pin!(sample(&self.client, &probe));
             let sample = match runtime::timeout(SAMPLE_STALE_AFTER, &mut sampling).await {
                 Ok(sample) => sample,
                 Err(_) if is_down => sampling.await,
@@ -215,8 +215,8 @@ fn notice(text: impl ToString) -> Message {
     Message::Notice(text.to_string())
 }
 
-pub(super) async fn sample(client: &Client) -> Result<Message, ControlError> {
-    Ok(Message::Sample(Box::new(ClusterSample::take(client).await?)))
+pub(super) async fn sample(client: &Client, probe: &OutageProbe) -> Result<Message, ControlError> {
+    Ok(Message::Sample(Box::new(ClusterSample::take(client, probe).await?)))
 }
 
 /// Tries each node, and returns what happened and what to do.
