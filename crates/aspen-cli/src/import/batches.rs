@@ -117,7 +117,9 @@ impl BatchBuilder<'_> {
                 self.done.records += 1;
                 Ok(true)
             }
-            Err(problem) if self.done.skipped < self.options.skip_bad_max => {
+            Err(problem)
+                if self.done.skipped < self.options.skip_bad_max && !self.rows.is_layout_wrong =>
+            {
                 self.batch.skipped.push(format!("line {line}: {problem}"));
                 self.done.skipped += 1;
                 Ok(true)

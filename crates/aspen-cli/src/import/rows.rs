@@ -29,6 +29,8 @@ pub(crate) struct RowConverter {
     values: Duplicates,
     last_lines: [Option<u64>; 2],
     is_values_full: bool,
+    /// Whether an error concerns the whole table, so that skipping a row does not help.
+    pub(super) is_layout_wrong: bool,
     /// Warnings that were not reported yet.
     pub(super) warnings: Vec<String>,
 }
@@ -44,6 +46,7 @@ impl RowConverter {
             values: Duplicates::with_limit(COMPARED_VALUES_MAX),
             last_lines: [None; 2],
             is_values_full: false,
+            is_layout_wrong: false,
             warnings: Vec::new(),
         }
     }
@@ -126,6 +129,7 @@ impl RowConverter {
         let left_out = self.left_out.into_iter().chain(own).min();
         let widest = if row.width() > self.widest.0 { (row.width(), line) } else { self.widest };
         if let Some((_, empty_at)) = left_out.filter(|(column, _)| *column < widest.0) {
+            self.is_layout_wrong = true;
             return Err(format!(
                 "line {empty_at} ends in empty cells that look like padding, but line {} fills \
                  column {}; add a header row and pass --header, or use --value-column",
@@ -138,14 +142,10 @@ impl RowConverter {
 
     /// Warns of the first row of another file, as `cat` leaves it when it joins exports.
     fn warn_of_another_file(&mut self, row: &Row, line: u64) {
-        let sign = if row.cell(0).starts_with('\u{feff}') {
-            "begins with a byte order mark"
-        } else if row.cells().eq(self.columns.header.iter().map(String::as_str)) {
-            "repeats the header"
-        } else {
-            return;
-        };
-        self.warnings.push(format!("line {line} {sign}, and is imported as it is"));
+        self.warnings.extend(row.byte_order_mark_warning(line));
+        if row.cells().eq(self.columns.header.iter().map(String::as_str)) {
+            self.warnings.push(format!("line {line} repeats the header, and is imported as it is"));
+        }
     }
 
     /// Fails if an earlier row with other cells has the same value.

@@ -19,6 +19,14 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    /// Returns a warning if the row begins with a byte order mark, as in concatenated files.
+    pub(crate) fn byte_order_mark_warning(&self, line: u64) -> Option<String> {
+        let has_mark = self.cell(0).starts_with('\u{feff}');
+        has_mark.then(|| {
+            format!("line {line} begins with a byte order mark, which stays in its first cell")
+        })
+    }
+
     pub(super) fn new(text: String, ends: Vec<usize>) -> Self {
         Self { text, ends }
     }

@@ -188,6 +188,9 @@ pub(crate) async fn watch_relay(
 /// The relay server of a reach.
 pub(crate) fn relay_url(reach: &Reach) -> Result<Option<RelayUrl>, InvalidNetOptions> {
     match reach {
+        Reach::Relay { url: Some(url) } if !has_relay_scheme(url) => {
+            Err(invalid("reach", "a relay url must begin with http:// or https://"))
+        }
         Reach::Relay { url: Some(url) } if !relay_address::fits(url) => {
             let detail = format!(
                 "a relay url has at most {RELAY_URL_BYTES_MAX} bytes after https:// \
@@ -200,12 +203,14 @@ pub(crate) fn relay_url(reach: &Reach) -> Result<Option<RelayUrl>, InvalidNetOpt
     }
 }
 
+fn has_relay_scheme(url: &str) -> bool {
+    let scheme = url.trim_start().split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+    matches!(scheme.as_deref(), Some("http" | "https" | "ws" | "wss"))
+}
+
 fn parse_relay_url(text: &str) -> Result<RelayUrl, InvalidNetOptions> {
     let url = text.parse::<RelayUrl>();
     let mut url = (*url.map_err(|error| invalid("reach", &format!("relay url: {error}")))?).clone();
-    if !matches!(url.scheme(), "http" | "https" | "ws" | "wss") {
-        return Err(invalid("reach", "a relay url must begin with http:// or https://"));
-    }
     // Relays do not use them, and the URL ends up in tickets and logs. This fails only for a URL
     // without a host, which these schemes do not allow.
     let _ = (url.set_username(""), url.set_password(None));
@@ -296,10 +301,11 @@ mod tests {
 
     #[test]
     fn a_relay_url_needs_a_scheme_and_loses_its_credentials() {
-        let url = parse_relay_url("https://me:s3cret@relay.test:8443").unwrap();
-        assert_eq!(url, "https://relay.test:8443".parse().unwrap());
-        for text in ["relay.test:8443", "ftp://me:s3cret@relay.test", "https://me:s3cret@"] {
-            let error = parse_relay_url(text).unwrap_err().to_string();
+        let parse = |text: &str| relay_url(&Reach::Relay { url: Some(text.to_owned()) });
+        let url = parse("https://me:s3cret@relay.test:8443").unwrap();
+        assert_eq!(url, "https://relay.test:8443".parse().ok());
+        for text in ["relay.test:8443", "ftp://me:s3cret@relay.test", "https://me:s3cret@", ""] {
+            let error = parse(text).unwrap_err().to_string();
             assert!(error.contains("relay url") && !error.contains("s3cret"), "{error}");
         }
     }

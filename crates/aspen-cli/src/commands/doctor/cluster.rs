@@ -88,7 +88,9 @@ fn leaders(sample: &ClusterSample) -> Option<Finding> {
 
 fn offline(sample: &ClusterSample, node: &NodeStatus) -> Finding {
     let (id, addresses) = (node.record.id, node.record.addresses.join(" "));
-    let mut action = "start it; if it has moved, run `aspen cluster connect`".to_owned();
+    let mut action = "start it; if it has moved, run `aspen cluster connect`; if it is running, \
+                      check that the other nodes can reach it"
+        .to_owned();
     // A removal needs the meta group's majority.
     if sample.group(GroupId::META).is_some_and(|meta| meta.leader.is_some()) {
         action += &format!("; if it is lost, `aspen cluster remove-node {id}`");

@@ -99,9 +99,32 @@ fn parse(cell: &str, mark: char) -> Option<f64> {
     whole.chain(fraction.chars()).collect::<String>().parse().ok()
 }
 
+/// Returns whether a cell's number is so large that `value` differs from it in its whole part.
+pub(super) fn is_rounded_integer(cell: &str, value: f64) -> bool {
+    const EXACT_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    if value.abs() < EXACT_MAX {
+        return false;
+    }
+    let mantissa = cell.chars().take_while(|it| !matches!(it, 'e' | 'E'));
+    let digits: String = mantissa.filter(char::is_ascii_digit).collect();
+    let digits = digits.trim_matches('0');
+    digits.len() > f64::DIGITS as usize && !format!("{:.0}", value.abs()).starts_with(digits)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rounded_integer_is_noticed_in_any_spelling() {
+        let is_rounded = |cell| parse(cell, '.').map(|value| is_rounded_integer(cell, value));
+        for cell in ["9007199254740993", "-9,007,199,254,740,993.0", "9.007199254740993e15"] {
+            assert_eq!(is_rounded(cell), Some(true), "{cell}");
+        }
+        for cell in ["9007199254740992", "9007199254740994.0", "1e300", "0.12345678901234567891"] {
+            assert_eq!(is_rounded(cell), Some(false), "{cell}");
+        }
+    }
 
     fn column(cells: &str, mark: Option<char>, separator: u8) -> Result<Vec<f64>, String> {
         let cells: Vec<String> = cells.split('|').map(str::to_owned).collect();

@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::cell_formats::{CellFormats, Sample};
+use super::numbers::is_rounded_integer;
 use super::point_columns::{PointColumns, is_annotation};
 use crate::args::ts::{IngestArgs, PointFormat};
 use crate::exit::CliError;
@@ -109,6 +110,9 @@ impl PointReader {
         while let Some(record) = self.records.next().map_err(unreadable)? {
             let line = record.line;
             let at = |problem| CliError::Invalid(format!("line {line}: {problem}"));
+            if let Ok(Content::Row(row)) = &record.content {
+                self.formats.warnings.extend(row.byte_order_mark_warning(line));
+            }
             let raw = raw_point(record, &mut self.columns, self.metric.as_deref());
             let Some(raw) = raw.map_err(at)? else { continue };
             let point = raw.and_then(|raw| Ok((self.point(&raw)?, raw)));
@@ -121,10 +125,10 @@ impl PointReader {
                          separator, it needs quotes"
                     ));
                 }
-                let is_rounded = raw.value.parse().is_ok_and(|it: i128| it != point.value as i128);
+                let is_rounded = is_rounded_integer(&raw.value, point.value);
                 if is_rounded && !std::mem::replace(&mut self.has_rounded_integers, true) {
                     self.formats.warnings.push(format!(
-                        "line {line}: {} is stored as {:.0}; values are 64-bit floats",
+                        "line {line}: {} is stored as {:.0}; values here and below are 64-bit floats",
                         raw.value, point.value
                     ));
                 }

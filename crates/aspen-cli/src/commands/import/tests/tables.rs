@@ -113,7 +113,7 @@ async fn a_column_that_is_filled_late_is_not_padding() {
         (0..300).map(|row| format!("{row},{}{end}\n", "v".repeat(1_000))).collect()
     };
     for content in [rows(",") + "a,1,x\n", rows("") + "a,1,x\nb,2,\n"] {
-        let refused = imported(content.as_bytes(), "csv").await.unwrap_err();
+        let refused = imported(content.as_bytes(), "csv --skip-bad 5").await.unwrap_err();
         assert!(refused.contains("line 301 fills column 3"), "{refused}");
     }
     let flags = "csv --value-column 2 --value-column 3";
