@@ -69,7 +69,7 @@ async fn examine_cluster(
             }
         }
         Err(error @ ControlError::Denied(_)) => {
-            output.remark("use a current ticket: each node has one in the file `ticket` of its data directory");
+            output.remark("use a current ticket: see the file `ticket` in a node's data directory");
             Err(error.into())
         }
         Err(error) => Err(error.into()),

@@ -91,8 +91,8 @@ impl RowConverter {
         if is_named && row.width() > width {
             let problem = match row.width() <= header.len() {
                 true => {
-                    "to import a column without a name, give --value-column its \
-                         number; or does a cell with a separator lack its quotes?"
+                    "to import a column without a name, give --value-column its number; or does \
+                     a cell with a separator lack its quotes?"
                 }
                 false => "does a cell with a separator lack its quotes?",
             };

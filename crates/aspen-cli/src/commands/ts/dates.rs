@@ -40,8 +40,8 @@ pub(super) fn parse(cell: &str, order: Option<DateOrder>) -> Option<Result<i64, 
     Some(at_ns.ok_or_else(|| match order {
         Some(_) => format!("time {cell:?} is not in the same --date-order as its column"),
         None => format!(
-            "time {cell:?}: the column does not show whether the day or the month \
-             comes first; pass --date-order dmy or --date-order mdy"
+            "time {cell:?}: the column does not show whether the day or the month comes first; \
+             pass --date-order dmy or --date-order mdy"
         ),
     }))
 }
