@@ -99,6 +99,10 @@ async fn restore_members(world: &World, revived: &mut Revived) -> Result<(), Vio
     if !world.cluster.wait_for(MEMBERS_PATIENCE, |_| here()).await {
         return Err(Violation::new(LIVENESS, world.cluster.describe()));
     }
+    let unregistered = world.unregistered.lock().clone();
+    for node in unregistered {
+        insist(world, ControlRequest::RemoveNode { node }, revived).await?;
+    }
     for node in world.drained() {
         insist(world, ControlRequest::DrainNode { node, drain: false }, revived).await?;
     }

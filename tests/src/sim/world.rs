@@ -26,6 +26,9 @@ pub(crate) struct World {
     pub(crate) membership: tokio::sync::Mutex<()>,
     /// Nodes that operators have begun to remove.
     departing: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that were not registered when operators removed them. A request to join that was
+    /// already in flight can still register such a node.
+    pub(crate) unregistered: Mutex<BTreeSet<NodeId>>,
     /// Nodes that operators have marked to hold no shards.
     drained: Mutex<BTreeSet<NodeId>>,
     /// Set once operators have asked for a single replica.
@@ -45,6 +48,7 @@ impl World {
             disks,
             membership: tokio::sync::Mutex::default(),
             departing: Mutex::default(),
+            unregistered: Mutex::default(),
             drained: Mutex::default(),
             keeps_all_disks: AtomicBool::new(false),
             healing: watch::Sender::new(false),

@@ -40,7 +40,9 @@ impl Snapshot {
 pub(super) async fn remove(world: &World, node: NodeId) -> bool {
     let result = world.operator().control(ControlRequest::RemoveNode { node }).await;
     trace::note("operator", format!("remove node {node}: {result:?}"));
-    result.is_ok() || result.is_err_and(|error| is_unknown_node(&error))
+    let is_unknown = result.as_ref().is_err_and(is_unknown_node);
+    world.unregistered.lock().extend(is_unknown.then_some(node));
+    result.is_ok() || is_unknown
 }
 
 /// Whether something was refused because the cluster does not know a node.
