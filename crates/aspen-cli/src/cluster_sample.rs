@@ -67,10 +67,8 @@ impl ClusterSample {
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
-        let meta = status.groups.iter().find(|it| it.metrics.group == GroupId::META);
-        let is_led = meta.is_some_and(|meta| {
-            meta.metrics.role == GroupRole::Leader && meta.metrics.leader.is_some()
-        });
+        let is_led =
+            meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
         let (reports, upgrade, restoring, resize) =
             join4(reports, upgrade, restoring, resize).await;
@@ -159,9 +157,12 @@ pub(crate) fn has_majority(group: &GroupMetrics, counts: impl Fn(NodeId) -> bool
     2 * group.voters.iter().filter(|id| counts(**id)).count() > group.voters.len()
 }
 
+fn meta(status: &ClusterStatus) -> Option<&GroupMetrics> {
+    status.groups.iter().map(|it| &it.metrics).find(|it| it.group == GroupId::META)
+}
+
 fn has_meta_majority(status: &ClusterStatus) -> bool {
-    let meta = status.groups.iter().find(|it| it.metrics.group == GroupId::META);
-    meta.is_some_and(|meta| has_majority(&meta.metrics, |voter| is_online(status, voter)))
+    meta(status).is_some_and(|meta| has_majority(meta, |voter| is_online(status, voter)))
 }
 
 pub(crate) fn is_online(status: &ClusterStatus, id: NodeId) -> bool {

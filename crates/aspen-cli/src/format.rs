@@ -1,6 +1,7 @@
 //! The text formats of records, one module each.
 
 mod csv_raw;
+mod json_fields;
 mod jsonl;
 mod table;
 mod tsv_raw;
@@ -10,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::reader::{Input, Layout, LineEnds, TableStyle, find_separator};
 
+pub(crate) use json_fields::json_fields;
 pub(crate) use table::{TableOptions, csv_record};
 
 /// The format of records as text.

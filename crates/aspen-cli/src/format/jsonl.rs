@@ -1,13 +1,12 @@
 //! JSON Lines: `{"key": …, "value": …}`, which can hold every key and value.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use data_encoding::BASE64;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::de::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::{Record, RecordError};
+use super::{Record, RecordError, json_fields};
 use crate::text;
 
 /// The fields of an object in their order, values as their text.
@@ -15,25 +14,7 @@ struct Fields(Vec<(String, Box<RawValue>)>);
 
 impl<'de> Deserialize<'de> for Fields {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct FieldsVisitor;
-
-        impl<'de> Visitor<'de> for FieldsVisitor {
-            type Value = Fields;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object with \"key\" and \"value\"")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
-                let mut fields = Vec::new();
-                while let Some(field) = map.next_entry()? {
-                    fields.push(field);
-                }
-                Ok(Fields(fields))
-            }
-        }
-
-        deserializer.deserialize_map(FieldsVisitor)
+        json_fields(deserializer, "an object with \"key\" and \"value\"").map(Self)
     }
 }
 

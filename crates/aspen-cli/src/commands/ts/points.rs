@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use aspen_layers::time_series::{Point, Series};
-use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -12,7 +11,7 @@ use super::numbers::is_rounded_integer;
 use super::point_columns::{PointColumns, is_annotation};
 use crate::args::ts::{IngestArgs, PointFormat};
 use crate::exit::CliError;
-use crate::format::Format;
+use crate::format::{Format, json_fields};
 use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Source, unreadable};
 use crate::text;
 
@@ -217,21 +216,9 @@ struct JsonPoint<'a> {
     tags: Vec<(String, String)>,
 }
 
-/// Reads an object as a list. A map would silently drop a repeated tag.
+/// Keeps a repeated tag, so that the series refuses it.
 fn all_tags<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(String, String)>, D::Error> {
-    struct Tags;
-    impl<'de> Visitor<'de> for Tags {
-        type Value = Vec<(String, String)>;
-
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("an object of tags")
-        }
-
-        fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-            std::iter::from_fn(|| map.next_entry().transpose()).collect()
-        }
-    }
-    input.deserialize_map(Tags)
+    json_fields(input, "an object of tags")
 }
 
 /// A string's content, or the text of anything else.
