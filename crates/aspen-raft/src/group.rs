@@ -11,7 +11,7 @@ use aspen_core::{
     Command, GroupId, GroupMetrics, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
     NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadReply,
     ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
-    Validation, WriteError, WriteFailure,
+    TransactionId, Validation, WriteError, WriteFailure,
 };
 use aspen_storage::StateMachine;
 use aspen_storage::state::apply::ExtendedProposal;
@@ -178,6 +178,12 @@ impl Group {
     /// How many leases are in force; `None` when this replica does not lead.
     pub fn lease_count(&self) -> Option<usize> {
         self.leases.with_deadlines(|deadlines| deadlines.count())
+    }
+
+    /// Returns the cross-shard transactions whose locks keep expired leases from ending. Empty if
+    /// this replica does not lead.
+    pub fn transactions_blocking_expiry(&self) -> BoxFuture<'_, BTreeSet<TransactionId>> {
+        Box::pin(crate::leases::expiry::blocking_transactions(&self.leases))
     }
 
     /// Returns whether this replica leads a shard that a restore has closed.

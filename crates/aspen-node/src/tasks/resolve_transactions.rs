@@ -16,6 +16,9 @@ use crate::core::Core;
 /// How often to check for held transactions. Shorter finds abandoned ones sooner.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
+/// How long a transaction may keep an expired lease from ending, whatever its `lock_ms`.
+const BLOCKS_EXPIRY_MAX: Duration = CHECK_EVERY;
+
 /// How long resolving may take before the next check: a shard that does not answer must not delay
 /// the transactions of others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,16 +26,25 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Transactions that were held for too long, by shard.
 type Overdue = BTreeMap<ShardId, Vec<LockHeld>>;
 
-/// The time since which this node has seen each transaction held in a shard that it leads.
+/// When this node first saw each transaction that its replicas hold. Followers count too, so that a
+/// change of leader does not restart the wait.
 #[derive(Default)]
 struct HeldSince(BTreeMap<(ShardId, TransactionId), Instant>);
+
+/// A transaction that a replica on this node holds.
+struct Held {
+    shard: ShardId,
+    lock: LockHeld,
+    /// How long it may be held before this node resolves it; `None` on a follower.
+    patience: Option<Duration>,
+}
 
 /// Checks and resolves until it is dropped. While nothing is held, this costs no request.
 pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     let mut seen = HeldSince::default();
     loop {
         runtime::sleep(CHECK_EVERY).await;
-        let overdue = seen.overdue(held(&core), runtime::now());
+        let overdue = seen.overdue(held(&core).await, runtime::now());
         if overdue.is_empty() {
             continue;
         }
@@ -46,29 +58,38 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     }
 }
 
-/// The transactions that are held in the shards that this node leads, by its own replicas.
-fn held(core: &Core) -> Vec<(ShardId, LockHeld)> {
+async fn held(core: &Core) -> Vec<Held> {
     let Some(topology) = core.topology() else { return Vec::new() };
-    let here = topology.shards_of(core.node).filter_map(|placement| {
-        let group = core.host.group(placement.group)?;
-        Some((placement.shard, group.state().held_transactions(), group))
-    });
-    // Usually nothing is held, and the leader need not be known.
-    let led = here.filter(|(_, held, group)| !held.is_empty() && group.leader() == Some(core.node));
-    led.flat_map(|(shard, held, _)| held.into_iter().map(move |held| (shard, held))).collect()
+    let mut held = Vec::new();
+    for placement in topology.shards_of(core.node) {
+        let Some(group) = core.host.group(placement.group) else { continue };
+        let locks = group.state().held_transactions();
+        if locks.is_empty() {
+            continue;
+        }
+        let leads = group.leader() == Some(core.node);
+        let blocking = group.transactions_blocking_expiry().await;
+        held.extend(locks.into_iter().map(|lock| {
+            let mut patience = Duration::from_millis(lock.lock_ms);
+            if blocking.contains(&lock.holder) {
+                patience = patience.min(BLOCKS_EXPIRY_MAX);
+            }
+            Held { shard: placement.shard, lock, patience: leads.then_some(patience) }
+        }));
+    }
+    held
 }
 
 impl HeldSince {
-    /// The transactions that have been held for longer than their coordinators asked for. Forgets
-    /// those that are not held.
-    fn overdue(&mut self, held: Vec<(ShardId, LockHeld)>, now: Instant) -> Overdue {
+    /// Returns the transactions that have been held for too long. Forgets those that are not held.
+    fn overdue(&mut self, held: Vec<Held>, now: Instant) -> Overdue {
         let before = std::mem::take(&mut self.0);
         let mut overdue = Overdue::new();
-        for (shard, held) in held {
-            let since = before.get(&(shard, held.holder)).copied().unwrap_or(now);
-            self.0.insert((shard, held.holder), since);
-            if now.saturating_duration_since(since) >= Duration::from_millis(held.lock_ms) {
-                overdue.entry(shard).or_default().push(held);
+        for Held { shard, lock, patience } in held {
+            let since = before.get(&(shard, lock.holder)).copied().unwrap_or(now);
+            self.0.insert((shard, lock.holder), since);
+            if patience.is_some_and(|it| now.saturating_duration_since(since) >= it) {
+                overdue.entry(shard).or_default().push(lock);
             }
         }
         overdue
@@ -85,20 +106,34 @@ async fn resolve(client: &Client, overdue: Overdue) -> Result<usize, ReadError> 
 mod tests {
     use super::*;
 
+    const SHARD: ShardId = ShardId::new(1);
+
+    fn held(begun_ms: u64) -> Held {
+        let holder = TransactionId { begun_ms, nonce: [0; 16] };
+        let lock = LockHeld { holder, coordinator: ShardId::new(2), lock_ms: 1_000 };
+        Held { shard: SHARD, lock, patience: Some(Duration::from_secs(1)) }
+    }
+
     #[test]
     fn what_is_held_is_overdue_once_it_was_seen_for_long_enough() {
-        let (shard, coordinator) = (ShardId::new(1), ShardId::new(2));
-        let held = |begun_ms| {
-            let holder = TransactionId { begun_ms, nonce: [0; 16] };
-            (shard, LockHeld { holder, coordinator, lock_ms: 1_000 })
-        };
         let began = runtime::now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let mut seen = HeldSince::default();
         assert_eq!(seen.overdue(vec![held(1)], at(0)), Overdue::new());
-        let first = Overdue::from([(shard, vec![held(1).1])]);
+        let first = Overdue::from([(SHARD, vec![held(1).lock])]);
         assert_eq!(seen.overdue(vec![held(1), held(2)], at(1)), first);
         assert_eq!(seen.overdue(Vec::new(), at(2)), Overdue::new());
         assert_eq!(seen.overdue(vec![held(2)], at(3)), Overdue::new(), "it came again");
+    }
+
+    #[test]
+    fn a_new_leader_counts_its_time_as_a_follower() {
+        let (began, mut seen) = (runtime::now(), HeldSince::default());
+        let later = began + Duration::from_secs(1);
+        for now in [began, later] {
+            assert_eq!(seen.overdue(vec![Held { patience: None, ..held(1) }], now), Overdue::new());
+        }
+        let first = Overdue::from([(SHARD, vec![held(1).lock])]);
+        assert_eq!(seen.overdue(vec![held(1)], later), first);
     }
 }

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
 use aspen_core::{
-    CommitStep, Key, KeyRange, KeyValueStore, Operation, Participant, ShardId, Transaction,
-    TransactionId, Value, Watch, WatchRequest, WatchUpdate, runtime,
+    CommitStep, Key, KeyRange, KeyValueStore, LEASE_TTL_MS_MIN, LOCK_MS_MAX, Leases, Operation,
+    Participant, ShardId, Transaction, TransactionId, Value, Watch, WatchRequest, WatchUpdate,
+    WriteCommand, runtime,
 };
 
 use crate::cluster::{PATIENCE, Running};
@@ -89,5 +90,41 @@ async fn abandoned_transactions_are_resolved_without_another_client() {
         }
     }
     until_nothing_is_held(&running).await;
+    stop(running).await;
+}
+
+/// A client that died with a lock on a leased key kept the key alive until the lock timed out.
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn an_expired_lease_aborts_only_the_transaction_that_locks_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let machines = machines::<1>(&dir);
+    let running = start(&machines, 2).await;
+    let client = running[0].node.client();
+    let (shard, leased) = key_in(&client, ShardId::new(1)).await;
+    let unrelated = Key::new([leased.as_bytes(), b"\0other"].concat()).unwrap();
+    let lease = client.grant_for(&leased, 3 * LEASE_TTL_MS_MIN).await.unwrap().lease;
+    let value = Value::try_from("leased").unwrap();
+    let operations = vec![Operation::Put { key: leased.clone(), value, lease: Some(lease) }];
+    client.write(WriteCommand::Batch { operations }).await.unwrap();
+    let mut ids = Vec::new();
+    for key in [&unrelated, &leased] {
+        let id =
+            TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+        let (coordinator, lock_ms) = (ShardId::new(0), LOCK_MS_MAX);
+        let step = CommitStep::Prepare { id, coordinator, lock_ms, transaction: put(key) };
+        shard.commit_step(step).await.unwrap();
+        ids.push(id);
+    }
+    let groups = running[0].node.groups();
+    let state = groups.iter().find(|group| group.id() == shard.group()).unwrap().state();
+    let expired = runtime::timeout(PATIENCE, async {
+        while state.leased(lease, 0).await.unwrap().is_some() {
+            runtime::sleep(Duration::from_millis(20)).await;
+        }
+    });
+    expired.await.expect("the lease expires");
+    let holders: Vec<_> = state.held_transactions().iter().map(|held| held.holder).collect();
+    assert_eq!(holders, ids[..1], "the older lock has not timed out");
     stop(running).await;
 }

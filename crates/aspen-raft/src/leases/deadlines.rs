@@ -207,6 +207,11 @@ impl LeaseDeadlines {
         self.ending.iter().take(count_max).filter_map(named).collect()
     }
 
+    /// The leases that are due and have not ended yet.
+    pub(crate) fn ending(&self) -> Vec<LeaseId> {
+        self.ending.iter().copied().collect()
+    }
+
     /// Lets a lease that was due live on until an instant, as its home says.
     pub(crate) fn postpone(&mut self, lease: LeaseId, until: Instant) {
         if let Some(held) = self.leases.get_mut(&lease)

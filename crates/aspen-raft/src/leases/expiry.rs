@@ -1,9 +1,13 @@
 //! Task that expires leases while this replica leads.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{Command, EXPIRE_LEASES_MAX, ExpiringLease, Proposal, ReadError, Reply, runtime};
+use aspen_core::{
+    Access, Command, EXPIRE_LEASES_MAX, ExpiringLease, LEASE_KEYS_MAX, Proposal, ReadError, Reply,
+    TransactionId, runtime,
+};
 use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -236,4 +240,21 @@ async fn propose(
         Err(ClientWriteError::ForwardToLeader(forward)) => Err(forward.to_string()),
         Err(error) => Err(error.to_string()),
     }
+}
+
+/// Returns the cross-shard transactions that lock keys of leases that are due. Checks at most
+/// `LEASE_KEYS_MAX` keys; the others get their turn once these leases have ended.
+pub(crate) async fn blocking_transactions(keeper: &LeaseKeeper) -> BTreeSet<TransactionId> {
+    let (state, mut keys_left) = (&keeper.replica.state, LEASE_KEYS_MAX);
+    let mut blocking = BTreeSet::new();
+    for lease in keeper.with_deadlines(|it| it.ending()).unwrap_or_default() {
+        if keys_left == 0 || state.prepared_transactions() == 0 {
+            break;
+        }
+        let Ok(Some(leased)) = state.leased(lease, keys_left).await else { continue };
+        keys_left = keys_left.saturating_sub(leased.keys.len());
+        let lock_on = |key| state.lock_on(&mut std::iter::once(Access::write(key)), u64::MAX);
+        blocking.extend(leased.keys.iter().filter_map(lock_on).map(|held| held.holder));
+    }
+    blocking
 }

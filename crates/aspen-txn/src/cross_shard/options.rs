@@ -10,7 +10,8 @@ pub const COMMIT_WAIT_MS_MAX: u64 = 60 * 1000;
 pub struct CommitOptions {
     /// The time in milliseconds after which anyone who waits for the locks of a transaction may
     /// have it aborted, at most [`LOCK_MS_MAX`]. A longer one gives slow shards time to answer;
-    /// with a shorter one others wait less for coordinators that are gone.
+    /// with a shorter one others wait less for coordinators that are gone. A transaction that
+    /// locks a key of an expired lease may be aborted sooner.
     pub lock_ms: u64,
     /// How long a call waits for locks that it meets, and for an outcome that it does not know, in
     /// milliseconds, at most [`COMMIT_WAIT_MS_MAX`].

@@ -179,7 +179,10 @@ impl HeldLease {
         let present = reply.values.iter().flatten().count();
         // A resize may have separated the keys since the grant.
         let is_spread = self.is_spread || is_spread(context, &self.keys);
-        if present != 0 && present != self.keys.len() && !is_spread {
+        // A cutover detaches the keys that an old shard had not deleted when their lease ended.
+        let is_detached = reply.values.iter().flatten().all(|entry| entry.lease != self.lease);
+        let was_spread = is_detached && generation(context).abs_diff(self.generation) > 1;
+        if present != 0 && present != self.keys.len() && !is_spread && !was_spread {
             return Err(violation("the keys of a lease go away together", self));
         }
         if present < self.keys.len() && self.attached {
