@@ -39,12 +39,10 @@ impl TrackedFile {
         &mut self,
         offset: u64,
         len: u64,
-        mut read: impl FnMut(u64, usize) -> Vec<u8>,
+        read: impl FnOnce(u64, usize) -> Vec<u8>,
     ) {
-        for sector in sectors(offset, len) {
-            let start = sector * SECTOR_BYTES;
-            let lost = self.lost.get(&sector);
-            let old = || vec![lost.cloned().unwrap_or_else(|| read(start, SECTOR_BYTES as usize))];
+        for (sector, content) in read_sectors(offset, len, read) {
+            let old = || vec![self.lost.get(&sector).cloned().unwrap_or(content)];
             self.sectors.entry(sector).or_insert_with(old);
         }
     }
@@ -54,10 +52,9 @@ impl TrackedFile {
         &mut self,
         offset: u64,
         len: u64,
-        mut read: impl FnMut(u64, usize) -> Vec<u8>,
+        read: impl FnOnce(u64, usize) -> Vec<u8>,
     ) {
-        for sector in sectors(offset, len) {
-            let new = read(sector * SECTOR_BYTES, SECTOR_BYTES as usize);
+        for (sector, new) in read_sectors(offset, len, read) {
             self.sectors.entry(sector).or_default().push(new);
         }
     }
@@ -107,6 +104,15 @@ fn put(image: &mut [u8], start: u64, content: &[u8]) {
     }
 }
 
-fn sectors(offset: u64, len: u64) -> std::ops::Range<u64> {
-    offset / SECTOR_BYTES..(offset + len).div_ceil(SECTOR_BYTES)
+/// Returns the sectors that a range touches, with their contents, in a single read.
+fn read_sectors(
+    offset: u64,
+    len: u64,
+    read: impl FnOnce(u64, usize) -> Vec<u8>,
+) -> Vec<(u64, Vec<u8>)> {
+    let (first, end) = (offset / SECTOR_BYTES, (offset + len).div_ceil(SECTOR_BYTES));
+    let bytes = read(first * SECTOR_BYTES, ((end - first) * SECTOR_BYTES) as usize);
+    let contents = bytes.chunks(SECTOR_BYTES as usize).map(<[u8]>::to_vec);
+    // Sectors past the end of the file are empty.
+    (first..end).zip(contents.chain(std::iter::repeat(Vec::new()))).collect()
 }
