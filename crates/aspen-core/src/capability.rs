@@ -28,6 +28,8 @@ capabilities! {
     REPLICATION_CHANGE = "replication-change";
     /// Log entries that carry extended commands.
     EXTENDED_COMMANDS = "extended-commands";
+    /// Page checksums in state files, and the comparison of replicas.
+    INTEGRITY = "integrity";
 }
 
 impl fmt::Display for Capability {

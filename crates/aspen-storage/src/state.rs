@@ -41,9 +41,9 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards, READERS_MAX, STATE_FORMAT,
-    ShardedSql, SqliteStateMachine, StateOptions, StoredPosition, check_dir, stored_position,
-    stored_revision,
+    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards,
+    READERS_MAX, STATE_FORMAT, ShardedSql, SqliteStateMachine, StateDigest, StateOptions,
+    StateRebuild, StoredPosition, check_dir, stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -69,6 +69,20 @@ fn backup_requests_are_pinned() {
 }
 
 #[test]
+fn integrity_requests_are_pinned() {
+    use super::integrity::*;
+    let (group, node) = (GroupId::from_raw(1), NodeId::new(2));
+    let check = ReplicaCheck { node, verdict: Verdict::Differs, detail: "d".to_owned() };
+    let result = Some(Verification { index: Some(crate::LogIndex::new(9)), replicas: vec![check] });
+    let request = VerifyGroup { group, id: 7, pace: Pace::Background };
+    pin(&request, &[10, 3, 1, 7, 1], &result, b"\x01\x01\x09\x01\x02\x03\x01d");
+    let quarantined = vec![Quarantine { group, reason: "r".to_owned(), blocked_by: None }];
+    let status =
+        NodeIntegrity { node, quarantined, without_checksums: vec![group], disputed: Vec::new() };
+    pin(&GetIntegrity, &[11, 0], &vec![status], b"\x01\x02\x01\x01\x01r\x00\x01\x01\x00");
+}
+
+#[test]
 fn errors_are_pinned_and_unknown_causes_decode() {
     let error = RequestError::not_enabled("m").maybe_applied();
     assert_eq!(codec::encode(&error).unwrap(), &b"\x05\x02\x01\x00\x01m"[..]);

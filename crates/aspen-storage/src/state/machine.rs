@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::changes::{Changes, ChangesRequest};
-use super::{LeaseFeed, LeaseTerms, StateError};
+use super::{Checksums, DigestScan, LeaseFeed, LeaseTerms, StateError};
 
 /// A place in the log, with consensus' own encoding of it (term and leader inside).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -211,6 +211,39 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// The newest complete snapshot file on disk.
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError>;
+
+    /// Removes the snapshot files, unless one is being built or installed. By default they stay.
+    async fn remove_snapshots(&self) -> Result<(), StateError> {
+        Ok(())
+    }
+
+    /// Returns the damage that was found, from memory. A damaged state fails every request with
+    /// [`StateError::Corrupt`], and once it is closed it must be rebuilt.
+    fn damage(&self) -> Option<String> {
+        None
+    }
+
+    /// Reports damage that was found elsewhere, such as a digest that differs from the others.
+    fn mark_damaged(&self, _reason: &str) {}
+
+    /// Returns whether the state's files have checksums; `None` if it has no such files.
+    fn checksums(&self) -> Option<Checksums> {
+        None
+    }
+
+    /// Rewrites the state's files with checksums, atomically. It needs room for a second copy.
+    /// Reads continue meanwhile, and so do writes until the memtable is full.
+    async fn add_checksums(&self) -> Result<(), StateError> {
+        Ok(())
+    }
+
+    /// Starts a digest of everything applied so far. Nothing may be applied until it returns.
+    ///
+    /// # Errors
+    /// `Incompatible` if this state machine has no digest.
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        Err(StateError::Incompatible("this state machine has no digest".to_owned()))
+    }
 
     /// Where an incoming snapshot is to be written before it is installed. Files left there by an
     /// interrupted transfer are removed when the state machine opens.

@@ -19,12 +19,15 @@
 //! When the disk is full or a write fails, a flush is retried until it succeeds. Reads go on;
 //! writes go on until both layers are full, and then wait, because consensus stops a replica whose
 //! apply returns an error. After a sync that failed nothing is retried: the state stops, and is
-//! written again when it is opened (`sync_mark`).
+//! written again when it is opened (`sync_mark`). A state that finds damage (`checksums`) also
+//! stops, and cannot be opened again until it is rebuilt (`rebuild`).
 
 mod apply;
 mod body;
+mod checksums;
 mod compaction;
 mod core;
+mod digest;
 mod files;
 mod flush;
 mod head;
@@ -32,6 +35,8 @@ mod open;
 mod options;
 mod query;
 mod read;
+mod rebuild;
+mod rewrite;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
@@ -48,11 +53,13 @@ use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
 
 pub use body::integrity::check_dir;
-pub use body::schema::STATE_FORMAT;
+pub use body::schema::{Checksums, STATE_FORMAT};
 pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
+pub use digest::{DigestScan, StateDigest};
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub(crate) use query::Versions;
 pub use query::{MemorySql, QueriedShards, ShardedSql};
+pub use rebuild::StateRebuild;
 
 use self::apply::applier::{Applier, ApplyJob};
 use self::core::StateCore;
@@ -92,7 +99,21 @@ impl SqliteStateMachine {
         group: GroupId,
         options: StateOptions,
     ) -> Result<Arc<Self>, StateError> {
-        open::open(dir, group, options)
+        Self::open_with(dir, group, options, Checksums::Off)
+    }
+
+    /// Like [`SqliteStateMachine::open`], which creates a state without checksums. `checksums`
+    /// applies only to a new state; see [`StateMachine::add_checksums`].
+    ///
+    /// # Errors
+    /// As [`SqliteStateMachine::open`].
+    pub fn open_with(
+        dir: &Path,
+        group: GroupId,
+        options: StateOptions,
+        checksums: Checksums,
+    ) -> Result<Arc<Self>, StateError> {
+        open::open(dir, group, options, checksums)
     }
 
     fn new(
@@ -123,9 +144,10 @@ impl SqliteStateMachine {
     ) -> Result<R, StateError> {
         let core = self.core.clone();
         let look = move || {
+            core.check_sound()?;
             let mut applier = core.applier.lock();
             applier.check_running()?;
-            look(&core, &mut applier)
+            look(&core, &mut applier).map_err(|error| core.note_error(error))
         };
         runtime::spawn_blocking(look).await.unwrap_or_else(broken_task)
     }
@@ -158,6 +180,9 @@ impl SqliteStateMachine {
         &self,
         requests: &[(Vec<Key>, Option<Revision>)],
     ) -> Vec<Result<ReadReply, StateError>> {
+        if let Err(error) = self.core.check_sound() {
+            return requests.iter().map(|_| Err(error.clone())).collect();
+        }
         // The head answers what it can; the rest is looked up in the body.
         let HeadAnswers { mut replies, wanted, places, found } =
             HeadAnswers::new(&self.core.head.read(), requests);
@@ -176,7 +201,7 @@ impl SqliteStateMachine {
         for ((request, place), found) in places.into_iter().zip(found) {
             match (found, &mut replies[request]) {
                 (Ok(entry), Ok(reply)) => reply.values[place] = entry,
-                (Err(error), slot @ Ok(_)) => *slot = Err(error),
+                (Err(error), slot @ Ok(_)) => *slot = Err(self.core.note_error(error)),
                 (_, Err(_)) => {}
             }
         }
@@ -231,6 +256,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn read_in_memory(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
+        self.core.check_sound().ok()?;
         self.core.head.read().read(keys, at)
     }
 
@@ -239,6 +265,7 @@ impl StateMachine for SqliteStateMachine {
         request: ScanRequest,
         at: Option<Revision>,
     ) -> Result<ScanPage, StateError> {
+        self.core.check_sound()?;
         let mut tries = 0;
         loop {
             let revision = self.core.head.read().registers.resolve(at)?;
@@ -250,7 +277,7 @@ impl StateMachine for SqliteStateMachine {
             let page = answer.await.map_err(|_| stopped())?;
             tries += 1;
             if !was_overtaken(at, &page) || tries == READ_TRIES_MAX {
-                return page;
+                return page.map_err(|error| self.core.note_error(error));
             }
         }
     }
@@ -303,12 +330,13 @@ impl StateMachine for SqliteStateMachine {
     }
 
     async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
+        self.core.check_sound()?;
         if let Some(changes) = self.core.head.read().changes(&request)? {
             return Ok(changes);
         }
         let (reply, answer) = oneshot::channel();
         self.pool.send(ReadJob::Changes(Box::new(request), reply)).await?;
-        answer.await.map_err(|_| stopped())?
+        answer.await.map_err(|_| stopped())?.map_err(|error| self.core.note_error(error))
     }
 
     fn revisions(&self) -> watch::Receiver<Revision> {
@@ -347,13 +375,45 @@ impl StateMachine for SqliteStateMachine {
         let _one = self.snapshots.lock().await;
         self.flush().await?;
         let core = self.core.clone();
-        runtime::spawn_blocking(move || snapshot::build::build(&core))
-            .await
-            .unwrap_or_else(broken_task)
+        let build = move || snapshot::build::build(&core).map_err(|error| core.note_error(error));
+        runtime::spawn_blocking(build).await.unwrap_or_else(broken_task)
     }
 
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
+        self.core.check_sound()?;
         Ok(self.core.snapshot.lock().clone())
+    }
+
+    async fn remove_snapshots(&self) -> Result<(), StateError> {
+        let Ok(_one) = self.snapshots.try_lock() else { return Ok(()) };
+        self.core.snapshot.lock().take();
+        let files = self.core.files.clone();
+        runtime::spawn_blocking(move || files.remove_snapshots()).await.unwrap_or_else(broken_task)
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.core.damage.get().cloned()
+    }
+
+    fn mark_damaged(&self, reason: &str) {
+        self.core.note_damage(reason);
+    }
+
+    fn checksums(&self) -> Option<Checksums> {
+        Some(self.core.checksums())
+    }
+
+    async fn add_checksums(&self) -> Result<(), StateError> {
+        let _one = self.snapshots.lock().await;
+        self.ask_flush(FlushJob::AddChecksums).await
+    }
+
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        let ((frozen, is_frozen), (reply, scanner)) = (oneshot::channel(), oneshot::channel());
+        self.flush.send(FlushJob::Digest { frozen, reply }).await.map_err(|_| stopped())?;
+        // After a failure the scan reports the reason.
+        let _ = is_frozen.await;
+        Ok(DigestScan::new(self.core.clone(), scanner))
     }
 
     fn incoming_path(&self) -> PathBuf {

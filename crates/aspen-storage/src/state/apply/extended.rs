@@ -18,6 +18,12 @@ pub enum ExtendedCommand {
     /// Changes nothing. Responds like an empty transaction, with the revision at its position in
     /// the log.
     Barrier,
+    /// Changes nothing, and responds like `Barrier`. Replicas that expect this round take a digest
+    /// of their state after the entry.
+    Digest {
+        /// Identifies the comparison.
+        round: u64,
+    },
 }
 
 /// The properties of a command. None of them has a default.
@@ -38,6 +44,9 @@ impl ExtendedCommand {
         match self {
             Self::Barrier => {
                 CommandSpec { capability: Capability::EXTENDED_COMMANDS, runs_while_closed: false }
+            }
+            Self::Digest { .. } => {
+                CommandSpec { capability: Capability::INTEGRITY, runs_while_closed: true }
             }
         }
     }
@@ -62,7 +71,7 @@ pub(super) fn apply<T: Tables + ?Sized>(
         return Ok(load::closed(mark));
     }
     match command {
-        ExtendedCommand::Barrier => {
+        ExtendedCommand::Barrier | ExtendedCommand::Digest { .. } => {
             let (revision, results) = (tables.group().revision, Vec::new());
             Ok(Reply::Transaction(TransactionOutcome { revision, succeeded: true, results }))
         }

@@ -33,6 +33,11 @@ impl LogBatch {
         self.batch.time_ms
     }
 
+    /// Returns the extended proposals.
+    pub fn extended(&self) -> &[ExtendedProposal] {
+        &self.extended.0
+    }
+
     /// Encodes the payload.
     ///
     /// # Errors

@@ -2,14 +2,15 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use aspen_core::runtime::watch;
 use aspen_core::{GroupId, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use super::apply::applier::Applier;
+use super::body::schema::Checksums;
 use super::files::Files;
 use super::head::layers::{FrozenLayer, Head};
 use super::options::StateOptions;
@@ -40,6 +41,10 @@ pub(super) struct StateCore {
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
     /// Held while this state machine owns the directory.
     pub(super) lock: Mutex<Option<File>>,
+    /// Whether the body has checksums. The next generation inherits them.
+    pub(super) checksums: Mutex<Checksums>,
+    /// The first damage that was found. From then on nothing is served, applied or flushed.
+    pub(super) damage: OnceLock<String>,
 }
 
 /// The progress of flushing.
@@ -49,7 +54,7 @@ pub(super) struct FlushProgress {
     pub(super) dirty: bool,
     /// The last flush failed; it will be tried again.
     pub(super) failing: bool,
-    /// Nothing is flushed any more: the state machine is closed, or a sync has failed.
+    /// Nothing is flushed any more: the state machine is closed or damaged, or a sync has failed.
     pub(super) closed: bool,
     /// How many flushes have ended: any change wakes the waiters.
     pub(super) flushes: u64,
@@ -72,8 +77,35 @@ impl StateCore {
 
     /// Why nothing is applied or flushed any more.
     pub(super) fn why_stopped(&self) -> StateError {
-        let running = self.applier.lock().check_running();
+        let running = self.check_sound().and_then(|()| self.applier.lock().check_running());
         running.err().unwrap_or_else(|| StateError::Stopped("closed".to_owned()))
+    }
+
+    pub(super) fn checksums(&self) -> Checksums {
+        *self.checksums.lock()
+    }
+
+    pub(super) fn set_checksums(&self, checksums: Checksums) {
+        *self.checksums.lock() = checksums;
+    }
+
+    pub(super) fn check_sound(&self) -> Result<(), StateError> {
+        self.damage.get().map_or(Ok(()), |reason| Err(StateError::Corrupt(reason.clone())))
+    }
+
+    pub(super) fn note_damage(&self, reason: &str) {
+        if self.damage.set(reason.to_owned()).is_ok() {
+            tracing::error!(group = %self.group, reason, "the state is damaged");
+            self.progress.send_modify(|progress| progress.closed = true);
+        }
+    }
+
+    /// Notes the damage that an error from the body reports, and returns the error.
+    pub(super) fn note_error(&self, error: StateError) -> StateError {
+        if let StateError::Corrupt(reason) = &error {
+            self.note_damage(reason);
+        }
+        error
     }
 
     /// Updates the number of transactions that hold locks, after readers can see their effects.

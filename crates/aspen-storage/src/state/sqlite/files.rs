@@ -88,6 +88,36 @@ impl Files {
         SyncMark::at(&self.dir.join("state"))
     }
 
+    fn damage_mark(&self) -> PathBuf {
+        self.dir.join("damaged")
+    }
+
+    /// Keeps the state from being opened again until it is rebuilt.
+    pub(super) fn mark_damage(&self, reason: &str) -> Result<(), StateError> {
+        let path = self.damage_mark();
+        fs::write(&path, reason).map_err(|error| from_io(&path, &error))?;
+        sync_parent(&path)
+    }
+
+    /// Fails with the reason if the state was marked as damaged.
+    pub(super) fn check_damage(&self) -> Result<(), StateError> {
+        let path = self.damage_mark();
+        match fs::read(&path) {
+            Ok(reason) => Err(StateError::Corrupt(format!(
+                "{} (marked in {})",
+                String::from_utf8_lossy(&reason),
+                path.display()
+            ))),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(from_io(&path, &error)),
+        }
+    }
+
+    pub(super) fn clear_damage(&self) -> Result<(), StateError> {
+        remove(&self.damage_mark())?;
+        sync_parent(&self.damage_mark())
+    }
+
     /// Makes sure that a generation is on the disk as it is read.
     pub(super) fn ensure_synced(&self, generation: u64) -> Result<(), StateError> {
         let database = self.database(generation);
@@ -160,6 +190,10 @@ impl Files {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn remove_snapshots(&self) -> Result<(), StateError> {
+        self.remove_other_snapshots(Path::new(""))
     }
 
     pub(super) fn snapshot_names(&self) -> Result<Vec<String>, StateError> {

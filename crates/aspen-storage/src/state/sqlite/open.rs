@@ -1,8 +1,8 @@
 //! Opening a group's state.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use aspen_core::GroupId;
 use aspen_core::runtime::{self, watch};
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::apply::applier::{self, Applier};
 use super::body::ended_leases;
 use super::body::registers::Registers;
-use super::body::schema::{self, Role, foreign};
+use super::body::schema::{self, Checksums, Role, foreign};
 use super::body::upgrade::upgrade;
 use super::core::{FlushProgress, StateCore};
 use super::files::{Files, LOCK_TRIES};
@@ -43,12 +43,14 @@ pub(super) fn open(
     dir: &Path,
     group: GroupId,
     options: StateOptions,
+    checksums: Checksums,
 ) -> Result<Arc<SqliteStateMachine>, StateError> {
     options.validate()?;
     let files = Files::new(dir);
     files.create()?;
     let lock = files.lock(LOCK_TRIES)?;
-    let generation = existing_or_new(&files, group)?;
+    files.check_damage()?;
+    let generation = existing_or_new(&files, group, checksums)?;
     files.clean(generation)?;
     files.ensure_synced(generation)?;
     let snapshot = files.newest_snapshot()?;
@@ -77,11 +79,13 @@ pub(super) fn open(
         progress: watch::Sender::new(FlushProgress::default()),
         snapshot: Mutex::new(snapshot),
         lock: Mutex::new(Some(lock)),
+        checksums: Mutex::new(Checksums::of(&writer)),
+        damage: OnceLock::new(),
     });
     start(core, writer)
 }
 
-fn existing_or_new(files: &Files, group: GroupId) -> Result<u64, StateError> {
+fn existing_or_new(files: &Files, group: GroupId, checksums: Checksums) -> Result<u64, StateError> {
     if let Some(generation) = files.generation()? {
         return Ok(generation);
     }
@@ -89,7 +93,7 @@ fn existing_or_new(files: &Files, group: GroupId) -> Result<u64, StateError> {
     super::files::remove(&building)?;
     // A write-ahead log whose database was moved away would be replayed into the new one.
     files.remove_database(GENERATION_FIRST)?;
-    finish(schema::create(&building, group)?, &building)?;
+    finish(schema::create(&building, group, checksums)?, &building)?;
     FaultPoint::CreateSynced.reach();
     let path = files.database(GENERATION_FIRST);
     std::fs::rename(&building, &path).map_err(|error| from_io(&path, &error))?;
@@ -107,6 +111,7 @@ fn open_database(
         StateError::Corrupt(what) => foreign(path, &what),
         other => other,
     };
+    schema::check_log(path).map_err(explain)?;
     let writer = schema::open(path, Role::Writer, options).map_err(explain)?;
     let format = schema::check_identity(&writer, path, Some(group))?;
     upgrade(&writer, format)?;

@@ -38,7 +38,8 @@ pub struct StateOptions {
     pub summary_bytes_max: usize,
     /// Bytes of the database that each reading connection maps into memory. More spares reads a
     /// system call a page; less keeps the process' resident memory small, for mapped pages count as
-    /// its own, once per connection.
+    /// its own, once per connection. A database with checksums is never mapped, because mapped
+    /// pages cannot be verified.
     pub mmap_bytes: u64,
     /// Page cache of the flushing connection, in bytes. More keeps more of a flush's pages at hand;
     /// beyond some 8 MiB SQLite's page hash makes every page dearer.

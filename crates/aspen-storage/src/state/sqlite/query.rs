@@ -109,7 +109,13 @@ impl SqliteStateMachine {
     pub(super) async fn query(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
         let limit_ms = request.timeout_ms;
-        self.queries.run(limit_ms, |permit, stop| self.query_until(request, permit, stop)).await
+        let running =
+            self.queries.run(limit_ms, |permit, stop| self.query_until(request, permit, stop));
+        running.await.inspect_err(|error| {
+            if let SqlError::Read(ReadError::Corrupt(reason)) = error {
+                self.core.note_damage(reason);
+            }
+        })
     }
 
     async fn query_until(

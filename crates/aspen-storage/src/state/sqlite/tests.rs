@@ -4,6 +4,8 @@
 mod blocks;
 mod concurrency;
 mod crash;
+mod damage;
+mod digest;
 mod files;
 mod loads;
 mod model;

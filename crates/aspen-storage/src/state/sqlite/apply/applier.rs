@@ -113,7 +113,8 @@ impl Applier {
                 EntryPayload::Batch(bytes) => {
                     let batch = decode(&bytes)?;
                     touch(&mut self.touched, &batch);
-                    answers = apply_log_batch(&mut tables, batch)?;
+                    answers =
+                        apply_log_batch(&mut tables, batch).map_err(|it| core.note_error(it))?;
                 }
             }
             self.applied.position = Some(entry.position);
@@ -259,6 +260,11 @@ impl Applier {
     /// Continues from the state of a snapshot.
     pub(crate) fn replace(&mut self, group: GroupState, applied: AppliedState, body: Connection) {
         *self = Self::new(group, applied, body);
+    }
+
+    /// Continues on a copy of the body.
+    pub(crate) fn reconnect(&mut self, body: Connection) {
+        self.connection = body;
     }
 
     /// Refuses all further entries.

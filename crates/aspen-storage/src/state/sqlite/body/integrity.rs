@@ -7,10 +7,11 @@ use rusqlite::{Connection, OpenFlags};
 
 use super::part_rows::load_parts;
 use super::registers::{Registers, load_sessions};
-use super::schema::{STATE_FORMAT, check_identity};
+use super::schema::{FORMAT_WITHOUT_CHECKSUMS, check_identity, check_log, keep_log_on_close};
 use super::sql::{from_sql, revision_in};
 use super::transaction_rows::load_transactions;
 use super::upgrade::upgrade_in_transaction;
+use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::Files;
 use crate::state::{SnapshotReader, StateError};
 
@@ -26,7 +27,12 @@ pub fn check_dir(dir: &Path) -> Result<Vec<String>, StateError> {
     let files = Files::new(dir);
     let missing = || StateError::Io(format!("{} holds no state", dir.display()));
     let generation = files.generation()?.ok_or_else(missing)?;
-    let mut faults = check_database(&files.database(generation))?;
+    let path = files.database(generation);
+    let checked = files.check_damage().and_then(|()| check_log(&path));
+    let mut faults = match checked.and_then(|()| check_database(&path)) {
+        Err(StateError::Corrupt(fault)) => vec![fault],
+        checked => checked?,
+    };
     for name in files.snapshot_names()? {
         if let Err(error) = SnapshotReader::verify(&files.snapshots().join(&name)) {
             faults.push(error.to_string());
@@ -37,8 +43,8 @@ pub fn check_dir(dir: &Path) -> Result<Vec<String>, StateError> {
 
 /// Checks one database file.
 pub(crate) fn check_database(path: &Path) -> Result<Vec<String>, StateError> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(path, flags).map_err(from_sql)?;
+    let connection = vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    keep_log_on_close(&connection);
     connection.execute_batch("BEGIN").map_err(from_sql)?;
     let mut faults = own_check(&connection)?;
     if !faults.is_empty() {
@@ -46,7 +52,7 @@ pub(crate) fn check_database(path: &Path) -> Result<Vec<String>, StateError> {
         return Ok(faults);
     }
     let format = check_identity(&connection, path, None)?;
-    if format < STATE_FORMAT {
+    if format < FORMAT_WITHOUT_CHECKSUMS {
         // Never committed: the connection is closed without it.
         upgrade_in_transaction(&connection, format)?;
     }
@@ -144,7 +150,7 @@ fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
             Ok(line) if line == "ok" => {}
             Ok(line) => faults.push(format!("database: {line}")),
             Err(error) => {
-                faults.push(format!("database: {error}"));
+                faults.push(format!("database: {}", from_sql(error)));
                 break;
             }
         }

@@ -33,16 +33,35 @@ use std::path::Path;
 
 use aspen_core::GroupId;
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags, OptionalExtension};
+use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 
 use super::registers::{Registers, has_row};
 use super::sql::from_sql;
 use crate::state::StateError;
+use crate::state::sqlite::checksums::{vfs, wal};
 use crate::state::sqlite::options::StateOptions;
 
-/// The format of the database that this program writes, and the newest that it reads. Older ones
-/// are upgraded in place when they are opened.
-pub const STATE_FORMAT: u32 = 5;
+/// The newest format that this program reads and writes: that of a database with checksums.
+pub const STATE_FORMAT: u32 = 6;
+
+/// The format of a database without checksums, which has the same tables. Older formats are
+/// upgraded to it in place when they are opened.
+pub(crate) const FORMAT_WITHOUT_CHECKSUMS: u32 = 5;
+
+/// Whether a database has page checksums. Versions before 0.1.2 cannot open one that has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Checksums {
+    /// Format 5.
+    Off,
+    /// Format 6.
+    On,
+}
+
+impl Checksums {
+    pub(crate) fn of(connection: &Connection) -> Self {
+        if vfs::database_id(connection).is_some() { Self::On } else { Self::Off }
+    }
+}
 
 /// The program's version as stored beside the format, to name the program that wrote a newer one.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -54,7 +73,7 @@ const APPLICATION_ID: i32 = 0x4153_504e;
 const STATEMENTS_MAX: usize = 64;
 
 /// A row with key and value up to this many bytes keeps its value inline. SQLite lets a clustered
-/// row of a 4 KiB page have 1,002 bytes before it spills; the counters take up to 60.
+/// row of a 4 KiB page have 1,000 bytes before it spills; the counters take up to 60.
 pub(crate) const INLINE_BYTES_MAX: usize = 900;
 
 /// How long a connection waits for another of this process; only opening and recovering a
@@ -108,13 +127,24 @@ const SCHEMA: &str = "
 
 /// Creates an empty database in a file that does not exist yet, with the settings for loading it:
 /// nothing is durable or crash-safe until the file is synced and renamed.
-pub(crate) fn create(path: &Path, group: GroupId) -> Result<Connection, StateError> {
-    let connection = Connection::open(path).map_err(from_sql)?;
+pub(crate) fn create(
+    path: &Path,
+    group: GroupId,
+    checksums: Checksums,
+) -> Result<Connection, StateError> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
+    let connection = vfs::connect(path, flags)?;
+    connection.pragma_update(None, "page_size", 4096).map_err(from_sql)?;
+    let format = match checksums {
+        Checksums::On => vfs::enable_checksums(&connection).map(|()| STATE_FORMAT)?,
+        Checksums::Off => FORMAT_WITHOUT_CHECKSUMS,
+    };
+    // Without `secure_delete`, a page that is freed is never written, and has no checksum.
     connection
         .execute_batch(
-            "PRAGMA page_size = 4096; PRAGMA auto_vacuum = INCREMENTAL; \
-             PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; \
-             PRAGMA locking_mode = EXCLUSIVE; PRAGMA cache_size = -8192;",
+            "PRAGMA secure_delete = ON; PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; \
+             PRAGMA auto_vacuum = INCREMENTAL; PRAGMA main.locking_mode = EXCLUSIVE; \
+             PRAGMA cache_size = -8192;",
         )
         .map_err(from_sql)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
@@ -123,7 +153,7 @@ pub(crate) fn create(path: &Path, group: GroupId) -> Result<Connection, StateErr
     connection.pragma_update(None, "application_id", APPLICATION_ID).map_err(from_sql)?;
     let meta = "INSERT INTO meta VALUES (?, ?)";
     connection.execute(meta, ("aspen_version", VERSION)).map_err(from_sql)?;
-    connection.execute(meta, ("format", STATE_FORMAT)).map_err(from_sql)?;
+    connection.execute(meta, ("format", format)).map_err(from_sql)?;
     connection.execute(meta, ("group", group.get())).map_err(from_sql)?;
     Registers::default().store(&connection)?;
     Ok(connection)
@@ -135,8 +165,7 @@ pub(crate) fn open(
     role: Role,
     options: &StateOptions,
 ) -> Result<Connection, StateError> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(path, flags).map_err(from_sql)?;
+    let connection = vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
     // Prepared statements are not planned again for the values bound to them.
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true).map_err(from_sql)?;
@@ -158,6 +187,13 @@ pub(crate) fn open(
         connection.pragma_update(None, "query_only", true).map_err(from_sql)?;
     }
     Ok(connection)
+}
+
+/// Fails if SQLite would drop commits from the write-ahead log of a database that is not open.
+pub(crate) fn check_log(path: &Path) -> Result<(), StateError> {
+    // A connection reads the log only with its first statement.
+    let id = vfs::database_id(&vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?);
+    id.map_or(Ok(()), |id| wal::check(path, id))
 }
 
 /// Lets a connection that is the last to close leave the write-ahead log as it is, instead of
@@ -189,6 +225,9 @@ pub(crate) fn check_identity(
             path.display()
         )));
     }
+    if (format == STATE_FORMAT) != (Checksums::of(connection) == Checksums::On) {
+        return Err(foreign(path, "its format and its checksums contradict each other"));
+    }
     let owner: u32 = meta(connection, path, "group")?;
     let owner = GroupId::from_raw(owner);
     if group.is_some_and(|group| group != owner) {
@@ -212,7 +251,13 @@ fn meta<T: rusqlite::types::FromSql>(
     connection
         .query_row("SELECT value FROM meta WHERE name = ?", [name], |row| row.get(0))
         .optional()
-        .map_err(|error| foreign(path, &error.to_string()))?
+        .map_err(|error| match (error.sqlite_error_code(), from_sql(error)) {
+            // Such as a missing table. A failure of the machine is no damage.
+            (_, StateError::Corrupt(what)) | (Some(ErrorCode::Unknown), StateError::Io(what)) => {
+                foreign(path, &what)
+            }
+            (_, other) => other,
+        })?
         .ok_or_else(|| foreign(path, &format!("meta has no {name}")))
 }
 

@@ -11,6 +11,9 @@ pub(crate) fn from_sql(error: rusqlite::Error) -> StateError {
     if is_failed_sync(&error) && !runtime::planted("retry-failed-sync") {
         return StateError::Stopped(format!("a sync has failed: {detail}"));
     }
+    if extended_code(&error) == Some(ffi::SQLITE_IOERR_DATA) {
+        return StateError::Corrupt("a page does not match its checksum".to_owned());
+    }
     match error.sqlite_error_code() {
         Some(ErrorCode::DiskFull) => StateError::DiskFull(detail),
         Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => StateError::Corrupt(detail),
@@ -22,8 +25,11 @@ pub(crate) fn from_sql(error: rusqlite::Error) -> StateError {
 
 /// After a failed sync it is unknown what is on the disk, so a retry that succeeds proves nothing.
 fn is_failed_sync(error: &rusqlite::Error) -> bool {
-    let code = error.sqlite_error().map(|error| error.extended_code);
-    matches!(code, Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
+    matches!(extended_code(error), Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
+}
+
+fn extended_code(error: &rusqlite::Error) -> Option<std::ffi::c_int> {
+    error.sqlite_error().map(|error| error.extended_code)
 }
 
 /// The bytes in a column of a row.

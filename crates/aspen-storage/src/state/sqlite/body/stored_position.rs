@@ -3,12 +3,13 @@
 use std::path::Path;
 
 use aspen_core::{GroupId, Revision};
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::OpenFlags;
 
 use super::registers::Registers;
-use super::schema::{STATE_FORMAT, check_identity, keep_log_on_close};
+use super::schema::{FORMAT_WITHOUT_CHECKSUMS, check_identity, check_log, keep_log_on_close};
 use super::sql::from_sql;
 use super::upgrade::upgrade_in_transaction;
+use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::Files;
 use crate::state::{AppliedState, StateError};
 
@@ -44,12 +45,13 @@ fn stored_registers(dir: &Path, group: GroupId) -> Result<Option<Registers>, Sta
     let files = Files::new(dir);
     let Some(generation) = files.generation()? else { return Ok(None) };
     let path = files.database(generation);
-    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(&path, flags).map_err(from_sql)?;
+    files.check_damage()?;
+    check_log(&path)?;
+    let connection = vfs::connect(&path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
     keep_log_on_close(&connection);
     connection.execute_batch("BEGIN").map_err(from_sql)?;
     let format = check_identity(&connection, &path, Some(group))?;
-    if format < STATE_FORMAT {
+    if format < FORMAT_WITHOUT_CHECKSUMS {
         // Never committed: the connection is closed without it.
         upgrade_in_transaction(&connection, format)?;
     }

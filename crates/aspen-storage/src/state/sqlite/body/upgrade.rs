@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 
-use super::schema::{STATE_FORMAT, VERSION};
+use super::schema::{FORMAT_WITHOUT_CHECKSUMS, VERSION};
 use super::sql::from_sql;
 use crate::state::StateError;
 use crate::state::sqlite::flush::write::in_transaction;
@@ -45,12 +45,12 @@ const FROM_4: &str = "
         PRIMARY KEY (revision, id)) WITHOUT ROWID;
 ";
 
-/// Upgrades a database in one transaction; nothing happens to one of the present format.
+/// Upgrades a database in one transaction; nothing happens to one that has all tables.
 pub(crate) fn upgrade(connection: &Connection, format: u32) -> Result<(), StateError> {
-    if format == STATE_FORMAT {
+    if format >= FORMAT_WITHOUT_CHECKSUMS {
         return Ok(());
     }
-    tracing::info!(from = format, to = STATE_FORMAT, "upgrading the state's database");
+    tracing::info!(from = format, to = FORMAT_WITHOUT_CHECKSUMS, "upgrading the state's database");
     in_transaction(connection, || upgrade_in_transaction(connection, format))
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn upgrade_in_transaction(
         connection.execute_batch(FROM_4).map_err(from_sql)?;
     }
     let update = "UPDATE meta SET value = ? WHERE name = ?";
-    connection.execute(update, (STATE_FORMAT, "format")).map_err(from_sql)?;
+    connection.execute(update, (FORMAT_WITHOUT_CHECKSUMS, "format")).map_err(from_sql)?;
     connection.execute(update, (VERSION, "aspen_version")).map_err(from_sql)?;
     Ok(())
 }

@@ -5,6 +5,7 @@ use rusqlite::Connection;
 use super::history::unsynced;
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::checksums::wal;
 
 /// Pages that one transaction frees, 4 MB: few enough that a flush never waits long behind it.
 /// Fewer in unit tests, which write little.
@@ -26,6 +27,7 @@ pub(crate) fn vacuum_chunk(connection: &Connection) -> Result<usize, StateError>
         return Ok(0);
     }
     unsynced(connection, || {
+        wal::unseal(connection)?;
         let sql = format!("PRAGMA incremental_vacuum({CHUNK_PAGES})");
         let mut vacuum = connection.prepare_cached(&sql).map_err(from_sql)?;
         let mut rows = vacuum.query([]).map_err(from_sql)?;

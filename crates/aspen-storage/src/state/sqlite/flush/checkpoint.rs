@@ -5,6 +5,7 @@ use rusqlite::Connection;
 use crate::state::StateError;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::checksums::wal;
 use crate::state::sqlite::head::layers::FrozenLayer;
 
 /// Pages in the write-ahead log that are worth a checkpoint: 128 MB. More lets a page that changes
@@ -31,6 +32,7 @@ pub(crate) fn pages_written(
 /// whether all of it was copied.
 pub(crate) fn checkpoint(writer: &Connection) -> Result<bool, StateError> {
     FaultPoint::CheckpointBegun.reach();
+    wal::seal(writer)?;
     let copied = writer.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
         Ok(row.get::<_, i64>(1)? == row.get::<_, i64>(2)?)
     });

@@ -15,11 +15,14 @@ use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
+use crate::state::sqlite::checksums::wal;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::history::compact_chunk;
 use crate::state::sqlite::compaction::vacuum::vacuum_chunk;
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::digest::Scanner;
 use crate::state::sqlite::head::layers::FrozenLayer;
+use crate::state::sqlite::rewrite;
 use crate::state::sqlite::snapshot::install;
 use crate::state::{AppliedState, StateError};
 
@@ -33,6 +36,10 @@ pub(crate) enum FlushJob {
     Barrier(oneshot::Sender<Result<AppliedState, StateError>>),
     /// Replace the state by a snapshot.
     Install(PathBuf, oneshot::Sender<Result<AppliedState, StateError>>),
+    /// Fix the state for a digest. The caller applies nothing until `frozen` is signalled.
+    Digest { frozen: oneshot::Sender<()>, reply: oneshot::Sender<Result<Scanner, StateError>> },
+    /// Rewrite the body with checksums.
+    AddChecksums(oneshot::Sender<Result<(), StateError>>),
     /// Flush, release the files and stop.
     Close(oneshot::Sender<Result<(), StateError>>),
 }
@@ -108,9 +115,25 @@ impl Flusher {
                 self.report(core, |_| Ok(()));
                 let _ = reply.send(result);
             }
+            FlushJob::Digest { frozen, reply } => {
+                let flushed = self.freeze_all(core).and_then(|()| {
+                    let _ = frozen.send(());
+                    self.flush_frozen(core)
+                });
+                self.report(core, |_| flushed.clone());
+                let scanner = flushed.and_then(|()| Scanner::begin(core));
+                let _ = reply.send(scanner.map_err(|error| core.note_error(error)));
+            }
+            FlushJob::AddChecksums(reply) => {
+                let result = rewrite::add_checksums(core, &mut self.writer);
+                if result.is_ok() {
+                    self.writeback = Writeback::open(&core.body().1).ok();
+                }
+                let _ = reply.send(result.map_err(|error| core.note_error(error)));
+            }
             FlushJob::Close(reply) => {
-                let result = self.flush_all(core);
-                self.close(core);
+                let result = self.close(core);
+                core.lock.lock().take();
                 let _ = reply.send(result);
             }
         }
@@ -137,18 +160,24 @@ impl Flusher {
 
     /// Flushes everything applied so far.
     fn flush_all(&mut self, core: &StateCore) -> Result<(), StateError> {
-        self.flush_frozen(core)?;
-        {
-            let mut applier = core.applier.lock();
-            applier.check_running()?;
-            // Does nothing if the apply thread has frozen the rest meanwhile.
-            applier.freeze(&mut core.head.write());
-        }
+        self.freeze_all(core)?;
         self.flush_frozen(core)
+    }
+
+    /// Moves everything applied so far to the body or the frozen layer.
+    fn freeze_all(&mut self, core: &StateCore) -> Result<(), StateError> {
+        core.check_sound()?;
+        self.flush_frozen(core)?;
+        let mut applier = core.applier.lock();
+        applier.check_running()?;
+        // Does nothing if the apply thread has frozen the rest meanwhile.
+        applier.freeze(&mut core.head.write());
+        Ok(())
     }
 
     /// Writes one frozen layer and releases it. After a failure it is kept for the next try.
     fn flush(&mut self, core: &StateCore, frozen: Arc<FrozenLayer>) -> Result<(), StateError> {
+        core.check_sound()?;
         let writer = self.writer.as_ref().ok_or_else(|| core.why_stopped())?;
         // Warm versions are those of the body until the layer has reached it.
         let known = |key: &Key| core.head.read().warm.get(key).cloned();
@@ -173,7 +202,7 @@ impl Flusher {
     /// Removes what the horizon has passed, frees its space and copies the write-ahead log into the
     /// database; returns whether there may be more to do.
     fn maintain(&mut self, core: &StateCore) -> Result<bool, StateError> {
-        let Some(writer) = &self.writer else { return Ok(false) };
+        let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
         let Registers { horizon, pins, .. } = Registers::load(writer)?;
         let compacted = in_chunks(core, || compact_chunk(writer, horizon, &pins))?
             | in_chunks(core, || ended_leases::compact_chunk(writer, horizon, &pins))?;
@@ -203,9 +232,24 @@ impl Flusher {
         }
     }
 
-    fn close(&mut self, core: &StateCore) {
+    /// Flushes and stops. A damaged state is marked instead, and its files stay as they are.
+    fn close(&mut self, core: &StateCore) -> Result<(), StateError> {
+        // The last connection to close runs a checkpoint.
+        let flushed =
+            self.flush_all(core).and_then(|()| self.writer.iter().try_for_each(wal::seal));
+        if let Err(error) = &flushed {
+            self.failed(core, "the last flush failed", error);
+        }
+        let result = match core.damage.get() {
+            Some(reason) => {
+                self.writer.iter().for_each(keep_log_on_close);
+                core.applier.lock().keep_log_on_close();
+                core.files.mark_damage(reason)
+            }
+            None => flushed,
+        };
         self.end(core, "closed");
-        core.lock.lock().take();
+        result
     }
 
     /// Flushes nothing any more.
@@ -218,12 +262,14 @@ impl Flusher {
         });
     }
 
-    /// Failures are retried, except a failed sync: the state stops, its replica with it, and the
-    /// next start writes the files again. Until then only the write-ahead log may hold some pages
-    /// of the database, so nothing may overwrite or remove it.
+    /// Failures are retried, except damage and a failed sync. After a failed sync the state stops,
+    /// its replica with it, and the next start writes the files again. Until then only the
+    /// write-ahead log may hold some pages of the database, so nothing may overwrite or remove it.
     fn failed(&mut self, core: &StateCore, what: &str, error: &StateError) {
-        let StateError::Stopped(why) = error else {
-            return tracing::warn!(%error, group = %core.group, "{what}; will retry");
+        let why = match error {
+            StateError::Stopped(why) => why,
+            StateError::Corrupt(reason) => return core.note_damage(reason),
+            _ => return tracing::warn!(%error, group = %core.group, "{what}; will retry"),
         };
         let Some(writer) = &self.writer else { return };
         let applier = core.applier.lock();

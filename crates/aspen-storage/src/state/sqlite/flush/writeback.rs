@@ -8,6 +8,7 @@ use aspen_core::runtime;
 
 use crate::state::StateError;
 use crate::state::error::from_io;
+use crate::state::sqlite::checksums::wal;
 
 /// The interval between syncs. Shorter spreads the writes better; longer spares syncs, which others
 /// wait for too.
@@ -29,10 +30,8 @@ impl Writeback {
     /// from writing.
     pub(crate) fn open(database: &Path) -> Result<Self, StateError> {
         let open = |path: &Path| File::open(path).map_err(|error| from_io(path, &error));
-        let mut log = database.as_os_str().to_owned();
-        log.push("-wal");
         // The log first: were it missing, the database's file would be closed again.
-        let log = open(Path::new(&log))?;
+        let log = open(&wal::path_of(database))?;
         Ok(Self { database: open(database)?, log })
     }
 

@@ -19,7 +19,8 @@ pub(super) fn query_error(error: Error, refused: &Refused, stop: &StopSignal) ->
         Some(code) if !is_of_the_store(code) => SqlError::InvalidSql(words(&error)),
         None => match error {
             Error::MultipleStatement => SqlError::InvalidSql("more than one statement".to_owned()),
-            other => store_error(other),
+            // Not from SQLite, so it says nothing about the file.
+            other => SqlError::InvalidSql(words(&other)),
         },
         Some(_) => store_error(error),
     }

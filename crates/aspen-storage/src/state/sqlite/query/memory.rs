@@ -98,7 +98,11 @@ impl Versions {
 
 /// Writes the versions as the body of a state machine holds them.
 fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connection, StateError> {
-    let connection = schema::create(Path::new(":memory:"), GroupId::shard(ShardId::new(0)))?;
+    let connection = schema::create(
+        Path::new(":memory:"),
+        GroupId::shard(ShardId::new(0)),
+        schema::Checksums::Off,
+    )?;
     Registers { revision, horizon, ..Registers::default() }.store(&connection)?;
     let mut rows = RowWriter::new(&connection)?;
     let mut newest = BTreeMap::<Key, StoredVersion>::new();

@@ -19,6 +19,7 @@ use super::views::{self, Views};
 use super::{math, percentile};
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::{from_sql, revision_out};
+use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::read::scan::REPLACED;
 
@@ -102,8 +103,7 @@ pub(super) fn answer(
 
 /// A connection that cannot write, with the views and nothing else of its own.
 fn open(path: &Path) -> Result<(Connection, Views), StateError> {
-    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let connection = Connection::open_with_flags(path, flags).map_err(from_sql)?;
+    let connection = vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     configure(&connection).map_err(from_sql)?;
     let views = views::create(&connection).map_err(from_sql)?;
     connection.pragma_update(None, "query_only", true).map_err(from_sql)?;

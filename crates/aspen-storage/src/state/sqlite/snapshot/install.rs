@@ -21,7 +21,7 @@ use crate::state::sqlite::body::part_rows::{load_parts, store_part};
 use crate::state::sqlite::body::registers::{
     Registers, decode_session, load_sessions, store_session,
 };
-use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::body::schema::{self, Checksums, Role};
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::body::transaction_rows::{
     decode_transaction, load_transactions, store_transaction,
@@ -39,13 +39,14 @@ pub(crate) fn install(
     writer: &mut Option<Connection>,
     snapshot: &Path,
 ) -> Result<AppliedState, StateError> {
+    core.check_sound()?;
     if writer.is_none() {
         return Err(StateError::Stopped("closed".to_owned()));
     }
     let old = core.body().0;
     let new = old + 1;
     let building = core.files.building(new);
-    let loaded = load(&building, snapshot, core.group);
+    let loaded = load(&building, snapshot, core.group, core.checksums());
     if loaded.is_err() {
         // What was built so far is of no use; the next open removes what this cannot.
         let _ = remove(&building);
@@ -69,6 +70,7 @@ pub(crate) fn load(
     building: &Path,
     snapshot: &Path,
     group: GroupId,
+    checksums: Checksums,
 ) -> Result<AppliedState, StateError> {
     let mut reader = SnapshotReader::open(snapshot)?;
     let header = reader.header().clone();
@@ -80,7 +82,7 @@ pub(crate) fn load(
         )));
     }
     remove(building)?;
-    let connection = schema::create(building, group)?;
+    let connection = schema::create(building, group, checksums)?;
     let registers = Registers {
         revision: header.revision,
         horizon: header.horizon,

@@ -5,7 +5,9 @@ use std::path::Path;
 use aspen_core::{GroupId, Key, KeyRange, Operation, Revision, runtime};
 use rusqlite::Connection;
 
-use super::support::{GROUP, compact, entry, key, open, options, put, transaction};
+use super::support::{
+    GROUP, compact, entry, key, open, open_without_checksums, options, put, transaction,
+};
 use crate::state::sqlite::{SqliteStateMachine, StateOptions, check_dir};
 use crate::state::{StateError, StateMachine};
 
@@ -68,7 +70,7 @@ async fn leftovers_of_interrupted_steps_are_removed() {
 #[tokio::test]
 async fn another_group_and_a_newer_format_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    one_key(dir.path()).await;
+    open_without_checksums(dir.path()).close().await.unwrap();
     let other = fails(dir.path(), GroupId::META);
     assert!(matches!(&other, StateError::Incompatible(it) if it.contains("shard-3")), "{other}");
     let database = Connection::open(dir.path().join("state-1.db")).unwrap();

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::state::apply::apply_batch;
 use crate::state::sqlite::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
-use crate::state::{Entry, EntryPayload, MemoryTables, Position, StateMachine, Tables};
+use crate::state::{Checksums, Entry, EntryPayload, MemoryTables, Position, StateMachine, Tables};
 
 pub(super) const GROUP: GroupId = GroupId::shard(ShardId::new(3));
 
@@ -28,6 +28,11 @@ pub(super) fn options() -> StateOptions {
 }
 
 pub(super) fn open(dir: &Path) -> Arc<SqliteStateMachine> {
+    SqliteStateMachine::open_with(dir, GROUP, options(), Checksums::On).unwrap()
+}
+
+/// For tests that change the file with plain SQLite.
+pub(super) fn open_without_checksums(dir: &Path) -> Arc<SqliteStateMachine> {
     SqliteStateMachine::open(dir, GROUP, options()).unwrap()
 }
 

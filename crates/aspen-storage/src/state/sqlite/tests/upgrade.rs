@@ -9,8 +9,9 @@ use aspen_core::{
 };
 use rusqlite::Connection;
 
-use super::support::{compact, entry, key, open, put, transaction};
-use crate::state::sqlite::{STATE_FORMAT, check_dir};
+use super::support::{compact, entry, key, open_without_checksums as open, put, transaction};
+use crate::state::sqlite::body::schema::FORMAT_WITHOUT_CHECKSUMS;
+use crate::state::sqlite::check_dir;
 use crate::state::{SNAPSHOT_FORMAT, StateError, StateMachine};
 
 /// A state as a program of format 1 left it: two keys, one of which names a lease.
@@ -55,7 +56,7 @@ async fn an_old_state_is_upgraded_when_it_is_opened() {
     let dir = tempfile::tempdir().unwrap();
     old_state(dir.path()).await;
     let machine = open(dir.path());
-    assert_eq!(format(dir.path()), STATE_FORMAT);
+    assert_eq!(format(dir.path()), FORMAT_WITHOUT_CHECKSUMS);
     let lease = LeaseId::new(7);
     let page = machine.scan(ScanRequest::new(KeyRange::all()), None).await.unwrap();
     let leases: Vec<_> = page.entries.iter().map(|entry| entry.lease).collect();
@@ -98,7 +99,7 @@ async fn a_state_of_format_2_has_pins_when_it_is_opened() {
         .unwrap();
     assert_eq!(check_dir(dir.path()).unwrap(), Vec::<String>::new());
     let machine = open(dir.path());
-    assert_eq!(format(dir.path()), STATE_FORMAT);
+    assert_eq!(format(dir.path()), FORMAT_WITHOUT_CHECKSUMS);
     let (old, new) = (Revision::new(1), Revision::new(2));
     let proposals = vec![
         plain(Command::PinRevision { lease, revision: None }),
@@ -129,7 +130,7 @@ async fn a_state_of_format_3_takes_part_in_transactions_when_it_is_opened() {
         .unwrap();
     assert_eq!(check_dir(dir.path()).unwrap(), Vec::<String>::new());
     let machine = open(dir.path());
-    assert_eq!(format(dir.path()), STATE_FORMAT);
+    assert_eq!(format(dir.path()), FORMAT_WITHOUT_CHECKSUMS);
     let id = TransactionId { begun_ms: 1, nonce: [1; 16] };
     let part = Transaction { success: vec![put(1, "new")], ..Transaction::default() };
     let (coordinator, lock_ms) = (ShardId::new(1), 1_000);

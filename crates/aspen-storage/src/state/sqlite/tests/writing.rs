@@ -33,7 +33,7 @@ fn frozen(keys: u32) -> FrozenLayer {
 
 fn database(dir: &std::path::Path) -> Connection {
     let path = dir.join("db");
-    finish(schema::create(&path, GROUP).unwrap(), &path).unwrap();
+    finish(schema::create(&path, GROUP, schema::Checksums::On).unwrap(), &path).unwrap();
     schema::open(&path, Role::Writer, &options()).unwrap()
 }
 

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use super::child::{ChildPlan, Exit, Progress, Termination, Workspace, parse_progress};
 use super::history::History;
 use super::verify::verify;
-use super::wal::{header_bytes, salts, valid_bytes};
+use super::wal::{before_seal, header_bytes, salts, valid_bytes};
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
@@ -159,9 +159,13 @@ impl CrashWindow<'_> {
                 wal,
             ));
         };
+        // A seal is written only once everything before it is synced.
+        let sealed =
+            if written.is(FaultPoint::CheckpointDone) { before_seal(&written.wal) } else { 0 };
         if salts(&synced.wal) == salts(&written.wal) {
             for kept in SurvivingBytes::all(seed) {
-                let wal = kept.file(&synced.wal, &written.wal, valid_bytes(&synced.wal));
+                let wal =
+                    kept.file(&synced.wal, &written.wal, valid_bytes(&synced.wal).max(sealed));
                 add(format!("log {kept:?}"), synced.database.clone(), wal);
             }
         } else {
@@ -169,7 +173,8 @@ impl CrashWindow<'_> {
             // synced before anything behind it is written.
             add("no log".into(), written.database.clone(), synced.wal.clone());
             for kept in SurvivingBytes::all(seed) {
-                let wal = kept.file(&synced.wal, &written.wal, header_bytes(&written.wal));
+                let wal =
+                    kept.file(&synced.wal, &written.wal, header_bytes(&written.wal).max(sealed));
                 add(format!("new log {kept:?}"), written.database.clone(), wal);
             }
         }

@@ -30,3 +30,8 @@ pub(super) fn valid_bytes(wal: &[u8]) -> usize {
     }
     end
 }
+
+/// The length without the last frame, which is the seal if a checkpoint has just run.
+pub(super) fn before_seal(wal: &[u8]) -> usize {
+    valid_bytes(wal).saturating_sub(FRAME_HEADER_BYTES + PAGE_BYTES)
+}

@@ -1,0 +1,109 @@
+//! Tests of digests: equal for equal entries, however the replicas stored them.
+
+use aspen_core::{Operation, Revision, Value};
+use rusqlite::Connection;
+
+use super::support::{Work, compact, entry, key, open, open_without_checksums, put, transaction};
+use crate::state::{SqliteStateMachine, StateDigest, StateError, StateMachine};
+
+pub(super) async fn try_digest(machine: &SqliteStateMachine) -> Result<StateDigest, StateError> {
+    let mut scan = machine.begin_digest().await?;
+    loop {
+        if let Some(digest) = scan.step().await? {
+            return Ok(digest);
+        }
+    }
+}
+
+async fn digest(machine: &SqliteStateMachine) -> StateDigest {
+    try_digest(machine).await.unwrap()
+}
+
+#[tokio::test]
+async fn flushes_snapshots_and_migrations_do_not_change_the_digest() {
+    for seed in 0..3 {
+        let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let (eager, lazy, copy) =
+            (open(dirs[0].path()), open_without_checksums(dirs[1].path()), open(dirs[2].path()));
+        let (mut work, mut previous) = (Work::new(seed, 60), None);
+        for number in 1..=240 {
+            let entry = work.entry(eager.revision());
+            for machine in [&eager, &lazy, &copy] {
+                machine.apply(vec![entry.clone()]).await.unwrap();
+            }
+            if number % 3 == 0 {
+                eager.flush().await.unwrap();
+            }
+            if number == 100 {
+                lazy.add_checksums().await.unwrap();
+            }
+            if number % 70 == 0 {
+                std::fs::copy(
+                    eager.build_snapshot().await.unwrap().path,
+                    dirs[2].path().join("in"),
+                )
+                .unwrap();
+                copy.install_snapshot(dirs[2].path().join("in")).await.unwrap();
+            }
+            if number % 40 == 0 {
+                let expected = digest(&eager).await;
+                assert_eq!(
+                    [digest(&lazy).await, digest(&copy).await],
+                    [expected; 2],
+                    "{seed}, {number}"
+                );
+                assert_ne!(previous.replace(expected), Some(expected));
+            }
+        }
+    }
+}
+
+/// One replica records the deletion as the key's previous version, and the other has removed it.
+#[tokio::test]
+async fn a_key_that_returns_after_its_deletion_was_compacted_is_no_difference() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (eager, lazy) = (open(dirs[0].path()), open(dirs[1].path()));
+    let delete = transaction(vec![Operation::Delete { key: key(1) }]);
+    let write = || transaction(vec![put(1, "v")]);
+    for (index, proposal) in (1..).zip([write(), delete, compact(Revision::new(2)), write()]) {
+        lazy.apply(vec![entry(index, vec![proposal.clone()])]).await.unwrap();
+        eager.apply(vec![entry(index, vec![proposal])]).await.unwrap();
+        // The second flush waits for the compaction that follows the first.
+        eager.flush().await.unwrap();
+        eager.flush().await.unwrap();
+    }
+    assert_eq!(digest(&eager).await, digest(&lazy).await);
+}
+
+#[tokio::test]
+async fn a_scan_of_several_steps_sees_one_index_and_every_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open_without_checksums(dir.path());
+    let large = |number| Operation::put(key(number), Value::new(vec![1; 100_000]).unwrap());
+    machine.apply(vec![entry(1, vec![transaction((0..20).map(large).collect())])]).await.unwrap();
+    let expected = digest(&machine).await;
+
+    let mut scan = machine.begin_digest().await.unwrap();
+    machine.apply(vec![entry(2, vec![transaction(vec![put(19, "later")])])]).await.unwrap();
+    machine.flush().await.unwrap();
+    let mut steps = Vec::new();
+    while steps.last().is_none_or(Option::is_none) {
+        steps.push(scan.step().await.unwrap());
+    }
+    assert_eq!((steps.len(), steps.pop().unwrap()), (4, Some(expected)));
+
+    let database = Connection::open(dir.path().join("state-1.db")).unwrap();
+    let mut seen = vec![digest(&machine).await];
+    for change in [
+        "UPDATE large_value SET value = x'00' WHERE id = 7",
+        "UPDATE current SET version = 9 WHERE key = CAST('key-00006' AS BLOB)",
+        "DELETE FROM undo WHERE revision = 2",
+        "UPDATE register SET lease_grants = 5",
+        "INSERT INTO leased VALUES (1, x'01')",
+    ] {
+        assert_eq!(database.execute(change, []).unwrap(), 1, "{change}");
+        let changed = digest(&machine).await;
+        assert!(!seen.contains(&changed), "{change}");
+        seen.push(changed);
+    }
+}
