@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aspen_core::capability::Capabilities;
+use aspen_core::request::integrity::{Pace, Verification};
 use aspen_core::runtime::{self, Elapsed};
 use aspen_core::{
     Command, GroupId, GroupMetrics, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
@@ -267,6 +268,29 @@ impl Group {
     /// not recover automatically: remove its node, and let it join again.
     pub fn log_conflicts(&self) -> Vec<(NodeId, String)> {
         self.replica.log_conflicts.all()
+    }
+
+    /// Compares the digests of all replicas, and marks those as damaged that differ from a majority
+    /// of the voters. A second call ends a comparison that is still running.
+    ///
+    /// # Errors
+    /// As [`Group::propose_extended`].
+    pub fn verify<'a>(
+        &'a self,
+        pace: Pace,
+        enabled: &'a Capabilities,
+    ) -> BoxFuture<'a, Result<Verification, WriteError>> {
+        Box::pin(crate::integrity::compare::compare(self, pace, enabled))
+    }
+
+    /// Returns when this replica was opened or last computed a digest, in Unix milliseconds.
+    pub fn verified_ms(&self) -> u64 {
+        self.replica.digests.digested_ms()
+    }
+
+    /// Returns whether this replica ran the last comparison, and no digest had a majority.
+    pub fn is_disputed(&self) -> bool {
+        self.replica.digests.is_disputed()
     }
 
     /// Waits until `what` holds for the metrics.

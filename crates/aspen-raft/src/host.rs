@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, runtime};
 use aspen_storage::{GroupLog, StateMachine};
 use async_trait::async_trait;
@@ -40,6 +41,8 @@ pub struct RaftHost {
     counters: Arc<HostCounters>,
     /// The open ones, by id.
     groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
+    /// Replicas that are closed because their state is damaged.
+    quarantined: RwLock<BTreeMap<GroupId, Quarantine>>,
     /// Held while a group opens, so that it opens once.
     opening: tokio::sync::Mutex<()>,
     stopping: AtomicBool,
@@ -56,6 +59,7 @@ impl RaftHost {
             lease_homes: SharedLeaseHomes::default(),
             counters: Arc::default(),
             groups: RwLock::default(),
+            quarantined: RwLock::default(),
             opening: tokio::sync::Mutex::default(),
             stopping: AtomicBool::new(false),
         });
@@ -104,6 +108,7 @@ impl RaftHost {
         };
         let opened = builder.open().await?;
         self.groups.write().insert(group, opened.clone());
+        self.end_quarantine(group);
         Ok(opened)
     }
 
@@ -128,17 +133,40 @@ impl RaftHost {
         self.groups.read().values().cloned().collect()
     }
 
+    /// Records that a replica is damaged, or updates the record. It lasts until the group is opened
+    /// again. The caller closes the group.
+    pub fn quarantine(&self, quarantine: Quarantine) {
+        self.quarantined.write().insert(quarantine.group, quarantine);
+    }
+
+    /// Forgets the quarantine of a replica that is not needed any more.
+    pub fn end_quarantine(&self, group: GroupId) {
+        self.quarantined.write().remove(&group);
+    }
+
+    /// Returns the quarantine of a replica, if it is damaged.
+    pub fn quarantine_of(&self, group: GroupId) -> Option<Quarantine> {
+        self.quarantined.read().get(&group).cloned()
+    }
+
+    /// Returns the damaged replicas, by group.
+    pub fn quarantined(&self) -> Vec<Quarantine> {
+        self.quarantined.read().values().cloned().collect()
+    }
+
     /// What its replicas have done, those of all groups together.
     pub fn host_metrics(&self) -> HostMetrics {
         self.counters.snapshot()
     }
 
     /// Waits until a group has stopped because its log, its state machine or consensus failed;
-    /// returns its id. It serves again once it is closed and opened again.
+    /// returns its id. It serves again once it is closed and opened again. A replica whose state is
+    /// damaged does not count, because opening it again would not help.
     pub async fn failed(&self) -> GroupId {
         loop {
             let groups = self.groups();
-            let stopped = groups.iter().find(|group| group.replica.has_stopped());
+            let mut sound = groups.iter().filter(|group| group.state().damage().is_none());
+            let stopped = sound.find(|group| group.replica.has_stopped());
             if let Some(group) = stopped {
                 return group.id();
             }
@@ -179,8 +207,11 @@ impl std::fmt::Debug for RaftHost {
 #[async_trait]
 impl PeerHandler for RaftHost {
     async fn handle(&self, from: NodeId, request: PeerRequest) -> Result<Bytes, PeerRejection> {
-        let group = self.group(request.group);
-        let group = group.ok_or(PeerRejection::NoSuchGroup(request.group))?;
+        let Some(group) = self.group(request.group) else {
+            let quarantine = self.quarantine_of(request.group);
+            let quarantine = quarantine.ok_or(PeerRejection::NoSuchGroup(request.group))?;
+            return crate::peers::requests::handle_quarantined(quarantine.reason, &request);
+        };
         crate::peers::requests::handle(&group, from, request).await
     }
 }

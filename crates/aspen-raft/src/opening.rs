@@ -15,6 +15,8 @@ use crate::adapter::types::Raft;
 use crate::error::OpenError;
 use crate::group::Group;
 use crate::host_metrics::HostCounters;
+use crate::integrity::digest_round::DigestRounds;
+use crate::integrity::snapshot_files::SnapshotFiles;
 use crate::leases::homes::SharedLeaseHomes;
 use crate::options::RaftOptions;
 use crate::peers::election_clock::LastHeard;
@@ -67,8 +69,10 @@ impl ReplicaBuilder {
             counters: self.counters.clone(),
         };
         let shared_index = Arc::<SharedIndex>::default();
-        let raft =
-            self.build(applied.clone(), shared_index.clone(), durability.clone(), peers).await?;
+        let state = StateAdapter::new(self.state.clone(), applied.clone(), self.log.clone())
+            .with_counters(self.counters.clone());
+        let digests: Arc<DigestRounds> = state.digests();
+        let raft = self.build(state, shared_index.clone(), durability.clone(), peers).await?;
         let replica = Arc::new(Replica {
             group: self.group,
             node: self.node,
@@ -88,6 +92,8 @@ impl ReplicaBuilder {
             watch_interest,
             retained_log,
             log_conflicts,
+            digests,
+            snapshot_files: SnapshotFiles::default(),
             leader_commit_end: AtomicU64::new(0),
             lock_contended: Notify::new(),
             keeps_history: AtomicBool::new(false),
@@ -110,7 +116,7 @@ impl ReplicaBuilder {
 
     async fn build(
         &self,
-        applied: Arc<AppliedIndex>,
+        state: StateAdapter,
         shared_index: Arc<SharedIndex>,
         durability: Arc<Durability>,
         peers: PeerFactory,
@@ -122,8 +128,6 @@ impl ReplicaBuilder {
         if self.options.overlap_syncs {
             log = log.overlapping(self.node);
         }
-        let state = StateAdapter::new(self.state.clone(), applied, self.log.clone())
-            .with_counters(self.counters.clone());
         let node = self.node.get();
         let raft = Raft::build(node, Arc::new(config), peers, log, state).await;
         raft.map_err(|error| storage_error(self.group, error))

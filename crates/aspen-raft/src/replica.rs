@@ -14,6 +14,8 @@ use tokio::sync::Notify;
 use crate::adapter::durability::Durability;
 use crate::adapter::types::{Member, Raft, TypeConfig};
 use crate::host_metrics::HostCounters;
+use crate::integrity::digest_round::DigestRounds;
+use crate::integrity::snapshot_files::SnapshotFiles;
 use crate::leases::homes::SharedLeaseHomes;
 use crate::metrics::{group_metrics, role};
 use crate::options::RaftOptions;
@@ -47,6 +49,8 @@ pub(crate) struct Replica {
     pub(crate) watch_interest: Arc<WatchInterest>,
     pub(crate) retained_log: Arc<RetainedLog>,
     pub(crate) log_conflicts: Arc<LogConflicts>,
+    pub(crate) digests: Arc<DigestRounds>,
+    pub(crate) snapshot_files: SnapshotFiles,
     /// The index after the last committed entry that the leader has reported; this replica may lack
     /// some of them.
     pub(crate) leader_commit_end: AtomicU64,

@@ -19,7 +19,7 @@ use crate::heap::watch;
 use crate::hostile::{BYTES_PER_BYTE, FIXED_BYTES, Hostile};
 
 const GROUP: GroupId = GroupId::META;
-const KINDS: u8 = 8;
+const KINDS: [u8; 10] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11];
 
 /// Messages as they are encoded: fields by position.
 type LogId = (u64, u64, u64);
@@ -101,6 +101,8 @@ fn good(kind: u8) -> Vec<Vec<u8>> {
         5 => vec![vec![0], vec![1]],
         6 => vec![encode((9u64, vote, (nothing, nothing, membership), 300u64))],
         7 => vec![encode((9u64, 0u64, vec![1u8; 100])), encode((9u64, 100u64, vec![1u8; 200]))],
+        10 => vec![vec![0, 9, 1, 1], vec![1, 9], vec![2, 9]],
+        11 => vec![vec![0, 0], vec![1, 0, 100]],
         _ => vec![vec![9]],
     }
 }
@@ -139,6 +141,8 @@ fn bombard(seed: u64, kinds: &[u8], messages: usize) -> (usize, usize) {
                 assert!(what.len() > 8, "message {number}: {what:?}");
                 malformed += 1;
             }
+            // An empty replica has no snapshot for a repair.
+            Err(PeerRejection::Unavailable(_)) if kinds[at] == 11 => accepted += 1,
             Err(error) => panic!("message {number}: {error}"),
             // The next message goes to a new replica: messages that contradict earlier ones of the
             // same leader are outside of what replicas guarantee to detect.
@@ -169,6 +173,14 @@ fn appended_entries() {
 }
 
 #[test]
+fn digests_and_repairs() {
+    let panics = count_panics();
+    let (malformed, taken) = bombard(33, &[10, 11], 1_000);
+    assert!(malformed > 200 && taken > 20, "{malformed} malformed, {taken} taken");
+    assert_eq!(panics.load(Ordering::SeqCst), 0);
+}
+
+#[test]
 fn snapshot_transfers() {
     let panics = count_panics();
     let (malformed, taken) = bombard(32, &[6, 7, 7, 8], 3_000);
@@ -180,7 +192,7 @@ fn snapshot_transfers() {
 fn unknown_kinds_and_groups_are_named() {
     let runtime = runtime();
     let replica = runtime.block_on(Replica::open());
-    for kind in (0..=255u8).filter(|kind| *kind == 0 || *kind > KINDS) {
+    for kind in (0..=255u8).filter(|kind| !KINDS.contains(kind)) {
         let refused = runtime.block_on(replica.receive(kind, vec![1, 2, 3])).unwrap_err();
         let wanted = format!("unknown message kind {kind}");
         assert!(refused.to_string().contains(&wanted), "{refused}");
@@ -195,7 +207,7 @@ fn unknown_kinds_and_groups_are_named() {
 fn a_replica_survives_what_it_refuses() {
     let runtime = runtime();
     let replica = runtime.block_on(Replica::open());
-    for kind in 1..=KINDS {
+    for kind in KINDS {
         for len in 0..200 {
             let _ = runtime.block_on(replica.receive(kind, vec![0xff; len]));
         }

@@ -183,9 +183,11 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
         MessageKind::Vote | MessageKind::PreVote => RPCTypes::Vote,
         MessageKind::TransferLeader => RPCTypes::TransferLeader,
         MessageKind::Append | MessageKind::ReadIndex => RPCTypes::AppendEntries,
-        MessageKind::SnapshotBegin | MessageKind::SnapshotChunk | MessageKind::SnapshotFinish => {
-            RPCTypes::InstallSnapshot
-        }
+        MessageKind::SnapshotBegin
+        | MessageKind::SnapshotChunk
+        | MessageKind::SnapshotFinish
+        | MessageKind::Digest
+        | MessageKind::Repair => RPCTypes::InstallSnapshot,
     }
 }
 

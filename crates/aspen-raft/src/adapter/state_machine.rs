@@ -16,6 +16,7 @@ use crate::adapter::types::{
 };
 use crate::adapter::wire::{self, Malformed};
 use crate::host_metrics::HostCounters;
+use crate::integrity::digest_round::DigestRounds;
 use crate::writes::applied_index::AppliedIndex;
 use crate::writes::entry_timelines::EntryTimelines;
 
@@ -34,6 +35,7 @@ pub(crate) struct StateAdapter {
     /// Where the log begins: a snapshot older than this helps no follower.
     log: Arc<dyn aspen_storage::GroupLog>,
     counters: Arc<HostCounters>,
+    digests: Arc<DigestRounds>,
     /// Whether a snapshot must cover everything applied. Otherwise it covers what the state machine
     /// has flushed by then, which cannot fail.
     flush_first: bool,
@@ -48,12 +50,23 @@ impl StateAdapter {
         if let Some(position) = state.applied().position {
             applied.advance(position.index.get());
         }
-        Self { state, applied, log, counters: Arc::default(), flush_first: false }
+        Self {
+            state,
+            applied,
+            log,
+            counters: Arc::default(),
+            digests: Arc::default(),
+            flush_first: false,
+        }
     }
 
     /// The same, measured.
     pub(crate) fn with_counters(self, counters: Arc<HostCounters>) -> Self {
         Self { counters, ..self }
+    }
+
+    pub(crate) fn digests(&self) -> Arc<DigestRounds> {
+        self.digests.clone()
     }
 
     async fn apply_batch(
@@ -158,9 +171,14 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
     {
         let few = runtime::buggify("raft-apply-one-by-one");
         let mut batches = entries.ready_chunks(if few { 1 } else { APPLY_ENTRIES_MAX });
-        while let Some(batch) = batches.next().await {
+        while let Some(mut batch) = batches.next().await {
             if runtime::buggify("raft-apply-late") {
                 runtime::sleep(APPLY_DELAY).await;
+            }
+            let entries = batch.iter().map(|item| item.as_ref().ok().map(|(entry, _)| entry));
+            if let Some((round, position)) = self.digests.find(entries) {
+                self.apply_batch(batch.drain(..=position).collect()).await?;
+                self.digests.start(round, &*self.state).await;
             }
             self.apply_batch(batch).await?;
         }

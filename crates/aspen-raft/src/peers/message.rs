@@ -30,6 +30,10 @@ pub(crate) enum MessageKind {
     SnapshotChunk = 7,
     /// [`SnapshotFinish`] → [`WireVote`], the follower's.
     SnapshotFinish = 8,
+    /// `DigestMessage` → `DigestProgress`.
+    Digest = 10,
+    /// `RepairMessage` → `RepairReply`.
+    Repair = 11,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -45,6 +49,8 @@ impl TryFrom<u8> for MessageKind {
             Self::SnapshotBegin,
             Self::SnapshotChunk,
             Self::SnapshotFinish,
+            Self::Digest,
+            Self::Repair,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))
@@ -282,7 +288,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

@@ -12,6 +12,8 @@ use serde::de::DeserializeOwned;
 use crate::adapter::types::{AppendRequest, LogId, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireLogId, WireVote};
 use crate::group::Group;
+use crate::integrity::digest_round::DigestProgress;
+use crate::integrity::snapshot_files;
 use crate::peers::message::{
     self, AppendMessage, AppendReply, FollowerReply, MessageKind, SnapshotBegin, SnapshotFinish,
     TransferMessage, TransferReply, VoteMessage, VoteReply,
@@ -57,6 +59,19 @@ async fn answer(group: &Group, from: NodeId, request: PeerRequest) -> HandlerRes
         MessageKind::SnapshotBegin => reply(&begin_snapshot(group, from, decode(payload)?).await?),
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
         MessageKind::SnapshotFinish => reply(&install(group, decode(payload)?).await?),
+        MessageKind::Digest => reply(&replica.digests.handle(&*replica.state, &decode(payload)?)),
+        MessageKind::Repair => {
+            let served = snapshot_files::serve(replica, decode(payload)?).await;
+            reply(&served.map_err(PeerRejection::Unavailable)?)
+        }
+    }
+}
+
+/// Answers for a replica that is closed because it is damaged.
+pub(crate) fn handle_quarantined(reason: String, request: &PeerRequest) -> HandlerResult<Bytes> {
+    match MessageKind::try_from(request.kind) {
+        Ok(MessageKind::Digest) => reply(&DigestProgress::Damaged(reason)),
+        _ => Err(PeerRejection::Unavailable(format!("its replica is damaged: {reason}"))),
     }
 }
 

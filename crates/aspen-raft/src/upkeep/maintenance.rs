@@ -9,6 +9,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_core::{Command, Proposal, Revision};
 
 use crate::group::Group;
+use crate::integrity::snapshot_files;
 use crate::membership::unfinished_change::ChangeFinisher;
 use crate::peers::shared_timer::SharedTimer;
 use crate::upkeep::purge::{keep_log_short, shorten_log};
@@ -37,6 +38,7 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
         if let Err(error) = shortened {
             tracing::warn!(group = %group.id(), %error, "the log cannot be shortened");
         }
+        snapshot_files::remove_unused(&group.replica).await;
         history.tick(&group).await;
         finisher.tick(&group.replica).await;
     }

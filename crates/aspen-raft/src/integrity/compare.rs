@@ -1,0 +1,152 @@
+//! The leader's part in a comparison: it collects the replicas' digests and judges them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use aspen_core::capability::Capabilities;
+use aspen_core::request::integrity::{Pace, ReplicaCheck, Verdict, Verification};
+use aspen_core::{NodeId, WriteError, WriteFailure, runtime};
+use aspen_storage::state::StateDigest;
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
+use futures_util::future::join_all;
+
+use super::digest_round::{DigestMessage, DigestProgress};
+use super::{POLL_INTERVAL, call};
+use crate::group::Group;
+use crate::peers::message::MessageKind;
+use crate::replica::Replica;
+
+/// How long a replica may take to reach the round's entry, or stay silent during its scan.
+const REPLICA_PATIENCE: Duration = Duration::from_secs(20);
+
+pub(crate) async fn compare(
+    group: &Group,
+    pace: Pace,
+    enabled: &Capabilities,
+) -> Result<Verification, WriteError> {
+    let replica = &*group.replica;
+    if !replica.is_leader() {
+        return Err(WriteError::not_applied(WriteFailure::NotLeader(replica.not_leader())));
+    }
+    let (metrics, round) = (replica.metrics(), runtime::random_u64());
+    let members = || metrics.voters.iter().chain(&metrics.learners).copied();
+    let expect = DigestMessage::Expect { round, pace, version: StateDigest::VERSION };
+    let expecting = join_all(members().map(|node| ask(replica, node, &expect))).await;
+    let command = ExtendedCommand::Digest { round };
+    group.propose_extended(ExtendedProposal { session: None, command }, enabled).await?;
+    let waiting = members().zip(expecting).map(|(node, first)| async move {
+        let first = first.unwrap_or_else(DigestProgress::Failed);
+        (node, wait(replica, node, round, first).await)
+    });
+    let verification = judge(&join_all(waiting).await.into_iter().collect(), &metrics.voters);
+    for check in verification.replicas.iter().filter(|check| check.verdict == Verdict::Differs) {
+        // If this is lost, the next comparison finds the replica again.
+        let _ = ask(replica, check.node, &DigestMessage::Differs { round }).await;
+    }
+    if verification.verdict() == Verdict::Disputed {
+        replica.digests.set_disputed(round);
+    }
+    Ok(verification)
+}
+
+async fn ask(
+    replica: &Replica,
+    node: NodeId,
+    message: &DigestMessage,
+) -> Result<DigestProgress, String> {
+    match node == replica.node {
+        true => Ok(replica.digests.handle(&*replica.state, message)),
+        false => {
+            call(&*replica.transport, (node, replica.group), MessageKind::Digest, message).await
+        }
+    }
+}
+
+/// Polls a replica until it has a digest or a reason for having none.
+async fn wait(
+    replica: &Replica,
+    node: NodeId,
+    round: u64,
+    mut progress: DigestProgress,
+) -> DigestProgress {
+    let mut deadline = runtime::now() + REPLICA_PATIENCE;
+    let mut obstacle = String::new();
+    while matches!(progress, DigestProgress::Expected | DigestProgress::Running) {
+        if replica.is_stopping() && replica.state.damage().is_none() {
+            return DigestProgress::Failed("the leader has stopped".to_owned());
+        }
+        if runtime::now() >= deadline {
+            return DigestProgress::Failed(obstacle);
+        }
+        runtime::sleep(POLL_INTERVAL).await;
+        match ask(replica, node, &DigestMessage::Poll { round }).await {
+            Ok(DigestProgress::Expected) => obstacle = "it lags behind the leader".to_owned(),
+            Ok(later) => (progress, deadline) = (later, runtime::now() + REPLICA_PATIENCE),
+            Err(error) => obstacle = error,
+        }
+    }
+    progress
+}
+
+fn judge(results: &BTreeMap<NodeId, DigestProgress>, voters: &[NodeId]) -> Verification {
+    let done = |progress: &DigestProgress| match progress {
+        DigestProgress::Done { index, digest } => Some((*index, *digest)),
+        _ => None,
+    };
+    let digests = || results.values().filter_map(done);
+    let votes =
+        |it| voters.iter().filter(|node| results.get(node).and_then(done) == Some(it)).count();
+    let is_unanimous = digests().min() == digests().max();
+    let right = digests().find(|digest| is_unanimous || 2 * votes(*digest) > voters.len());
+    let check = |(node, progress): (&NodeId, &DigestProgress)| {
+        let (verdict, detail) = match progress {
+            DigestProgress::Done { digest, .. } => match right {
+                None => (Verdict::Disputed, digest.to_string()),
+                Some(_) if right == done(progress) => (Verdict::Agrees, digest.to_string()),
+                Some(_) => (Verdict::Differs, digest.to_string()),
+            },
+            DigestProgress::Damaged(reason) => (Verdict::Damaged, reason.clone()),
+            DigestProgress::Failed(reason) => (Verdict::NotCompared, reason.clone()),
+            DigestProgress::Expected | DigestProgress::Running => {
+                (Verdict::NotCompared, String::new())
+            }
+        };
+        ReplicaCheck { node: *node, verdict, detail }
+    };
+    let index = digests().next().map(|(index, _)| index);
+    Verification { index, replicas: results.iter().map(check).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use aspen_core::request::integrity::Verdict::{Agrees, Differs, Disputed, NotCompared};
+    use aspen_core::{LogIndex, codec};
+
+    use super::*;
+
+    /// Judges nodes with these digests, of which the first are voters. 0 stands for no digest.
+    fn verdicts(digests: &[u8], voters: usize) -> Vec<Verdict> {
+        let progress = |byte: &u8| match byte {
+            0 => DigestProgress::Failed("silent".to_owned()),
+            _ => DigestProgress::Done {
+                index: LogIndex::new(7),
+                digest: codec::decode(&[*byte; 16]).unwrap(),
+            },
+        };
+        let nodes = || (1..).map(NodeId::new);
+        let results = nodes().zip(digests.iter().map(progress)).collect();
+        let verification = judge(&results, &nodes().take(voters).collect::<Vec<_>>());
+        verification.replicas.iter().map(|check| check.verdict).collect()
+    }
+
+    #[test]
+    fn only_a_majority_of_voters_overrules_a_replica() {
+        assert_eq!(verdicts(&[1, 1, 1], 3), [Agrees; 3]);
+        assert_eq!(verdicts(&[2, 1, 1], 3), [Differs, Agrees, Agrees]);
+        assert_eq!(verdicts(&[1, 0, 0], 3), [Agrees, NotCompared, NotCompared]);
+        assert_eq!(verdicts(&[1, 2, 0], 3), [Disputed, Disputed, NotCompared]);
+        assert_eq!(verdicts(&[1, 2], 2), [Disputed; 2]);
+        assert_eq!(verdicts(&[1, 2, 2], 1), [Agrees, Differs, Differs], "learners have no vote");
+    }
+}

@@ -1,0 +1,190 @@
+//! One replica's part in a comparison: a digest right after the entry that names the round.
+//!
+//! The leader announces a round before it proposes that entry. So entries are inspected only while
+//! one is expected, and a replica that replays its log takes no digests.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use aspen_core::LogIndex;
+use aspen_core::request::integrity::Pace;
+use aspen_core::runtime::{self, Instant};
+use aspen_storage::state::apply::{ExtendedCommand, LogBatch};
+use aspen_storage::state::{DigestScan, StateDigest};
+use aspen_storage::{StateError, StateMachine};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::adapter::types::{Payload, RaftEntry};
+
+/// How long a round lasts without a message from its leader.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+/// How many times as long as its last step a background scan pauses: it takes 4 % of one core.
+const PAUSE_PER_STEP: u32 = 24;
+
+/// Bounds the pause after a step that waited for something else.
+const STEP_PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// A message from the leader that runs a round.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum DigestMessage {
+    Expect {
+        round: u64,
+        pace: Pace,
+        version: u32,
+    },
+    Poll {
+        round: u64,
+    },
+    /// A majority of the voters has another digest.
+    Differs {
+        round: u64,
+    },
+}
+
+/// The response to every [`DigestMessage`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DigestProgress {
+    Expected,
+    Running,
+    Done { index: LogIndex, digest: StateDigest },
+    Damaged(String),
+    Failed(String),
+}
+
+/// The latest round of a replica.
+pub(crate) struct DigestRounds(Mutex<Rounds>);
+
+struct Rounds {
+    current: Option<Round>,
+    /// When the replica was opened or last completed a digest, in Unix milliseconds.
+    digested_ms: u64,
+}
+
+struct Round {
+    id: u64,
+    pace: Pace,
+    progress: DigestProgress,
+    abandoned_at: Instant,
+    /// Set only on the replica that ran the round.
+    is_disputed: bool,
+}
+
+impl Default for DigestRounds {
+    fn default() -> Self {
+        Self(Mutex::new(Rounds { current: None, digested_ms: runtime::unix_time_ms() }))
+    }
+}
+
+impl DigestRounds {
+    pub(crate) fn handle(
+        &self,
+        state: &dyn StateMachine,
+        message: &DigestMessage,
+    ) -> DigestProgress {
+        if let Some(reason) = state.damage() {
+            return DigestProgress::Damaged(reason);
+        }
+        let abandoned_at = runtime::now() + ABANDONED_AFTER;
+        let (DigestMessage::Expect { round: id, .. }
+        | DigestMessage::Poll { round: id }
+        | DigestMessage::Differs { round: id }) = *message;
+        if let DigestMessage::Expect { pace, version, .. } = *message {
+            if version != StateDigest::VERSION {
+                return DigestProgress::Failed(
+                    "it computes another version of the digest".to_owned(),
+                );
+            }
+            let (progress, current) = (DigestProgress::Expected, &mut self.0.lock().current);
+            if current.as_ref().is_none_or(|round| round.id != id) {
+                *current = Some(Round { id, pace, progress, abandoned_at, is_disputed: false });
+            }
+        }
+        let progress = self.with_round(id, |round| {
+            round.abandoned_at = abandoned_at;
+            round.progress.clone()
+        });
+        if let (DigestMessage::Differs { .. }, Some(DigestProgress::Done { index, .. })) =
+            (message, &progress)
+        {
+            state.mark_damaged(&format!("it differs from the other replicas at index {index}"));
+        }
+        let lost = "it was reopened, or another comparison has started";
+        progress.unwrap_or_else(|| DigestProgress::Failed(lost.to_owned()))
+    }
+
+    pub(crate) fn digested_ms(&self) -> u64 {
+        self.0.lock().digested_ms
+    }
+
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.0.lock().current.as_ref().is_some_and(|round| round.is_disputed)
+    }
+
+    pub(super) fn set_disputed(&self, id: u64) {
+        self.with_round(id, |round| round.is_disputed = true);
+    }
+
+    fn with_round<T>(&self, id: u64, look: impl FnOnce(&mut Round) -> T) -> Option<T> {
+        self.0.lock().current.as_mut().filter(|round| round.id == id).map(look)
+    }
+
+    /// Returns the expected round and the position of its entry, if that is among `entries`.
+    pub(crate) fn find<'e>(
+        &self,
+        mut entries: impl Iterator<Item = Option<&'e RaftEntry>>,
+    ) -> Option<(u64, usize)> {
+        let is_expected = |it: &&Round| {
+            it.progress == DigestProgress::Expected && runtime::now() < it.abandoned_at
+        };
+        let round = self.0.lock().current.as_ref().filter(is_expected)?.id;
+        let names_round = |entry: Option<&RaftEntry>| {
+            let Some(Payload::Normal(batch)) = entry.map(|it| &it.payload) else { return false };
+            let command = ExtendedCommand::Digest { round };
+            LogBatch::decode(&batch.bytes)
+                .is_ok_and(|batch| batch.extended().iter().any(|it| it.command == command))
+        };
+        Some((round, entries.position(names_round)?))
+    }
+
+    /// Starts the digest. Nothing may be applied until this returns.
+    pub(crate) async fn start(self: &Arc<Self>, id: u64, state: &dyn StateMachine) {
+        let index = state.applied().position.map_or(LogIndex::new(0), |position| position.index);
+        let scan = state.begin_digest().await;
+        self.with_round(id, |round| round.progress = DigestProgress::Running);
+        let rounds = Arc::downgrade(self);
+        runtime::spawn(async move {
+            let progress = match async { run(scan?, &rounds, id).await }.await {
+                Ok(digest) => DigestProgress::Done { index, digest },
+                Err(error) => DigestProgress::Failed(error.to_string()),
+            };
+            let Some(rounds) = rounds.upgrade() else { return };
+            if matches!(progress, DigestProgress::Done { .. }) {
+                rounds.0.lock().digested_ms = runtime::unix_time_ms();
+            }
+            rounds.with_round(id, |round| round.progress = progress);
+        });
+    }
+}
+
+async fn run(
+    mut scan: DigestScan,
+    rounds: &Weak<DigestRounds>,
+    id: u64,
+) -> Result<StateDigest, StateError> {
+    loop {
+        let began = runtime::now();
+        let wanted = |round: &mut Round| (began < round.abandoned_at).then_some(round.pace);
+        let pace = rounds.upgrade().and_then(|rounds| rounds.with_round(id, wanted)).flatten();
+        let pace =
+            pace.ok_or_else(|| StateError::Stopped("nobody waits for the digest".to_owned()))?;
+        if let Some(digest) = scan.step().await? {
+            return Ok(digest);
+        }
+        if pace == Pace::Background && !scan.is_urgent() {
+            let took = runtime::now().saturating_duration_since(began);
+            runtime::sleep((took * PAUSE_PER_STEP).min(STEP_PAUSE_MAX)).await;
+        }
+    }
+}
