@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::capability::Capabilities;
+use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::{ClusterController, ControlError, ErrorKind, GroupId, runtime};
 use aspen_sharding::Topology;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -31,6 +31,9 @@ pub(crate) async fn bootstrap(core: &Core, founding: &Founding) -> Result<(), Co
     let topology = topology.map_err(late)??;
     let groups: Vec<GroupId> = topology.shards().iter().map(|it| it.group).collect();
     let shards = groups.len();
+    if core.current_registry().await.enabled.contains(Capability::INTEGRITY) {
+        core.source.enable_checksums();
+    }
     let created = stream::iter(groups).map(|group| init_group(core, group, shards));
     created.buffer_unordered(GROUPS_AT_A_TIME).try_collect::<()>().await
 }
@@ -51,7 +54,7 @@ async fn write_topology(core: &Core, founding: &Founding) -> Result<Topology, Co
         None => Ok(operations.clone()),
     };
     loop {
-        match registry::change(&core.meta, decide).await {
+        match registry::change(&core.meta(), decide).await {
             Ok(before) => return Ok(before.topology.map_or(first, |known| (*known).clone())),
             Err(error) if is_transient(&error) => runtime::sleep(RETRY_AFTER).await,
             Err(error) => return Err(ControlError::Unavailable(error.to_string())),

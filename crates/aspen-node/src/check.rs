@@ -1,16 +1,19 @@
 //! Offline check of a node's files.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::{GroupId, runtime};
+use aspen_core::{GroupId, LogIndex, runtime};
 use aspen_storage::state;
-use aspen_storage::{LogError, LogOptions, RedbLogStore};
+use aspen_storage::{LogError, LogOptions, RedbLogStore, StateError};
 
 use crate::StartError;
 use crate::data_dir::{DataDir, Stage};
 use crate::recovery::interrupted;
+
+/// The last entry that each group's log has purged.
+type PurgedByGroup = BTreeMap<GroupId, Option<LogIndex>>;
 
 /// What a check found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +37,7 @@ pub async fn check_dir(path: &Path) -> Result<Findings, StartError> {
         findings.problems.push(interrupted(dir.path()).to_string());
     }
     // A log that cannot be read does not say which groups there are; every node has this one.
-    let mut groups = BTreeSet::from([GroupId::META]);
+    let mut groups = PurgedByGroup::from([(GroupId::META, None)]);
     match check_log(&dir).await {
         Ok((text, held)) => {
             findings.checked.push(text);
@@ -48,7 +51,7 @@ pub async fn check_dir(path: &Path) -> Result<Findings, StartError> {
     Ok(findings)
 }
 
-async fn check_log(dir: &DataDir) -> Result<(String, Vec<GroupId>), String> {
+async fn check_log(dir: &DataDir) -> Result<(String, PurgedByGroup), String> {
     let path = dir.log_file();
     if !path.exists() {
         return Err(format!("{} is missing", path.display()));
@@ -56,7 +59,10 @@ async fn check_log(dir: &DataDir) -> Result<(String, Vec<GroupId>), String> {
     let open = move || RedbLogStore::open(&path, LogOptions::default());
     let log = runtime::spawn_blocking(open).await.map_err(|error| error.to_string())?;
     let log = log.map_err(|error| error.to_string())?;
-    let verdict = verify(dir, &log).await.map(|text| (text, held_groups(dir, &log)));
+    let start = |group| (group, log.group(group).state().purged.map(|(index, _)| index));
+    let verdict = verify(dir, &log)
+        .await
+        .map(|text| (text, held_groups(dir, &log).into_iter().map(start).collect()));
     // Nothing was written, so there is nothing to lose by closing.
     let _ = log.close().await;
     verdict.map_err(|error| error.to_string())
@@ -83,10 +89,31 @@ async fn verify(dir: &DataDir, log: &RedbLogStore) -> Result<String, LogError> {
     Ok(format!("log: {} entries of {} groups", check.entries, check.groups))
 }
 
-fn check_states(dir: &DataDir, groups: BTreeSet<GroupId>) -> Findings {
+/// Describes the entries that are in neither the state nor the log, if there are any.
+pub(crate) fn gap(purged: Option<LogIndex>, applied: Option<LogIndex>) -> Option<String> {
+    let purged = purged.filter(|_| purged > applied)?;
+    let state = applied.map_or("is empty".to_owned(), |index| format!("ends at index {index}"));
+    Some(format!("the state {state}, but the log is purged up to index {purged}"))
+}
+
+fn check_state(
+    dir: &DataDir,
+    group: GroupId,
+    purged: Option<LogIndex>,
+) -> Result<Vec<String>, StateError> {
+    let path = dir.group_dir(group);
+    let problems = state::check_dir(&path)?;
+    if !problems.is_empty() {
+        return Ok(problems);
+    }
+    let position = state::stored_position(&path, group)?.and_then(|stored| stored.applied.position);
+    Ok(Vec::from_iter(gap(purged, position.map(|position| position.index))))
+}
+
+fn check_states(dir: &DataDir, groups: PurgedByGroup) -> Findings {
     let mut findings = Findings::default();
-    for group in groups {
-        match state::check_dir(&dir.group_dir(group)) {
+    for (group, purged) in groups {
+        match check_state(dir, group, purged) {
             Ok(problems) if problems.is_empty() => findings.checked.push(format!("{group}: state")),
             Ok(problems) => {
                 findings.problems.extend(problems.iter().map(|text| format!("{group}: {text}")));

@@ -40,6 +40,7 @@ pub use open_node::{Entry, OpenNode, Parts, Settings};
 pub use peer_sink::PeerSink;
 
 pub use crate::disk_guard::{DiskLimits, DiskProbe, DiskUsage};
+pub use crate::integrity::rebuild_state;
 pub use crate::join::{JoinFailure, ask_to_join};
 pub use crate::placement::PlacementSettings;
 

@@ -9,7 +9,7 @@ use aspen_client::Client;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
-    NotLeader, ReadError, Rights,
+    NotLeader, ReadError, Rights, Transport,
 };
 use aspen_net::{ClusterUnknown, Ticket};
 use aspen_raft::{Group, Listener, RaftHost};
@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use crate::compose::{GroupSource, Links};
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
+use crate::integrity::IntegrityState;
 use crate::placement::{PlacementResult, PlacementSettings};
 use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
@@ -37,7 +38,9 @@ pub(crate) struct Core {
     pub(crate) cluster: ClusterId,
     pub(crate) links: Arc<dyn Links>,
     pub(crate) host: Arc<RaftHost>,
-    pub(crate) meta: Arc<Group>,
+    pub(crate) transport: Arc<dyn Transport>,
+    /// Replaced when the replica is rebuilt. The listener makes it learn of commits at once.
+    pub(crate) meta: RwLock<(Arc<Group>, Listener)>,
     /// The source of the logs and state machines of further groups.
     pub(crate) source: Arc<dyn GroupSource>,
     /// For its metrics. Whoever has composed the node owns it.
@@ -48,8 +51,6 @@ pub(crate) struct Core {
     pub(crate) directory: Directory,
     /// The registry as this node's replica of the meta group had it a moment ago.
     pub(crate) registry: RwLock<Arc<Registry>>,
-    /// Makes the replica learn of changes of the registry at once.
-    pub(crate) _registry_listener: Listener,
     pub(crate) guard: Arc<DiskGuard>,
     /// Wakes the task that keeps the directory when the registry was changed through this node.
     pub(crate) registry_changed: Notify,
@@ -68,6 +69,7 @@ pub(crate) struct Core {
     pub(crate) resize: ResizeProgress,
     /// This node's part in rolling upgrades.
     pub(crate) upgrade: UpgradeState,
+    pub(crate) integrity: IntegrityState,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
@@ -79,6 +81,17 @@ impl Core {
     /// This node as others reach it.
     pub(crate) fn record(&self) -> NodeRecord {
         self.links.record()
+    }
+
+    /// This node's replica of the meta group. While it is quarantined, its calls fail.
+    pub(crate) fn meta(&self) -> Arc<Group> {
+        self.meta.read().0.clone()
+    }
+
+    /// The meta group's leader, as far as this node's replica knows and is not damaged.
+    pub(crate) fn meta_leader(&self) -> Option<NodeId> {
+        let meta = self.meta();
+        meta.leader().filter(|_| meta.state().damage().is_none())
     }
 
     /// Whether the caller is another node of the cluster.
@@ -94,12 +107,12 @@ impl Core {
 
     /// Whether this node leads the meta group.
     pub(crate) fn leads_meta(&self) -> bool {
-        self.meta.leader() == Some(self.node)
+        self.meta_leader() == Some(self.node)
     }
 
     /// Fails with the leader to ask instead, unless this node leads the meta group.
     pub(crate) fn require_meta_leader(&self) -> Result<(), NotLeader> {
-        let leader = self.meta.leader();
+        let leader = self.meta_leader();
         if leader == Some(self.node) {
             return Ok(());
         }
@@ -126,8 +139,8 @@ impl Core {
     /// The registry as this node's replica of the meta group has it now. It is read only if the
     /// replica has moved on.
     pub(crate) async fn current_registry(&self) -> Arc<Registry> {
-        if self.meta.state().revision() != self.registry().revision {
-            match Registry::load(&self.meta, Consistency::Stale).await {
+        if self.meta().state().revision() != self.registry().revision {
+            match Registry::load(&self.meta(), Consistency::Stale).await {
                 Ok(current) => self.keep_newer(current),
                 Err(error) => tracing::debug!(%error, "registry cannot be read"),
             }
@@ -137,7 +150,7 @@ impl Core {
 
     /// Reads the registry with a quorum's confirmation, and returns it or a newer one.
     pub(crate) async fn latest_registry(&self) -> Result<Arc<Registry>, ReadError> {
-        self.keep_newer(Registry::load(&self.meta, Consistency::Linearizable).await?);
+        self.keep_newer(Registry::load(&self.meta(), Consistency::Linearizable).await?);
         Ok(self.registry())
     }
 

@@ -4,6 +4,7 @@ mod deprecated;
 mod disk_checks;
 mod group_metrics;
 mod http;
+mod integrity_metrics;
 mod prometheus;
 mod recent_result;
 mod report;

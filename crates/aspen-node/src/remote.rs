@@ -96,11 +96,11 @@ pub(crate) async fn write_registry(core: &Core, operation: Operation) -> Result<
     let transaction = Transaction { success: vec![operation], ..Transaction::default() };
     let (session, command) = (None, Command::Transaction(transaction));
     if core.leads_meta() {
-        let mut written = core.meta.propose(vec![Proposal { session, command }]).await;
+        let mut written = core.meta().propose(vec![Proposal { session, command }]).await;
         return written.pop().map_or_else(|| Err(no_answer()), |answer| answer.map(drop));
     }
     let request = ClientRequest::Propose { group: GroupId::META, session, command };
-    let leader = core.meta.leader().ok_or_else(no_answer)?;
+    let leader = core.meta_leader().ok_or_else(no_answer)?;
     match ask(core, leader, request).await {
         Some(ClientResponse::Propose(answer)) => answer.map(drop),
         _ => Err(no_answer()),

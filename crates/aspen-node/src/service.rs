@@ -6,6 +6,7 @@ pub(crate) mod backup;
 mod closed_shard;
 mod connect_peer;
 mod control;
+mod damage;
 mod data;
 mod node_reports;
 mod owners;

@@ -17,13 +17,13 @@ use aspen_core::{GroupId, NodeId, Transport, runtime};
 use aspen_net::NodeNet;
 use aspen_raft::RaftOptions;
 use aspen_sharding::placement::Zone;
-use aspen_storage::RedbLogStore;
+use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::BoxFuture;
 use tokio::net::TcpListener;
 
 use crate::compose::{
-    self, ComposedNode, DiskLimits, DiskProbe, Links, OpenNode, PeerSink, PlacementSettings,
-    Running, Settings,
+    self, ComposedNode, DiskLimits, DiskProbe, GroupSource, Links, OpenNode, PeerSink,
+    PlacementSettings, Running, Settings,
 };
 use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
@@ -35,6 +35,9 @@ use peer_files::PeerFiles;
 pub use restricted::Firewall;
 pub(crate) use restricted::{NetworkMode, RestrictedNet};
 use storage::Storage;
+
+/// The pause between two attempts to rebuild the meta group's state.
+const REPAIR_AGAIN_AFTER: Duration = Duration::from_millis(500);
 
 /// What has been started so far. Whatever the stage, [`Started::stop`] closes exactly that, so a
 /// failure half way leaves nothing open.
@@ -86,6 +89,7 @@ impl Started {
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
         let (links, transport) = self.open_network().await?;
+        self.repair_meta(&storage, &*links, &transport).await?;
         let parts = compose::Parts {
             links: links.clone(),
             transport,
@@ -94,8 +98,10 @@ impl Started {
             disk: probe.unwrap_or_else(|| Arc::new(FileSystemProbe::new(self.dir.path()))),
         };
         let node = OpenNode::open(settings(&self.config), parts).await?;
-        let delay = Duration::from_millis(self.open.upgrade_finish_after_ms);
-        let node = node.finish_upgrade_after(Some(delay).filter(|delay| !delay.is_zero()));
+        let unless_zero = |ms| (ms > 0).then(|| Duration::from_millis(ms));
+        let node = node
+            .finish_upgrade_after(unless_zero(self.open.upgrade_finish_after_ms))
+            .verify_every(unless_zero(self.open.verify_every_ms));
         self.running = Some(node.running());
         let is_back = self.dir.identity().cluster.is_some();
         // After everything that takes time: once a node is admitted, its peers try to reach it.
@@ -104,7 +110,10 @@ impl Started {
         let node = node.enter(entry).await?;
         self.net.iter().for_each(|net| net.serve(node.peers(), node.requests()));
         self.found(&node).await?;
-        let files = self.net.as_ref().map(|_| Arc::new(PeerFiles::new(&self.dir)));
+        let files = Arc::new(PeerFiles::new(&self.dir));
+        // An offline node has neither peers nor a ticket, but must shut out older versions too.
+        node.core().upgrade.set_sink(Some(files.clone()));
+        let files = self.net.as_ref().map(|_| files);
         if let Some(files) = files.as_deref().filter(|_| is_back) {
             // At once: when all nodes have new addresses, others find this one by its ticket.
             save_ticket(node.core(), files).await;
@@ -130,6 +139,32 @@ impl Started {
             return Ok((net.clone(), net));
         }
         Ok((net.clone(), net.transport()))
+    }
+
+    /// Rebuilds a damaged replica of the meta group, without which the node cannot start.
+    async fn repair_meta(
+        &mut self,
+        storage: &Storage,
+        links: &dyn Links,
+        transport: &Arc<dyn Transport>,
+    ) -> Result<(), StartError> {
+        let group = GroupId::META;
+        let Some(reason) = storage.damage(group) else { return Ok(()) };
+        tracing::error!(%group, reason, "a damaged replica is quarantined");
+        let entry = cluster::enter(&self.config, &mut self.dir, links).await?;
+        self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
+        let nodes = entry.nodes.iter().map(|record| record.id);
+        let others: Vec<NodeId> = nodes.filter(|node| *node != self.dir.identity().node).collect();
+        links.set_peers(entry.nodes);
+        let deadline = runtime::now() + Duration::from_millis(self.config.join_timeout_ms);
+        while let Err(error) = compose::rebuild_state(storage, transport, group, &others).await {
+            if runtime::now() >= deadline {
+                let error = StateError::Corrupt(format!("{reason}; it cannot be rebuilt: {error}"));
+                return Err(StartError::State { group, error });
+            }
+            runtime::sleep(REPAIR_AGAIN_AFTER).await;
+        }
+        Ok(())
     }
 
     /// The first node of a new cluster is its first member.

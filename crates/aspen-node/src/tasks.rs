@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 use crate::compose::PeerSink;
 use crate::core::Core;
-use crate::resize;
+use crate::{integrity, resize};
 
 #[cfg(not(madsim))]
 pub(crate) use peers::save_ticket;
@@ -69,6 +69,14 @@ impl Tasks {
     /// coordinators are gone.
     pub(crate) fn start_transaction_resolver(&self, core: &Arc<Core>, client: Client) {
         self.start(resolve_transactions::resolve_abandoned(core.clone(), client));
+    }
+
+    /// Starts comparing replicas, repairing damaged ones and adding checksums.
+    pub(crate) fn start_integrity(&self, core: &Arc<Core>, client: Client) {
+        self.start(integrity::quarantine_damaged(core.clone()));
+        self.start(integrity::repair_quarantined(core.clone()));
+        self.start(integrity::verify_on_schedule(core.clone()));
+        self.start(integrity::migrate(core.clone(), client));
     }
 
     /// Starts the periodic check of the disk.

@@ -192,7 +192,7 @@ pub(crate) async fn enable_pending(
     core.require_meta_leader()?;
     let status = progress(&registry, &responses);
     require_everywhere(core, &registry, status.enabled.union(&status.pending)).await?;
-    let before = registry::change(&core.meta, decide).await?;
+    let before = registry::change(&core.meta(), decide).await?;
     let enabled = before.enabled.union(&progress(&before, &responses).pending);
     tracing::info!(%enabled, "upgrade finished");
     Ok(enabled)

@@ -131,6 +131,7 @@ impl ComposedNode {
         self.running.tasks.start_disk_guard(&self.core, self.disk_check_every);
         self.running.tasks.start_membership(&self.core, sink);
         self.running.tasks.start_transaction_resolver(&self.core, self.client());
+        self.running.tasks.start_integrity(&self.core, self.client());
         self.running.tasks.start_resizes(&self.core, self.client());
     }
 

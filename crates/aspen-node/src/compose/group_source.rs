@@ -1,9 +1,11 @@
 //! Source of the logs and state machines of a node's groups.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use aspen_core::GroupId;
 use aspen_raft::OpenError;
+use aspen_storage::state::Checksums;
 use aspen_storage::{GroupLog, StateMachine};
 use async_trait::async_trait;
 
@@ -35,5 +37,25 @@ pub trait GroupSource: Send + Sync + 'static {
     /// replica again. By default what it holds stays.
     async fn remove(&self, group: GroupId) {
         self.close(group).await;
+    }
+
+    /// Returns the damage for which [`GroupSource::open`] last failed, if that was the reason. The
+    /// node then starts without the replica and rebuilds it.
+    fn damage(&self, _group: GroupId) -> Option<String> {
+        None
+    }
+
+    /// Returns the log of a closed group and the directory of its SQLite state, for a rebuild. By
+    /// default states cannot be rebuilt.
+    async fn files(&self, _group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        None
+    }
+
+    /// Gives checksums to the states that are created from now on.
+    fn enable_checksums(&self) {}
+
+    /// Returns whether new states get checksums.
+    fn checksums(&self) -> Checksums {
+        Checksums::Off
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use aspen_core::request::integrity::Quarantine;
 use aspen_core::{ClusterId, GroupId, NodeRecord, Transport, runtime};
 use aspen_raft::{Group, OpenError, RaftHost, RaftOptions};
 use aspen_sharding::placement::Zone;
@@ -16,6 +17,7 @@ use super::{ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, Links}
 use crate::core::Core;
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
+use crate::integrity::{self, IntegrityState};
 use crate::placement::PlacementSettings;
 use crate::proposal_counters::ProposalCounters;
 use crate::request_metrics::RequestMetrics;
@@ -67,12 +69,14 @@ pub struct Entry {
 pub struct OpenNode {
     settings: Settings,
     links: Arc<dyn Links>,
+    transport: Arc<dyn Transport>,
     log: Arc<RedbLogStore>,
     source: Arc<dyn GroupSource>,
     disk: Arc<dyn DiskProbe>,
     meta: Arc<Group>,
     running: Arc<Running>,
     finish_upgrade_after: Option<Duration>,
+    verify_every: Option<Duration>,
 }
 
 impl OpenNode {
@@ -83,12 +87,24 @@ impl OpenNode {
     /// See [`OpenError`]; what was opened is stopped again.
     pub async fn open(settings: Settings, parts: Parts) -> Result<Self, OpenError> {
         let Parts { links, transport, log, source, disk } = parts;
-        let host = RaftHost::new(links.record().id, transport, settings.raft.clone());
+        let host = RaftHost::new(links.record().id, transport.clone(), settings.raft.clone());
         let running = Arc::new(Running::new(host));
         match open_groups(&running.host, &log, &*source).await {
             Ok(meta) => {
                 let finish_upgrade_after = Some(upgrade::FINISH_AFTER_DEFAULT);
-                Ok(Self { settings, links, log, source, disk, meta, running, finish_upgrade_after })
+                let verify_every = Some(integrity::VERIFY_EVERY_DEFAULT);
+                Ok(Self {
+                    settings,
+                    links,
+                    transport,
+                    log,
+                    source,
+                    disk,
+                    meta,
+                    running,
+                    finish_upgrade_after,
+                    verify_every,
+                })
             }
             Err(error) => {
                 running.stop().await;
@@ -104,6 +120,13 @@ impl OpenNode {
         Self { finish_upgrade_after: delay, ..self }
     }
 
+    /// Sets how often the replicas of the groups that this node leads are compared: every 24 hours
+    /// by default, never with `None`.
+    #[must_use]
+    pub fn verify_every(self, period: Option<Duration>) -> Self {
+        Self { verify_every: period, ..self }
+    }
+
     /// Makes it a node of a cluster, for good: its log refuses any other from then on.
     ///
     /// # Errors
@@ -115,14 +138,15 @@ impl OpenNode {
             return Err(error);
         }
         self.links.set_peers(entry.nodes.clone());
+        let is_new = self.meta.state().applied().position.is_none();
         let core = Core {
             node: own.id,
             endpoint: own.endpoint,
             cluster: entry.cluster,
             links: self.links,
             host: self.running.host.clone(),
-            _registry_listener: self.meta.listen(),
-            meta: self.meta,
+            transport: self.transport,
+            meta: RwLock::new((self.meta.clone(), self.meta.listen())),
             source: self.source,
             log: Arc::downgrade(&self.log),
             client: std::sync::OnceLock::new(),
@@ -140,6 +164,7 @@ impl OpenNode {
             placement_result: Mutex::default(),
             resize: ResizeProgress::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
+            integrity: IntegrityState::new(self.verify_every, is_new),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
         };
@@ -168,18 +193,27 @@ async fn open_groups(
     let meta = open_group(host, source, GroupId::META, 0).await?;
     let held: Vec<GroupId> = log.groups().into_iter().filter(|id| *id != GroupId::META).collect();
     for group in &held {
-        open_group(host, source, *group, held.len()).await?;
+        if let Err(error) = open_group(host, source, *group, held.len()).await
+            && host.quarantine_of(*group).is_none()
+        {
+            return Err(error);
+        }
     }
     Ok(meta)
 }
 
-/// Opens one group.
+/// Opens one group, or quarantines it if it is damaged.
 pub(crate) async fn open_group(
     host: &RaftHost,
     source: &dyn GroupSource,
     group: GroupId,
     shards: usize,
 ) -> Result<Arc<Group>, OpenError> {
-    let GroupParts { group, log, state } = source.open(group, shards).await?;
+    let GroupParts { group, log, state } = source.open(group, shards).await.inspect_err(|_| {
+        if let Some(reason) = source.damage(group) {
+            tracing::error!(%group, reason, "a damaged replica is quarantined");
+            host.quarantine(Quarantine { group, reason, blocked_by: None });
+        }
+    })?;
     host.open_group(group, log, state).await
 }

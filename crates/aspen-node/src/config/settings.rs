@@ -224,7 +224,8 @@ frozen {
     /// BitTorrent DHT, which needs no server but is readable by anyone, or a comma-separated list
     /// of your own DHT nodes as `host:port`.
     lookup_dht: Option<String> = None, Text;
-    /// Bootstrap a new cluster if the data directory is empty. Set this on exactly one node.
+    /// Bootstrap a new cluster if the data directory is empty, unless `peer` or `discover` finds an
+    /// existing one. Set this on exactly one node.
     bootstrap: bool = false, Flag;
     /// The number of shards in a new cluster, from 1 to 256 (default: 1). Only used by the node
     /// that bootstraps the cluster; change it later with `aspen shard resize`. More shards spread
@@ -326,5 +327,8 @@ open {
     /// in milliseconds (0: never). The longest value of any member applies. Nodes can be downgraded
     /// until then; new features become available afterwards.
     upgrade_finish_after_ms: u64 = upgrade::FINISH_AFTER_DEFAULT.as_millis() as u64, Integer;
+    /// How often the replicas of each group that this node leads are compared, in milliseconds (0:
+    /// never). A comparison also reads all stored data, so it finds damage that no request meets.
+    verify_every_ms: u64 = crate::integrity::VERIFY_EVERY_DEFAULT.as_millis() as u64, Integer;
 }
 }

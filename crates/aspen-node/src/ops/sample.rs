@@ -13,6 +13,7 @@ use futures_util::future::{join, join_all};
 
 use super::disk_checks::DiskChecks;
 use super::http::Response;
+use super::integrity_metrics;
 use super::{Family, GroupSample, Report, deprecated};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
@@ -76,6 +77,7 @@ impl Monitor {
             disk_level: core.guard.level(),
             write_problem,
             refusal: core.refusal.lock().clone(),
+            quarantined: core.host.quarantined().iter().map(ToString::to_string).collect(),
             node_metrics,
         }
     }
@@ -116,6 +118,7 @@ impl Monitor {
                 upgrade::pending_here(&core.registry()).names().count(),
             ),
         ];
+        families.extend(integrity_metrics::families(core));
         families.extend(self.request_metrics());
         families.extend(raft_metrics(core.host.host_metrics()));
         families.extend(self.log_metrics());

@@ -160,7 +160,7 @@ impl<'a> Coordinator<'a> {
         client: &'a Client,
         failures: &mut Failures,
     ) -> Result<(), Interrupted> {
-        let term = core.meta.metrics().term;
+        let term = core.meta().metrics().term;
         let mut coordinator = Self { core, client, term, number: 0 };
         coordinator.take_charge().await?;
         let working = async {
@@ -229,7 +229,7 @@ impl<'a> Coordinator<'a> {
     }
 
     fn leads(&self) -> bool {
-        self.core.leads_meta() && self.core.meta.metrics().term == self.term
+        self.core.leads_meta() && self.core.meta().metrics().term == self.term
     }
 
     /// Changes the record, and whatever else belongs to it, while this coordinator is in charge.
@@ -250,7 +250,7 @@ impl<'a> Coordinator<'a> {
         &self,
         decide: impl Fn(&Registry) -> Result<Vec<Operation>, Interrupted>,
     ) -> Result<Registry, Interrupted> {
-        let written = registry::change(&self.core.meta, decide).await;
+        let written = registry::change(&self.core.meta(), decide).await;
         self.core.registry_changed.notify_one();
         written.map_err(|error| match error {
             ChangeError::Refused(interrupted) => interrupted,

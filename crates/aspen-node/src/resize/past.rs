@@ -41,7 +41,7 @@ impl PastShardsAge {
         let decide = |registry: &Registry| {
             Ok::<_, ()>(expired(registry).iter().map(|it| registry::set_past(*it, None)).collect())
         };
-        match registry::change(&core.meta, decide).await {
+        match registry::change(&core.meta(), decide).await {
             Ok(_) => core.registry_changed.notify_one(),
             Err(error) => tracing::debug!(%error, "earlier shards are not forgotten yet"),
         }

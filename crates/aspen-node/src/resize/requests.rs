@@ -194,7 +194,7 @@ async fn change(
     core: &Core,
     decide: impl Fn(&Registry) -> Result<Vec<Operation>, ControlError>,
 ) -> Result<(), ControlError> {
-    let changed = runtime::timeout(WRITE_TIMEOUT, registry::change(&core.meta, decide)).await;
+    let changed = runtime::timeout(WRITE_TIMEOUT, registry::change(&core.meta(), decide)).await;
     let changed = changed.map_err(|_| {
         ControlError::Timeout("the registry could not be written in time; see the status".into())
     })?;

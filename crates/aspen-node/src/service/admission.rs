@@ -17,10 +17,10 @@ pub(super) async fn admit(
         return JoinReply::Refused(refusal);
     }
     if !core.leads_meta() {
-        return redirect(core, core.meta.leader());
+        return redirect(core, core.meta_leader());
     }
-    let node = request.node;
-    let decided = registry::change(&core.meta, |registry| {
+    let (node, meta) = (request.node, core.meta());
+    let decided = registry::change(&meta, |registry| {
         let operations = decide(registry, &node)?;
         upgrade::check_member(registry, supported).map(|()| operations)
     });

@@ -6,11 +6,10 @@ use std::sync::Weak;
 use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
-use aspen_core::{
-    Caller, ErrorKind, GroupId, NodeId, ReadError, Revision, ShardId, ShardMap, Shards,
-};
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
 use futures_util::future::join_all;
 
+use super::damage;
 use super::data::not_here;
 use crate::core::Core;
 use crate::remote;
@@ -40,7 +39,7 @@ pub(super) async fn granted_ttls(
         return Err(RequestError::new(ErrorKind::Refresh, "the replica is behind"));
     }
     let ttls = group.state().granted_ttls(request.leases.clone()).await;
-    let mut ttls = ttls.map_err(ReadError::from)?;
+    let mut ttls = ttls.map_err(|error| damage::redirect(core, error.into()))?;
     // A replica that was built from a snapshot lacks the leases that had ended by then.
     if ttls.contains(&None) {
         let others = core.nodes_to_ask(caller).into_iter();

@@ -156,7 +156,7 @@ async fn remove_node(core: &Core, node: NodeId) -> Outcome {
 /// A node cannot remove itself, since it would not learn of the result. It makes another node the
 /// leader, and redirects the caller there.
 async fn hand_over(core: &Core) -> Outcome {
-    let voters = core.meta.metrics().voters;
+    let voters = core.meta().metrics().voters;
     let online = |id: &&NodeId| **id != core.node && core.links.peer_online(**id);
     let Some(to) = voters.iter().find(online).copied() else {
         let detail = "no other voter is online: make another node a voter before this one goes";
@@ -176,7 +176,7 @@ async fn request(
     decide: impl Fn(&Registry) -> Result<Vec<Operation>, ControlError>,
 ) -> Result<(), ControlError> {
     core.require_meta_leader()?;
-    let changed = registry::change(&core.meta, decide).await;
+    let changed = registry::change(&core.meta(), decide).await;
     changed.map_err(control_error)?;
     core.registry_changed.notify_one();
     Ok(())
@@ -203,7 +203,7 @@ async fn wait_for_all_groups(
     let reached_in =
         |group: GroupId, metrics: &GroupMetrics| reached(&registry.desired_members(group), metrics);
     let reached_meta = |metrics: &GroupMetrics| reached_in(GroupId::META, metrics);
-    let converged = wait_for_members(&core.meta, MEMBERSHIP_TIMEOUT, reached_meta).await;
+    let converged = wait_for_members(&core.meta(), MEMBERSHIP_TIMEOUT, reached_meta).await;
     converged.map_err(|_| late(GroupId::META))?;
     for placement in registry.live_placements() {
         let group = placement.group;
@@ -221,7 +221,7 @@ async fn placed_registry(core: &Core) -> Registry {
         let at_rest = core.placement_result.lock().at_rest;
         match newest {
             Some(registry) if at_rest == Some(registry.revision) => return registry,
-            _ => newest = Registry::load(&core.meta, Consistency::Linearizable).await.ok(),
+            _ => newest = Registry::load(&core.meta(), Consistency::Linearizable).await.ok(),
         }
         runtime::sleep(CHECK_EVERY).await;
     }

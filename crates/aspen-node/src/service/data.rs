@@ -12,6 +12,7 @@ use aspen_core::{
 use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
+use super::damage;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
 use crate::directory::Directory;
@@ -74,7 +75,7 @@ impl Batch {
         let ran = reads.into_iter().chain(writes).chain(others).flatten();
         let mut answers: Answers = self.answers.into_iter().chain(ran).collect();
         answers.sort_by_key(|(position, _)| *position);
-        answers.into_iter().map(|(_, response)| response).collect()
+        answers.into_iter().map(|(_, response)| damage::redirect_response(core, response)).collect()
     }
 }
 
@@ -291,10 +292,16 @@ async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlRep
 
 /// The error that names a node with a group that is not here.
 pub(super) fn not_here(core: &Core, id: GroupId) -> ReadError {
+    if let Some(damage) = damage::of_sole_replica(core, id) {
+        return ReadError::Corrupt(damage);
+    }
     core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader)
 }
 
 fn not_here_to_write(core: &Core, id: GroupId) -> WriteFailure {
+    if let Some(damage) = damage::of_sole_replica(core, id) {
+        return WriteFailure::Unavailable(damage);
+    }
     core.locate_group(id).map_or(WriteFailure::NoSuchGroup(id), WriteFailure::NotLeader)
 }
 

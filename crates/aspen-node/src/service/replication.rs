@@ -23,7 +23,7 @@ pub(super) async fn set(
         .map_err(|error| RequestError::invalid(error.to_string()))?;
     core.require_meta_leader()?;
     let is_online = |node| core.links.peer_online(node);
-    let before = registry::change(&core.meta, |it| decide(it, factor, &is_online)).await?;
+    let before = registry::change(&core.meta(), |it| decide(it, factor, &is_online)).await?;
     tracing::info!(from = replication(&before).get(), to = factor.get(), "replication factor set");
     core.registry_changed.notify_one();
     Ok(())

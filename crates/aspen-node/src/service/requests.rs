@@ -2,6 +2,7 @@
 //! request's declaration.
 
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
@@ -11,7 +12,7 @@ use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
 
 use super::{backup, replication, rights};
 use crate::core::Core;
-use crate::upgrade;
+use crate::{integrity, upgrade};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -44,6 +45,8 @@ handlers! {
     GetConsistentRevisions => backup::consistent_revisions,
     GetRestoringGroups => backup::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
+    VerifyGroup => integrity::verify_group,
+    GetIntegrity => integrity::status,
 }
 
 async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(

@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClusterId, runtime};
+use aspen_core::{ClusterId, JoinRequest, runtime};
 use aspen_net::{PeerAddress, Ticket};
+use futures_util::future::join_all;
 
 use super::ticket_file::{await_ticket, read_ticket};
 use crate::compose::{Entry, JoinFailure, Links};
 use crate::data_dir::{DataDir, Stage};
 use crate::join::join_through;
 use crate::{Config, StartError};
+
+/// How long a node that is to bootstrap a cluster looks for an existing one.
+const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 /// Enters the cluster, durably.
 pub(super) async fn enter(
@@ -26,6 +30,10 @@ pub(super) async fn enter(
     match ticket(config).await? {
         Some(ticket) => join(config, dir, links, &ticket.peers, Some(ticket.cluster)).await,
         None if config.bootstrap => {
+            if let Some((peers, cluster)) = existing_cluster(config, links, &peers).await {
+                tracing::warn!("the cluster exists already, so `bootstrap` is ignored");
+                return join(config, dir, links, &peers, cluster).await;
+            }
             let cluster = ClusterId::new(runtime::random_bytes());
             // Before any group exists: a crash from here on is continued by the next start.
             dir.enter(cluster, Stage::Founding)?;
@@ -40,6 +48,27 @@ pub(super) async fn enter(
         }
         None => Err(StartError::NoCluster),
     }
+}
+
+/// Returns nodes of a cluster that a configured peer or discovery finds. A first node that has lost
+/// its volume must not start a second cluster beside it.
+async fn existing_cluster(
+    #[cfg_attr(not(feature = "discovery"), expect(unused_variables))] config: &Config,
+    links: &dyn Links,
+    peers: &[PeerAddress],
+) -> Option<(Vec<PeerAddress>, Option<ClusterId>)> {
+    let request = JoinRequest { node: links.record(), cluster: None };
+    // Only members respond, whatever they say.
+    let asking = peers.iter().map(|peer| links.join(peer, request.clone(), SEARCH_TIME));
+    if join_all(asking).await.iter().any(Result::is_ok) {
+        return Some((peers.to_vec(), None));
+    }
+    #[cfg(feature = "discovery")]
+    if config.discover == crate::DiscoverSetting::Lan {
+        let found = super::discovery::find_cluster(config, SEARCH_TIME).await.ok()?;
+        return Some((found.peers, Some(found.cluster)));
+    }
+    None
 }
 
 /// A node that has a cluster stays in it; a ticket of another cluster is an error. A ticket of the

@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use aspen_core::capability::Capability;
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
-use aspen_storage::state::SqliteStateMachine;
-use aspen_storage::{LogOptions, RedbLogStore, StateMachine};
+use aspen_storage::state::{Checksums, SqliteStateMachine};
+use aspen_storage::{GroupLog, LogOptions, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use crate::StartError;
 use crate::compose::{GroupParts, GroupSource};
 use crate::data_dir::{DataDir, RemovedGroups, state_options};
+use crate::{StartError, check};
 
 /// The log and the state machines, open.
 pub(crate) struct Storage {
@@ -22,18 +23,28 @@ pub(crate) struct Storage {
     head_bytes_max: usize,
     log: Arc<RedbLogStore>,
     states: Mutex<BTreeMap<GroupId, Arc<dyn StateMachine>>>,
+    /// Why the states that failed to open are damaged.
+    damaged: Mutex<BTreeMap<GroupId, String>>,
+    checksums: Mutex<Checksums>,
 }
 
 impl Storage {
     /// Opens or creates the log, the meta group's state, and those that the log has entries for;
-    /// off the async workers, since they read the disk.
+    /// off the async workers, since they read the disk. A damaged state stays closed, and is an
+    /// error only if there is no peer to rebuild it from.
     pub(crate) async fn open(dir: &DataDir, head_bytes_max: usize) -> Result<Self, StartError> {
+        let allows_damage = dir.peers().iter().any(|peer| peer.id != dir.identity().node);
         let path = dir.log_file();
         let open = move || RedbLogStore::open(&path, LogOptions::default());
         let log = runtime::spawn_blocking(open).await??;
-        let (path, states) = (dir.path().to_owned(), Mutex::default());
-        let storage = Self { path, removed: dir.removed_groups(), head_bytes_max, log, states };
-        match storage.open_held().await {
+        let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
+        let (states, damaged, checksums) =
+            (Mutex::default(), Mutex::default(), Mutex::new(Checksums::Off));
+        let storage = Self { path, removed, head_bytes_max, log, states, damaged, checksums };
+        if dir.identity().capabilities.contains(Capability::INTEGRITY) {
+            storage.enable_checksums();
+        }
+        match storage.open_held(allows_damage).await {
             Ok(()) => Ok(storage),
             Err(error) => {
                 storage.close().await;
@@ -42,14 +53,16 @@ impl Storage {
         }
     }
 
-    async fn open_held(&self) -> Result<(), StartError> {
+    async fn open_held(&self, allows_damage: bool) -> Result<(), StartError> {
         self.finish_removals().await?;
         let held = self.log.groups();
         let others = held.iter().copied().filter(|group| *group != GroupId::META);
         for group in [GroupId::META].into_iter().chain(others) {
-            let opened = self.open_state(group, held.len()).await?;
-            let state = opened.map_err(|error| StartError::State { group, error })?;
-            self.states.lock().insert(group, state);
+            match self.open_state(group, held.len()).await? {
+                Ok(state) => drop(self.states.lock().insert(group, state)),
+                Err(StateError::Corrupt(_)) if allows_damage => {}
+                Err(error) => return Err(StartError::State { group, error }),
+            }
         }
         Ok(())
     }
@@ -97,12 +110,40 @@ impl Storage {
         &self,
         group: GroupId,
         shards: usize,
-    ) -> std::io::Result<Result<Arc<dyn StateMachine>, aspen_storage::StateError>> {
-        let options = state_options(group, self.head_bytes_max, shards);
+    ) -> std::io::Result<Result<Arc<dyn StateMachine>, StateError>> {
+        let (options, checksums) =
+            (state_options(group, self.head_bytes_max, shards), self.checksums());
         let dir = self.path.join(group.to_string());
-        let open = move || SqliteStateMachine::open(&dir, group, options);
-        let opened = runtime::spawn_blocking(open).await?;
-        Ok(opened.map(|state| state as Arc<dyn StateMachine>))
+        let open = move || SqliteStateMachine::open_with(&dir, group, options, checksums);
+        let opened = match runtime::spawn_blocking(open).await? {
+            Ok(state) => self.require_log_after(group, state).await,
+            Err(error) => Err(error),
+        };
+        let mut damaged = self.damaged.lock();
+        match &opened {
+            Err(StateError::Corrupt(reason)) => {
+                // The advice to replace the node does not apply to a state that is rebuilt.
+                let reason = reason.split_once("; replace this node").map_or(&**reason, |it| it.0);
+                damaged.insert(group, reason.to_owned())
+            }
+            _ => damaged.remove(&group),
+        };
+        Ok(opened)
+    }
+
+    /// A state that has lost its files or its last commits may be older than the start of the log.
+    async fn require_log_after(
+        &self,
+        group: GroupId,
+        state: Arc<dyn StateMachine>,
+    ) -> Result<Arc<dyn StateMachine>, StateError> {
+        let applied = state.applied().position.map(|position| position.index);
+        // Asking for a group's log would add the group to it.
+        let log = self.log.groups().contains(&group).then(|| self.log.group(group));
+        let purged = log.and_then(|log| log.state().purged).map(|(index, _)| index);
+        let Some(gap) = check::gap(purged, applied) else { return Ok(state) };
+        close_state(group, &*state).await;
+        Err(StateError::Corrupt(gap))
     }
 }
 
@@ -139,6 +180,22 @@ impl GroupSource for Storage {
                 tracing::warn!(%group, %error, "a removed group takes space until the next start");
             }
         }
+    }
+
+    fn damage(&self, group: GroupId) -> Option<String> {
+        self.damaged.lock().get(&group).cloned()
+    }
+
+    async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        Some((self.log.group(group), self.path.join(group.to_string())))
+    }
+
+    fn enable_checksums(&self) {
+        *self.checksums.lock() = Checksums::On;
+    }
+
+    fn checksums(&self) -> Checksums {
+        *self.checksums.lock()
     }
 }
 

@@ -70,7 +70,7 @@ async fn registration_state(core: &Core) -> RegistrationState {
     if let Err(reason) = upgrade::check_member(&registry, &Capabilities::supported()) {
         return RegistrationState::Refused(reason);
     }
-    match (registry.nodes.get(&own.id) == Some(&own), core.meta.hears_leader()) {
+    match (registry.nodes.get(&own.id) == Some(&own), core.meta().hears_leader()) {
         (true, true) => RegistrationState::Registered,
         (true, false) => RegistrationState::WithoutLeader,
         (false, _) => RegistrationState::Unknown,
@@ -88,7 +88,7 @@ async fn register(core: &Core) -> Result<(), String> {
     let own = core.record();
     if core.leads_meta() {
         let decide = |_: &Registry| Ok::<_, ()>(registry::registration(&own));
-        return match registry::change(&core.meta, decide).await {
+        return match registry::change(&core.meta(), decide).await {
             Ok(_) => Ok(()),
             Err(ChangeError::Refused(())) => Ok(()),
             Err(error) => Err(error.to_string()),

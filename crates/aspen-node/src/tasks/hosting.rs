@@ -11,6 +11,7 @@ use aspen_sharding::ShardPlacement;
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
 use crate::core::Core;
+use crate::integrity;
 use crate::registry::{GroupEra, Registry};
 use crate::remote::members_of;
 
@@ -51,9 +52,13 @@ async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<Grou
     let placed = || registry.placements().filter(|it| it.replicas.contains(&core.node));
     let shards = placed().count();
     for ShardPlacement { group, .. } in placed() {
-        if core.host.group(*group).is_some() || later.contains_key(group) {
+        // In this order: a replica is quarantined before it closes.
+        let is_here =
+            core.host.group(*group).is_some() || core.host.quarantine_of(*group).is_some();
+        if is_here || later.contains_key(group) {
             continue;
         }
+        integrity::enable_for_new_states(core, registry).await;
         match open_group(&core.host, &*core.source, *group, shards).await {
             Ok(_) => {
                 core.proposals.begin(*group);

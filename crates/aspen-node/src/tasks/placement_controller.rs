@@ -59,7 +59,7 @@ struct Outdated;
 
 impl PlacementController {
     async fn compare(&mut self, core: &Core) {
-        let (registry, now, term) = (core.registry(), runtime::now(), core.meta.metrics().term);
+        let (registry, now, term) = (core.registry(), runtime::now(), core.meta().metrics().term);
         let nodes = registry.nodes.keys().copied();
         let answers = |node| node == core.node || core.links.peer_online(node);
         self.downtime.observe(nodes, answers, now);
@@ -204,13 +204,13 @@ async fn write(
 ) -> Result<(), ChangeError<Outdated>> {
     let decide = |current: &Registry| {
         let current = Registry { revision: decided_on.revision, ..current.clone() };
-        let leads = core.leads_meta() && core.meta.metrics().term == term;
+        let leads = core.leads_meta() && core.meta().metrics().term == term;
         match current == *decided_on && leads {
             true => Ok(operations.clone()),
             false => Err(Outdated),
         }
     };
-    registry::change(&core.meta, decide).await?;
+    registry::change(&core.meta(), decide).await?;
     core.registry_changed.notify_one();
     Ok(())
 }

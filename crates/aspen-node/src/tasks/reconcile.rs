@@ -129,7 +129,7 @@ async fn next_step(
     decide(core, group, &avoid, &core.registry()).await?;
     // Only a majority of the meta group knows the newest desired state; a node that is cut off from
     // it leaves the members as they are.
-    let registry = Registry::load(&core.meta, Consistency::Linearizable).await;
+    let registry = Registry::load(&core.meta(), Consistency::Linearizable).await;
     let registry = registry.inspect_err(|error| tracing::debug!(%error, "no registry")).ok()?;
     decide(core, group, &avoid, &registry).await
 }

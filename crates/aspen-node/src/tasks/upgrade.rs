@@ -25,7 +25,7 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         let registry = core.current_registry().await;
         core.upgrade.save(&registry.enabled).await;
-        if registry.nodes.contains_key(&core.node) && core.meta.hears_leader() {
+        if registry.nodes.contains_key(&core.node) && core.meta().hears_leader() {
             record_support(&core, &registry).await;
             if runtime::now() >= ask_after && !upgrade::pending_here(&registry).is_empty() {
                 forget_downgraded(&core, &registry).await;
@@ -55,7 +55,7 @@ async fn record_support(core: &Core, registry: &Registry) {
 /// Removes the records of nodes that run a version before 0.1.2 again, so that the delay restarts
 /// with their next upgrade. The leader checks all members, and the others check the leader.
 async fn forget_downgraded(core: &Core, registry: &Registry) {
-    let leader = core.meta.leader();
+    let leader = core.meta_leader();
     let is_checked = |node: &&NodeId| leader == Some(core.node) || leader == Some(**node);
     let checks = registry.support.keys().filter(is_checked).map(|node| async {
         if upgrade::ask_build(core, *node).await == Some(None) {

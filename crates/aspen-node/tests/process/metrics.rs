@@ -23,8 +23,11 @@ const PAGE: &str = include_str!("../../../../docs/monitoring.md");
 const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json");
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
-/// tests of `src/ops/report.rs` have them.
-const OF_RARE_STATES: [&str; 4] = [
+/// tests of `src/ops/report.rs` and the process tests of damage have them.
+const OF_RARE_STATES: [&str; 7] = [
+    "aspen_groups_disputed",
+    "aspen_replica_repairs_total",
+    "aspen_replicas_quarantined",
     "aspen_prepared_transactions",
     "aspen_raft_groups_stopped",
     "aspen_raft_groups_without_leader",
@@ -154,7 +157,10 @@ async fn process_metrics_move_when_what_they_measure_happens() {
     status_until(&first, |status| voters_everywhere(status, &[1, 2, 3])).await;
     moved.until(&["aspen_raft_snapshots_sent_total", "aspen_raft_snapshots_installed_total"]).await;
 
-    control(ControlRequest::TransferLeader { group: data, to: NodeId::new(2) }).await;
+    // A transfer to a node that has only just become a voter may time out.
+    let transfer = ControlRequest::TransferLeader { group: data, to: NodeId::new(2) };
+    let transferred = async { while first.client().control(transfer.clone()).await.is_err() {} };
+    runtime::timeout(PATIENCE, transferred).await.expect("node 2 takes over");
     moved.until(&["aspen_raft_leader_changes_total"]).await;
 
     moved.stop(third, at[2]).await;

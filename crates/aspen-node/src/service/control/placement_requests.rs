@@ -76,7 +76,7 @@ async fn wait_until(
     let waited = runtime::timeout(MEMBERSHIP_TIMEOUT, async {
         loop {
             let at_rest = core.placement_result.lock().at_rest;
-            let newest = Registry::load(&core.meta, Consistency::Linearizable).await;
+            let newest = Registry::load(&core.meta(), Consistency::Linearizable).await;
             if let Ok(registry) = newest
                 && (reached(&registry) || at_rest == Some(registry.revision))
             {

@@ -1,0 +1,83 @@
+//! Damaged replicas: finding them, rebuilding them, and adding checksums to older files.
+
+mod checksums;
+mod repair;
+mod verification;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use aspen_core::request::RequestError;
+use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Verdict};
+use aspen_core::{Caller, NodeId};
+use aspen_raft::Group;
+use aspen_storage::state::Checksums;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+
+pub(crate) use self::checksums::{enable_for_new_states, migrate};
+pub use self::repair::rebuild_state;
+pub(crate) use self::repair::{quarantine_damaged, repair_quarantined};
+pub(crate) use self::verification::{verify_group, verify_on_schedule};
+use crate::core::Core;
+use crate::remote;
+
+/// How often each group's replicas are compared, by default.
+pub(crate) const VERIFY_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// A node's settings and counters for these tasks.
+pub(crate) struct IntegrityState {
+    verify_every: Option<Duration>,
+    /// Whether this process created the meta group's state.
+    is_new_node: bool,
+    runs: verification::Runs,
+    /// Held while a quarantined replica closes, so that its rebuild starts afterwards.
+    closing: tokio::sync::Mutex<()>,
+    /// Comparisons that this node has run, by their most serious verdict.
+    pub(crate) verifications: Arc<Mutex<BTreeMap<Verdict, u64>>>,
+    pub(crate) repairs: AtomicU64,
+}
+
+impl IntegrityState {
+    pub(crate) fn new(verify_every: Option<Duration>, is_new_node: bool) -> Self {
+        let (runs, closing, verifications, repairs) = Default::default();
+        Self { verify_every, is_new_node, runs, closing, verifications, repairs }
+    }
+}
+
+pub(crate) async fn status(
+    core: &Core,
+    caller: Caller,
+    _: GetIntegrity,
+) -> Result<Vec<NodeIntegrity>, RequestError> {
+    Ok(collect(core, core.nodes_to_ask(caller)).await)
+}
+
+/// Returns this node's status and that of the `others` that respond, by id.
+async fn collect(core: &Core, others: Vec<NodeId>) -> Vec<NodeIntegrity> {
+    let asking = others.into_iter().map(|node| remote::request(core, node, &GetIntegrity));
+    let mut all: Vec<_> =
+        join_all(asking).await.into_iter().flatten().flatten().flatten().collect();
+    all.push(own_status(core));
+    all.sort_by_key(|status| status.node);
+    all
+}
+
+pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
+    let groups = core.host.groups();
+    let ids = |holds: fn(&Group) -> bool| {
+        groups.iter().filter(|it| holds(it)).map(|it| it.id()).collect()
+    };
+    NodeIntegrity {
+        node: core.node,
+        quarantined: core.host.quarantined(),
+        without_checksums: ids(lacks_checksums),
+        disputed: ids(Group::is_disputed),
+    }
+}
+
+fn lacks_checksums(group: &Group) -> bool {
+    group.state().checksums() == Some(Checksums::Off)
+}

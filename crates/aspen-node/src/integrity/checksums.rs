@@ -1,0 +1,137 @@
+//! Checksums for new states, and the migration of those from before the upgrade was finished.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_client::Client;
+use aspen_core::capability::Capability;
+use aspen_core::request::integrity::{NodeIntegrity, Pace, Verdict, VerifyGroup};
+use aspen_core::{ClusterController, GroupMetrics, NodeId, runtime};
+use aspen_raft::Group;
+
+use super::{collect, lacks_checksums};
+use crate::core::Core;
+use crate::registry::{GroupEra, Registry};
+
+/// How often a new node checks whether it has joined.
+const JOIN_CHECK_EVERY: Duration = Duration::from_millis(100);
+
+/// How often to look for a replica whose turn it is.
+const CHECK_EVERY: Duration = Duration::from_secs(3);
+
+/// The pause after a failure, because every attempt reads the whole group.
+const RETRY_AFTER: Duration = Duration::from_secs(600);
+
+/// Gives checksums to states that are created from now on, if older versions are shut out already.
+/// Returns whether they are.
+pub(crate) async fn enable_for_new_states(core: &Core, registry: &Registry) -> bool {
+    let is_enabled = registry.enabled.contains(Capability::INTEGRITY)
+        && core.upgrade.save(&registry.enabled).await;
+    if is_enabled {
+        core.source.enable_checksums();
+    }
+    is_enabled
+}
+
+/// Adds checksums to this node's replicas, one at a time, until it is dropped.
+pub(crate) async fn migrate(core: Arc<Core>, client: Client) {
+    if core.integrity.is_new_node {
+        migrate_new_meta(&core).await;
+    }
+    loop {
+        let has_failed = migrate_next(&core, &client).await;
+        runtime::sleep(if has_failed { RETRY_AFTER } else { CHECK_EVERY }).await;
+    }
+}
+
+/// Migrates the replicas whose turn it is. Returns whether one has failed.
+async fn migrate_next(core: &Core, client: &Client) -> bool {
+    let (registry, mut groups) = (core.registry(), core.host.groups());
+    let is_retired = |id| matches!(registry.era_of(id), GroupEra::Past | GroupEra::Forgotten);
+    groups.retain(|group| lacks_checksums(group) && !is_retired(group.id()));
+    if !enable_for_new_states(core, &registry).await || groups.is_empty() {
+        return false;
+    }
+    let others = registry.nodes.keys().copied().filter(|node| *node != core.node);
+    let (nodes, mut has_failed) = (collect(core, others.collect()).await, false);
+    for replica in groups.iter().filter(|it| is_next(core.node, &it.metrics(), &nodes)) {
+        let group = replica.id();
+        match migrate_group(core, client, replica).await {
+            Ok(true) => tracing::info!(%group, "a replica has checksums now"),
+            Ok(false) => {}
+            Err(error) => {
+                tracing::warn!(%group, error, "a replica gets no checksums yet");
+                has_failed = true;
+            }
+        }
+    }
+    has_failed
+}
+
+/// A new node creates this state before it knows what the cluster has enabled. Its data has only
+/// just arrived, so there is nothing to compare first.
+async fn migrate_new_meta(core: &Core) {
+    while !core.registry().nodes.contains_key(&core.node) {
+        runtime::sleep(JOIN_CHECK_EVERY).await;
+    }
+    if enable_for_new_states(core, &core.registry()).await
+        && let Err(error) = core.meta().state().add_checksums().await
+    {
+        tracing::warn!(%error, "the meta group's replica gets no checksums yet");
+    }
+}
+
+/// Returns whether all members of a group are well, and `own` is the first without checksums.
+fn is_next(own: NodeId, group: &GroupMetrics, nodes: &[NodeIntegrity]) -> bool {
+    let members = || group.voters.iter().chain(&group.learners);
+    let status = |member: &NodeId| nodes.iter().find(|status| status.node == *member);
+    let is_well = |status: &NodeIntegrity| {
+        status.quarantined.iter().all(|it| it.group != group.group)
+            && !status.disputed.contains(&group.group)
+    };
+    let is_waiting = |member: &&NodeId| {
+        status(member).is_some_and(|it| it.without_checksums.contains(&group.group))
+    };
+    members().all(|member| status(member).is_some_and(is_well))
+        && members().filter(is_waiting).min() == Some(&own)
+}
+
+/// Returns `false` if the replicas could not be compared, or another one differed.
+async fn migrate_group(core: &Core, client: &Client, group: &Group) -> Result<bool, String> {
+    require_room(core, group).await?;
+    let request =
+        VerifyGroup { group: group.id(), id: runtime::random_u64(), pace: Pace::Background };
+    let verification = loop {
+        match client.request(&request).await {
+            Ok(Some(verification)) => break verification,
+            Ok(None) => {}
+            Err(_) => return Ok(false),
+        }
+    };
+    if verification.verdict() != Verdict::Agrees {
+        return Ok(false);
+    }
+    // The copy holds up flushes, and a leader whose memtable is full would hold up all writes.
+    let successor = group.metrics().voters.into_iter().find(|voter| *voter != core.node);
+    if let Some(successor) = successor.filter(|_| group.leader() == Some(core.node))
+        && let Err(error) = core.host.transfer_leader(group.id(), successor).await
+    {
+        tracing::debug!(group = %group.id(), %error, "the leader is migrated in place");
+    }
+    group.state().add_checksums().await.map(|()| true).map_err(|error| error.to_string())
+}
+
+/// The copy must leave a tenth of the disk free.
+async fn require_room(core: &Core, group: &Group) -> Result<(), String> {
+    let (disk, id) = (core.guard.probe(), group.id());
+    let measure = move || Ok((disk.usage()?, disk.state_bytes(id)));
+    let measured: std::io::Result<_> = runtime::spawn_blocking(measure).await.flatten();
+    let (Some(usage), state_bytes) = measured.map_err(|error| error.to_string())? else {
+        return Ok(());
+    };
+    let needed = state_bytes.saturating_add(usage.size_bytes / 10);
+    match usage.free_bytes >= needed {
+        true => Ok(()),
+        false => Err(format!("the disk needs {needed} free bytes and has {}", usage.free_bytes)),
+    }
+}

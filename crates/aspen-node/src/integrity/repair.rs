@@ -1,0 +1,129 @@
+//! Quarantine of damaged replicas, and their rebuild from a peer's snapshot.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use aspen_core::request::integrity::Quarantine;
+use aspen_core::{GroupId, NodeId, Transport, runtime};
+use aspen_raft::SnapshotFetch;
+use aspen_storage::state::StateRebuild;
+
+use crate::compose::{GroupSource, open_group};
+use crate::core::Core;
+use crate::registry::GroupEra;
+
+/// How often to look for damaged states. Until then they refuse requests themselves.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// The pause after a rebuild has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+const NO_OTHER_REPLICA: &str = "there is no other replica; its files are kept, so restore a backup \
+                                into a new cluster (see \"Damaged files\" in docs/recovery.md)";
+
+/// With a rebuilt state, a replica that has forgotten its vote could vote twice in a term.
+const LOST_LOG: &str = "its log has no vote either; replace this node: remove it from the cluster \
+                        and join a new one with a new id";
+
+/// Closes replicas whose state is damaged, until it is dropped.
+pub(crate) async fn quarantine_damaged(core: Arc<Core>) {
+    loop {
+        runtime::sleep(CHECK_EVERY).await;
+        for replica in core.host.groups() {
+            let (group, Some(reason)) = (replica.id(), replica.state().damage()) else { continue };
+            let _closing = core.integrity.closing.lock().await;
+            tracing::error!(%group, reason, "a damaged replica is quarantined");
+            core.host.quarantine(Quarantine { group, reason, blocked_by: None });
+            core.host.close_group(group).await;
+            core.source.close(group).await;
+        }
+    }
+}
+
+/// Rebuilds and opens quarantined replicas, one at a time, until it is dropped.
+pub(crate) async fn repair_quarantined(core: Arc<Core>) {
+    loop {
+        let mut pause = CHECK_EVERY * 2;
+        let quarantined = {
+            let _closed = core.integrity.closing.lock().await;
+            core.host.quarantined()
+        };
+        for quarantine in quarantined {
+            let Err(error) = repair(&core, quarantine.group).await else { continue };
+            let blocked_by = Some(error.to_string());
+            if blocked_by != quarantine.blocked_by {
+                let group = quarantine.group;
+                tracing::error!(%group, %error, "a damaged replica cannot be rebuilt yet");
+            }
+            core.host.quarantine(Quarantine { blocked_by, ..quarantine });
+            pause = RETRY_AFTER;
+        }
+        runtime::sleep(pause).await;
+    }
+}
+
+async fn repair(core: &Core, group: GroupId) -> io::Result<()> {
+    let registry = core.registry();
+    if registry.era_of(group) == GroupEra::Forgotten {
+        core.source.remove(group).await;
+        core.host.end_quarantine(group);
+        return Ok(());
+    }
+    let mut sources: Vec<NodeId> = match registry.placements().find(|it| it.group == group) {
+        Some(placement) => placement.replicas.clone(),
+        None => core.directory.all().into_iter().map(|record| record.id).collect(),
+    };
+    sources.retain(|node| *node != core.node);
+    sources.sort_by_key(|node| !core.links.peer_online(*node));
+    rebuild_state(&*core.source, &core.transport, group, &sources).await?;
+    let shards = registry.placements().filter(|it| it.replicas.contains(&core.node)).count();
+    let opened =
+        open_group(&core.host, &*core.source, group, shards).await.map_err(io::Error::other)?;
+    if group == GroupId::META {
+        *core.meta.write() = (opened.clone(), opened.listen());
+    }
+    opened.keep_history(registry.keeps_history());
+    core.integrity.repairs.fetch_add(1, Ordering::Relaxed);
+    Ok(())
+}
+
+/// Replaces the state of a closed replica with a snapshot from the first of `nodes` that provides
+/// one. A running node does this itself; call it if the meta group is damaged before
+/// [`OpenNode::open`](crate::compose::OpenNode::open), once the transport can reach the peers.
+///
+/// # Errors
+/// Says why no node provided a snapshot, or why it could not be installed. The damaged files stay.
+pub async fn rebuild_state(
+    source: &dyn GroupSource,
+    transport: &Arc<dyn Transport>,
+    group: GroupId,
+    nodes: &[NodeId],
+) -> io::Result<()> {
+    if nodes.is_empty() {
+        return Err(io::Error::other(NO_OTHER_REPLICA));
+    }
+    let files = source.files(group).await;
+    let (log, dir) = files.ok_or_else(|| io::Error::other("this node cannot rebuild a state"))?;
+    if log.vote().is_none() {
+        return Err(io::Error::other(LOST_LOG));
+    }
+    let rebuild = runtime::spawn_blocking(move || StateRebuild::begin(&dir, group)).await??;
+    let fetch = SnapshotFetch::new(transport.clone(), group, log, rebuild.snapshot_path());
+    let mut failures = Vec::new();
+    for node in nodes {
+        if let Err(error) = fetch.from_node(*node).await {
+            failures.push(format!("from node {node}: {error}"));
+            continue;
+        }
+        let checksums = source.checksums();
+        runtime::spawn_blocking(move || rebuild.install(checksums)).await??;
+        tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "no replica provides a snapshot ({}); start or reconnect a node that has a sound one",
+        failures.join("; ")
+    )))
+}

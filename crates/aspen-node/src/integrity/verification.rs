@@ -1,0 +1,125 @@
+//! Comparisons of the groups that this node leads, on request and on a schedule.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::capability::Capability;
+use aspen_core::request::RequestError;
+use aspen_core::request::integrity::{Pace, Verdict, Verification, VerifyGroup};
+use aspen_core::runtime::{self, watch};
+use aspen_core::{Caller, GroupId, ReadError};
+use aspen_raft::Group;
+use parking_lot::Mutex;
+
+use crate::core::Core;
+use crate::join::millis;
+use crate::registry::GroupEra;
+
+/// How long a request waits for the result before it responds that there is none yet.
+const RESULT_WAIT: Duration = Duration::from_millis(500);
+
+/// How often to look for a group that is due, at most.
+const SCHEDULE_TICK: Duration = Duration::from_secs(60);
+
+type PendingResult = watch::Receiver<Option<Result<Verification, RequestError>>>;
+
+/// The latest comparison of each group. It outlives its request, which is repeated for the result.
+#[derive(Default)]
+pub(super) struct Runs(Mutex<BTreeMap<GroupId, (VerifyGroup, PendingResult)>>);
+
+pub(crate) async fn verify_group(
+    core: &Core,
+    _: Caller,
+    request: VerifyGroup,
+) -> Result<Option<Verification>, RequestError> {
+    poll(core, request).await
+}
+
+async fn poll(core: &Core, request: VerifyGroup) -> Result<Option<Verification>, RequestError> {
+    let Some(mut result) = find_or_start(core, request)? else {
+        runtime::sleep(RESULT_WAIT).await;
+        return Ok(None);
+    };
+    // A timeout leaves the result at `None`.
+    let _ = runtime::timeout(RESULT_WAIT, async { result.wait_for(Option::is_some).await.is_ok() })
+        .await;
+    let ended = result.borrow().clone().transpose();
+    // A request that is sent again after an error starts a new comparison.
+    ended.inspect_err(|_| core.integrity.runs.0.lock().retain(|_, (known, _)| *known != request))
+}
+
+/// Returns `None` if the request has to wait for another comparison. A result stays available
+/// after the comparison has quarantined this node's own replica.
+fn find_or_start(core: &Core, request: VerifyGroup) -> Result<Option<PendingResult>, ReadError> {
+    let (id, mut runs) = (request.group, core.integrity.runs.0.lock());
+    if let Some((known, result)) = runs.get(&id) {
+        if *known == request {
+            return Ok(Some(result.clone()));
+        }
+        let replaces = (known.pace, request.pace) == (Pace::Background, Pace::Full);
+        if result.borrow().is_none() && !replaces {
+            return Ok(None);
+        }
+    }
+    let elsewhere =
+        || core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader);
+    let result = start(core, core.host.group(id).ok_or_else(elsewhere)?, request.pace);
+    runs.retain(|id, _| core.registry().era_of(*id) != GroupEra::Forgotten);
+    runs.insert(id, (request, result.clone()));
+    Ok(Some(result))
+}
+
+fn start(core: &Core, group: Arc<Group>, pace: Pace) -> PendingResult {
+    let (sender, result) = watch::channel(None);
+    let (enabled, counts) = (core.registry().enabled.clone(), core.integrity.verifications.clone());
+    runtime::spawn(async move {
+        let result = group.verify(pace, &enabled).await;
+        if let Ok(verification) = &result {
+            *counts.lock().entry(verification.verdict()).or_default() += 1;
+            log(group.id(), verification);
+        }
+        sender.send_replace(Some(result.map_err(RequestError::from)));
+    });
+    result
+}
+
+fn log(group: GroupId, verification: &Verification) {
+    for check in verification.replicas.iter().filter(|check| check.verdict != Verdict::Agrees) {
+        let (node, verdict, detail) = (check.node, check.verdict.name(), &check.detail);
+        tracing::warn!(%group, %node, verdict, detail, "a replica failed its verification");
+    }
+    if verification.verdict() == Verdict::Agrees {
+        tracing::info!(%group, "all replicas agree");
+    }
+}
+
+/// Compares the groups that this node leads when they are due, one at a time, until it is dropped.
+pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
+    let Some(every) = core.integrity.verify_every else { return };
+    loop {
+        runtime::sleep(SCHEDULE_TICK.min(every / 2)).await;
+        for group in core.host.groups() {
+            let (id, registry) = (group.id(), core.registry());
+            let is_due = period(id, group.verified_ms(), every)
+                != period(id, runtime::unix_time_ms(), every);
+            let has_files = group.state().checksums().is_some();
+            let is_in_use = has_files && registry.era_of(id) == GroupEra::Present;
+            let leads = group.leader() == Some(core.node);
+            if is_due && is_in_use && leads && registry.enabled.contains(Capability::INTEGRITY) {
+                let request =
+                    VerifyGroup { group: id, id: runtime::random_u64(), pace: Pace::Background };
+                while let Ok(None) = poll(&core, request).await {}
+            }
+        }
+    }
+}
+
+/// Numbers the periods of a group by the wall clock, so that restarts and elections do not postpone
+/// a comparison. Each group's periods start at another time.
+fn period(group: GroupId, time_ms: u64, every: Duration) -> u64 {
+    const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+    let every_ms = millis(every).max(1);
+    let offset_ms = u64::from(group.get()).wrapping_mul(GOLDEN_RATIO) % every_ms;
+    time_ms.saturating_add(offset_ms) / every_ms
+}
