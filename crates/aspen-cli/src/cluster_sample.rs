@@ -8,13 +8,14 @@ use std::time::Duration;
 use aspen_client::sharding::placement::GrowthAdvice;
 use aspen_client::{Client, PeerAddress};
 use aspen_core::request::backup::GetRestoringGroups;
+use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Quarantine};
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
     ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, GroupRole, NodeId, NodeReport,
     NodeState, ResizeStatus, runtime,
 };
 use futures_util::StreamExt;
-use futures_util::future::{OptionFuture, join, join4};
+use futures_util::future::{OptionFuture, join, join5};
 use futures_util::stream::FuturesUnordered;
 
 use crate::commands::resize::last as last_resize;
@@ -35,6 +36,8 @@ pub(crate) struct ClusterSample {
     pub(crate) resize: Option<ResizeStatus>,
     /// The groups that a restore keeps closed.
     pub(crate) restoring: Vec<GroupId>,
+    /// Of the nodes that reported it.
+    pub(crate) integrity: Vec<NodeIntegrity>,
 }
 
 impl ClusterSample {
@@ -66,16 +69,34 @@ impl ClusterSample {
         let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
+        let integrity = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetIntegrity));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
         let is_led =
             meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
-        let (reports, upgrade, restoring, resize) =
-            join4(reports, upgrade, restoring, resize).await;
+        let (reports, upgrade, restoring, integrity, resize) =
+            join5(reports, upgrade, restoring, integrity, resize).await;
+        let integrity = integrity.ok().and_then(Result::ok).unwrap_or_default();
         let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
         let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
-        Self { status, reports, upgrade, resize, restoring }
+        Self { status, reports, upgrade, resize, restoring, integrity }
+    }
+
+    /// Returns the damaged replicas with their nodes.
+    pub(crate) fn quarantined(&self) -> impl Iterator<Item = (NodeId, &Quarantine)> {
+        self.integrity
+            .iter()
+            .flat_map(|it| it.quarantined.iter().map(|quarantine| (it.node, quarantine)))
+    }
+
+    /// Returns the groups whose replicas differ without a majority.
+    pub(crate) fn disputed(&self) -> impl Iterator<Item = GroupId> {
+        self.integrity.iter().flat_map(|it| &it.disputed).copied()
+    }
+
+    pub(crate) fn replicas_without_checksums(&self) -> usize {
+        self.integrity.iter().map(|it| it.without_checksums.len()).sum()
     }
 
     /// Describes an unfinished restore.

@@ -13,6 +13,14 @@ use super::parse_duration;
 pub(crate) enum ClusterCommand {
     /// Show nodes and groups.
     Status,
+    /// Compare the replicas of every group. One that differs from a majority is rebuilt.
+    ///
+    /// Exits with 0 only if every replica was compared and agrees.
+    Verify {
+        /// Compare only this group, such as `meta` or `shard-0`.
+        #[arg(long, value_parser = parse_group)]
+        group: Option<GroupId>,
+    },
     /// Set the initial voters of a group that has none.
     Init {
         /// The ids of the initial voters. They must already have joined the cluster.

@@ -46,6 +46,7 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         upgrade: None,
         resize: None,
         restoring: Vec::new(),
+        integrity: Vec::new(),
     }
 }
 

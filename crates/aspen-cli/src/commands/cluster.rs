@@ -8,7 +8,7 @@ use aspen_core::{
 };
 use serde_json::json;
 
-use super::{cluster_view, replication, upgrade};
+use super::{cluster_view, replication, upgrade, verify};
 use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
 use crate::cluster_sample::without_stale_leaders;
@@ -31,6 +31,7 @@ pub(super) async fn run(
             replication::run(client, factor, detach, output).await
         }
         ClusterCommand::Upgrade(command) => upgrade::run(client, command, output).await,
+        ClusterCommand::Verify { group } => verify::run(client, group, output).await,
         ClusterCommand::Connect { peer: peers } => {
             for peer in peers {
                 expect_done(client.control(ControlRequest::ConnectPeer { peer }).await?)?;
@@ -60,7 +61,7 @@ pub(super) async fn run(
 }
 
 /// The group that `shard-N` stands for: each change of the number of shards makes new ones.
-async fn present_group(client: &Client, named: GroupId) -> Result<GroupId, CliError> {
+pub(super) async fn present_group(client: &Client, named: GroupId) -> Result<GroupId, CliError> {
     let Some(shard) = named.shard_id().filter(|_| named.generation() == 0) else {
         return Ok(named);
     };

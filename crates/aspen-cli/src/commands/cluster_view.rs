@@ -1,5 +1,6 @@
 //! The status of a cluster as tables and JSON.
 
+mod integrity;
 mod placement;
 pub(super) mod resize;
 mod shards;
@@ -33,6 +34,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
         json["resize"] = json!(sample.resize.as_ref().map(resize::json));
         json["restore_unfinished"] = json!(!sample.restoring.is_empty());
+        json["integrity"] = integrity::json(sample);
         return output.json(&json);
     }
     output.line(format!("cluster {}", status.cluster))?;
@@ -46,6 +48,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     placement::lines(status, output)?;
     sample.resize.iter().try_for_each(|it| resize::under_way(it, output))?;
     sample.restore().iter().try_for_each(|it| output.line(format!("restore: {it}")))?;
+    integrity::lines(sample).iter().try_for_each(|line| output.line(line))?;
     if let Some(unfinished) = sample.upgrade.as_ref().filter(|it| !it.is_finished()) {
         output.line(format!("upgrade: {}", upgrade::summary(unfinished)))?;
     }

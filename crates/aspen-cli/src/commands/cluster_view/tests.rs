@@ -98,6 +98,7 @@ fn sampled(status: ClusterStatus) -> ClusterSample {
         upgrade: None,
         resize: None,
         restoring: Vec::new(),
+        integrity: Vec::new(),
     }
 }
 

@@ -28,6 +28,7 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
     let checks =
         [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
+    findings.extend(damage(sample));
     for node in &sample.status.nodes {
         let id = node.record.id;
         if node.state == NodeState::Offline {
@@ -48,6 +49,25 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
     let action = "look up `stuck` among the error messages in docs/operations.md";
     findings.extend(blocked.map(|line| Warning.of("stuck", line, action)));
     findings
+}
+
+fn damage(sample: &ClusterSample) -> impl Iterator<Item = Finding> {
+    let quarantined = sample.quarantined().map(|(node, quarantine)| {
+        let problem =
+            format!("node {node}: {} is damaged: {}", quarantine.group, quarantine.reason);
+        match &quarantine.blocked_by {
+            Some(obstacle) => Critical.of("quarantine", problem, obstacle),
+            None => {
+                Warning.of("quarantine", problem, "it is being rebuilt; check that node's disk")
+            }
+        }
+    });
+    let disputed = sample.disputed().map(|group| {
+        let problem = format!("the replicas of {group} differ, and no majority agrees");
+        let action = "start all of its nodes and run `aspen cluster verify`; see docs/recovery.md";
+        Critical.of("disputed", problem, action)
+    });
+    quarantined.chain(disputed)
 }
 
 fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {

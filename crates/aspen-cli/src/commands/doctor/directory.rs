@@ -22,6 +22,7 @@ pub(super) fn examine(dir: &Path) -> io::Result<Vec<Finding>> {
     let name = dir.display().to_string();
     let mut findings = vec![files(dir)?];
     findings.extend(failed_sync(dir));
+    findings.extend(children(dir.into()).filter_map(|group| quarantine(&group)));
     findings.extend(["secret.key", "ticket"].iter().filter_map(|it| exposed(&dir.join(it))));
     findings.extend(file_system(dir)?);
     findings.extend(judge_disk(&name, used_percent(dir)?));
@@ -46,6 +47,13 @@ fn files(dir: &Path) -> io::Result<Finding> {
         Critical.of("files", format!("files are missing: {}", missing.join(", ")), replace)
     } else if !is_json(fs::read(dir.join("identity.json"))?) {
         Critical.of("files", "identity.json is damaged", replace)
+    } else if fs::metadata(dir.join("log.redb"))?.len() == 0 {
+        Critical.of("files", "log.redb is empty", replace)
+    } else if !children(dir.join("meta")).any(|path| path.extension().is_some_and(|it| it == "db"))
+    {
+        let action =
+            "start the node: it rebuilds the state if its log or another node has the data";
+        Critical.of("files", "the meta group has no state", action)
     } else {
         let action = "`aspen-node check --dir` verifies them while the node is stopped";
         Note.of("not_verified", "the contents of the log and the state were not read", action)
@@ -61,6 +69,12 @@ fn failed_sync(dir: &Path) -> Option<Finding> {
     let mark = paths.find(|path| path.extension().is_some_and(|it| it == "unsynced"))?;
     let action = "the next start writes the data again; look for disk errors in the kernel's log";
     Some(Warning.of("failed_sync", format!("a sync has failed: {}", mark.display()), action))
+}
+
+fn quarantine(group_dir: &Path) -> Option<Finding> {
+    let reason = fs::read_to_string(group_dir.join("damaged")).ok()?;
+    let problem = format!("{} is damaged: {reason}", group_dir.display());
+    Some(Critical.of("quarantine", problem, "a running node rebuilds it from another replica"))
 }
 
 fn exposed(secret: &Path) -> Option<Finding> {

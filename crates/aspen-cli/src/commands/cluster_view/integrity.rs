@@ -1,0 +1,32 @@
+//! Damaged replicas and missing checksums in `aspen cluster status`.
+
+use serde_json::{Value as Json, json};
+
+use crate::cluster_sample::ClusterSample;
+
+pub(super) fn lines(sample: &ClusterSample) -> Vec<String> {
+    let quarantined =
+        sample.quarantined().map(|(node, it)| format!("quarantine: node {node}: {it}"));
+    let disputed = sample
+        .disputed()
+        .map(|group| format!("disputed: the replicas of {group} differ, and no majority agrees"));
+    let count = sample.replicas_without_checksums();
+    let unprotected = (count > 0).then(|| format!("replicas without checksums: {count}"));
+    quarantined.chain(disputed).chain(unprotected).collect()
+}
+
+pub(super) fn json(sample: &ClusterSample) -> Json {
+    let quarantined = sample.quarantined().map(|(node, it)| {
+        json!({
+            "node": node.get(),
+            "group": it.group.to_string(),
+            "reason": it.reason,
+            "blocked_by": it.blocked_by,
+        })
+    });
+    json!({
+        "quarantined": quarantined.collect::<Vec<_>>(),
+        "disputed": sample.disputed().map(|group| group.to_string()).collect::<Vec<_>>(),
+        "replicas_without_checksums": sample.replicas_without_checksums(),
+    })
+}
