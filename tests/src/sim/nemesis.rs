@@ -13,6 +13,7 @@ mod members;
 mod operator;
 mod placing;
 mod resize;
+mod state_rot;
 mod target;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(crate) use members::{AddNode, RemoveNode, SetVoters};
 pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_only_replica, is_unknown_node};
 pub(crate) use placing::{Balance, ChangeReplication, DrainNode, MoveReplica};
 pub(crate) use resize::{ChangeOfMind, LateCoordinator, Resize};
+pub(crate) use state_rot::{PageDamage, StateRot};
 pub(crate) use target::{Target, Which};
 
 use super::trace;
@@ -49,6 +51,7 @@ pub(crate) enum Fault {
     DiskSlow(DiskSlow),
     LoseDisk(LoseDisk),
     BitRot(BitRot),
+    StateRot(StateRot),
     ClockChange(ClockChange),
     Isolate(Isolate),
     Split(Split),
@@ -88,6 +91,7 @@ impl Fault {
             Self::DiskSlow(fault) => fault.strike(world, lasts).await,
             Self::LoseDisk(fault) => fault.strike(world).await,
             Self::BitRot(fault) => fault.strike(world, lasts).await,
+            Self::StateRot(fault) => fault.strike(world, lasts).await,
             Self::ClockChange(fault) => fault.strike(world, lasts).await,
             Self::Isolate(fault) => fault.strike(world, lasts).await,
             Self::Split(fault) => fault.strike(world, lasts).await,
@@ -126,8 +130,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// How many kinds of faults there are to draw from; resizes and replication changes included.
-    pub const KINDS: usize = draw::KINDS.len() + draw::PLACING.len() + 2;
+    /// How many kinds of faults there are to draw from; those with draws of their own included.
+    pub const KINDS: usize = draw::KINDS.len() + draw::PLACING.len() + 3;
 
     /// What goes wrong, by the names of its kinds.
     pub fn kinds(&self) -> impl Iterator<Item = String> + '_ {

@@ -16,7 +16,7 @@ use super::trace;
 pub(crate) struct ObservedLog {
     inner: Arc<dyn GroupLog>,
     /// Its state, which says how far the log may be purged.
-    state: Arc<dyn StateMachine>,
+    state: Option<Arc<dyn StateMachine>>,
     replica: Replica,
     oracle: Arc<Oracle>,
 }
@@ -28,7 +28,7 @@ impl ObservedLog {
     /// When the log cannot be read.
     pub(crate) async fn open(
         inner: Arc<dyn GroupLog>,
-        state: Arc<dyn StateMachine>,
+        state: Option<Arc<dyn StateMachine>>,
         replica: Replica,
         oracle: Arc<Oracle>,
     ) -> Result<Arc<Self>, LogError> {
@@ -99,7 +99,11 @@ impl GroupLog for ObservedLog {
     }
 
     async fn purge(&self, upto: LogIndex, marker: Bytes) -> Result<(), LogError> {
-        let flushed = self.state.flushed().position.map(|position| position.index.get());
+        let flushed = self
+            .state
+            .as_ref()
+            .and_then(|state| state.flushed().position)
+            .map(|position| position.index.get());
         self.oracle.purges(self.replica, LogId::read(&marker), flushed);
         self.inner.purge(upto, marker).await
     }

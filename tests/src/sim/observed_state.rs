@@ -9,6 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
+use aspen_storage::state::{Checksums, DigestScan};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -230,6 +231,30 @@ impl StateMachine for ObservedState {
 
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
         self.inner.latest_snapshot().await
+    }
+
+    async fn remove_snapshots(&self) -> Result<(), StateError> {
+        self.inner.remove_snapshots().await
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.inner.damage().inspect(|reason| self.oracle.found_damage(self.replica, reason))
+    }
+
+    fn mark_damaged(&self, reason: &str) {
+        self.inner.mark_damaged(reason);
+    }
+
+    fn checksums(&self) -> Option<Checksums> {
+        self.inner.checksums()
+    }
+
+    async fn add_checksums(&self) -> Result<(), StateError> {
+        self.inner.add_checksums().await
+    }
+
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        self.inner.begin_digest().await
     }
 
     fn incoming_path(&self) -> PathBuf {

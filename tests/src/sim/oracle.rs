@@ -62,6 +62,8 @@ struct Known {
     committed: Committed,
     digests: Digests,
     appends: Appends,
+    /// Replicas whose state files a fault has damaged.
+    damaged: BTreeSet<Replica>,
     /// The node that this cluster was recovered from.
     survivor: Option<NodeId>,
     /// The entries that it brought along, whose elections were in another cluster.
@@ -119,6 +121,24 @@ impl Oracle {
         self.report(Violation::new("a damaged log is noticed", detail));
     }
 
+    /// A fault has damaged a replica's state files.
+    pub fn damages(&self, replica: Replica) {
+        self.known.lock().damaged.insert(replica);
+    }
+
+    /// A replica reports that its state is damaged.
+    pub fn found_damage(&self, replica: Replica, reason: &str) {
+        self.judge(|known| match known.damaged.contains(&replica) {
+            true => Ok(()),
+            false => Err(Violation::new("only damage is reported", format!("{replica}: {reason}"))),
+        });
+    }
+
+    /// A replica is closed for a rebuild, so it no longer leads.
+    pub fn rebuilds(&self, replica: Replica) {
+        self.known.lock().votes.steps_down(replica);
+    }
+
     /// A replica opened its log and found this.
     pub fn log_opened(&self, replica: Replica, found: &Found, vote: Option<Vote>) {
         self.judge(|known| {
@@ -137,6 +157,10 @@ impl Oracle {
     pub fn state_opened(&self, replica: Replica, applied: Option<LogId>) {
         self.judge(|known| {
             let purged = known.logs.purged(replica);
+            if known.damaged.contains(&replica) {
+                // Its last commit may be lost, and a peer's snapshot may be older than it was.
+                known.committed.forget_flushed(replica);
+            }
             known.committed.opened(replica, applied, purged)
         });
     }

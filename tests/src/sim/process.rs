@@ -1,18 +1,20 @@
 //! A node's process, from its start to the moment when something kills it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{GroupId, NodeId, NodeRecord};
+use aspen_core::{GroupId, NodeId, NodeRecord, Transport, runtime};
 use aspen_net::PeerAddress;
 use aspen_node::compose::{
-    ComposedNode, DiskLimits, DiskProbe, Entry, Founding, GroupParts, GroupSource, OpenNode, Parts,
-    PlacementSettings, Settings, ask_to_join,
+    ComposedNode, DiskLimits, DiskProbe, Entry, Founding, GroupParts, GroupSource, Links, OpenNode,
+    Parts, PlacementSettings, Settings, ask_to_join, rebuild_state,
 };
 use aspen_raft::OpenError;
 use aspen_sharding::ShardCount;
-use aspen_storage::{RedbLogStore, StateMachine};
+use aspen_storage::state::Checksums;
+use aspen_storage::{GroupLog, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use madsim::runtime::Handle;
 use parking_lot::Mutex;
@@ -62,7 +64,7 @@ async fn run(machine: &Arc<Machine>, around: &Surroundings) -> Result<ComposedNo
     let composed = open.enter(entry).await.map_err(|error| error.to_string())?;
     let (peers, requests) = (composed.peers(), composed.requests());
     let handlers = Handlers { peers, requests, oracle: around.oracle.clone() };
-    aspen_core::runtime::spawn(serve(network.clone(), node, inbox, handlers));
+    runtime::spawn(serve(network.clone(), node, inbox, handlers));
     if machine.papers.lock().stage == Stage::Founding {
         composed.found(&founding(&around.setup)).await.map_err(|error| error.to_string())?;
         machine.papers.lock().stage = Stage::Member;
@@ -80,20 +82,36 @@ async fn open(
     let log = RedbLogStore::open_on(machine.platter.open(), around.setup.log.clone())
         .map_err(|error| error.to_string())?;
     let (network, node) = (around.network.clone(), machine.node);
-    let source = Source {
+    let source = Arc::new(Source {
         machine: machine.clone(),
         around: around.clone(),
         log: log.clone(),
         open: Mutex::default(),
-    };
-    let parts = Parts {
-        links: links.clone(),
-        transport: Arc::new(PeerTransport { network, node }),
-        log,
-        source: Arc::new(source),
-        disk: Arc::new(Probe(machine.clone())),
-    };
-    OpenNode::open(settings(&around.setup), parts).await.map_err(|error| error.to_string())
+        damaged: Mutex::default(),
+    });
+    let transport: Arc<dyn Transport> = Arc::new(PeerTransport { network, node });
+    loop {
+        let parts = Parts {
+            links: links.clone(),
+            transport: transport.clone(),
+            log: log.clone(),
+            source: source.clone(),
+            disk: Arc::new(Probe(machine.clone())),
+        };
+        match OpenNode::open(settings(&around.setup), parts).await {
+            Ok(open) => return Ok(open.verify_every(around.setup.verify_every())),
+            Err(_) if source.damage(GroupId::META).is_some() => {}
+            Err(error) => return Err(error.to_string()),
+        }
+        let papers = machine.papers.lock().clone();
+        let others: Vec<NodeId> =
+            papers.peers.iter().map(|it| it.id).filter(|id| *id != node).collect();
+        links.set_cluster(papers.cluster);
+        links.set_peers(papers.peers);
+        if rebuild_state(&*source, &transport, GroupId::META, &others).await.is_err() {
+            runtime::sleep(Duration::from_millis(500)).await;
+        }
+    }
 }
 
 /// Opens a node's groups while its process runs.
@@ -103,6 +121,8 @@ struct Source {
     log: Arc<RedbLogStore>,
     /// The state machines that are open.
     open: Mutex<BTreeMap<GroupId, Arc<dyn StateMachine>>>,
+    /// Why the states that failed to open are damaged.
+    damaged: Mutex<BTreeMap<GroupId, String>>,
 }
 
 impl Source {
@@ -110,12 +130,30 @@ impl Source {
     async fn parts(&self, group: GroupId) -> Result<GroupParts, String> {
         let (machine, around, log) = (&self.machine, &self.around, &self.log);
         let (replica, oracle) = (Replica { node: machine.node, group }, around.oracle.clone());
-        let state = machine.states.lock().open(group).map_err(|error| error.to_string())?;
+        self.damaged.lock().remove(&group);
+        let state = self.open_state(group).await.map_err(|error| {
+            if let StateError::Corrupt(reason) = &error {
+                oracle.found_damage(replica, reason);
+                self.damaged.lock().insert(group, reason.clone());
+            }
+            error.to_string()
+        })?;
         self.open.lock().insert(group, state.clone());
-        let log = ObservedLog::open(log.group(group), state.clone(), replica, oracle.clone()).await;
+        let log =
+            ObservedLog::open(log.group(group), Some(state.clone()), replica, oracle.clone()).await;
         oracle.state_opened(replica, place(&state.applied()));
         let state = ObservedState::new(state, replica, oracle);
         Ok(GroupParts { group, log: log.map_err(|error| error.to_string())?, state })
+    }
+
+    async fn open_state(&self, group: GroupId) -> Result<Arc<dyn StateMachine>, StateError> {
+        let state = self.machine.states.lock().open(group)?;
+        let purged = self.log.group(group).state().purged.map(|(index, _)| index);
+        if purged > state.applied().position.map(|position| position.index) {
+            state.close().await?;
+            return Err(StateError::Corrupt("the state is older than its log".to_owned()));
+        }
+        Ok(state)
     }
 }
 
@@ -138,6 +176,26 @@ impl GroupSource for Source {
         self.close(group).await;
         // After a failure the next process finds the group, and removes it.
         let _ = self.log.forget(group).await;
+    }
+
+    fn damage(&self, group: GroupId) -> Option<String> {
+        self.damaged.lock().get(&group).cloned()
+    }
+
+    async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        let directory = self.machine.states.lock().directory_of(group)?;
+        let (replica, oracle) = (Replica { node: self.machine.node, group }, &self.around.oracle);
+        let log = ObservedLog::open(self.log.group(group), None, replica, oracle.clone()).await;
+        oracle.rebuilds(replica);
+        Some((log.ok()?, directory))
+    }
+
+    fn enable_checksums(&self) {
+        self.machine.states.lock().checksums = Checksums::On;
+    }
+
+    fn checksums(&self) -> Checksums {
+        self.machine.states.lock().checksums
     }
 }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_client::Client;
+use aspen_core::request::integrity::{Pace, Verdict, VerifyGroup};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{Consistency, GroupId, KeyRange, NodeId, Revision, ScanRequest, codec};
 use aspen_raft::Group;
@@ -21,6 +23,26 @@ const SOUND: &str = "a replica's state is sound";
 
 /// How often a group is read before it counts as restless.
 const TRIES_MAX: usize = 100;
+
+/// Has the cluster compare its replicas' digests, which cover more than their keys.
+pub(crate) async fn verify(cluster: &SimCluster, operator: &Client) -> Result<(), Violation> {
+    for group in cluster.groups().filter(|_| cluster.setup.has_files()) {
+        let mut request = VerifyGroup { group, id: 0, pace: Pace::Full };
+        for tries in 1.. {
+            let result = operator.request(&request).await;
+            let verdict = result.as_ref().ok().and_then(|it| Some(it.as_ref()?.verdict()));
+            match verdict {
+                Some(Verdict::Agrees) => break,
+                None | Some(Verdict::NotCompared) if tries < TRIES_MAX => {
+                    request.id += u64::from(verdict.is_some())
+                }
+                _ => return Err(Violation::new(EQUAL, format!("{group}: {result:?}"))),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(())
+}
 
 /// Compares all that the replicas of every group hold. No client may be writing, but a lease may
 /// still expire: then the group is read again.

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::cluster::SimCluster;
 use super::heal::{has_converged, heal};
 use super::nemesis::Schedule;
-use super::replicas::compare;
+use super::replicas::{compare, verify};
 use super::sequel::play_lifecycle;
 use super::setup::Setup;
 use super::store::ThinkingStore;
@@ -211,6 +211,7 @@ pub(super) async fn play(
         return Err(Violation::new("a quiet cluster comes to rest", cluster.describe()));
     }
     compare(cluster).await?;
+    verify(cluster, &world.operator()).await?;
     check_linearizable(&recorder.history())
 }
 

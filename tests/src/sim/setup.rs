@@ -57,6 +57,16 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// In every other run with files, replicas are compared during the faults.
+    pub(crate) fn verify_every(&self) -> Option<std::time::Duration> {
+        let is_on = self.has_files() && SeededRandom::new(self.seed ^ 0xd16e).one_in(2);
+        is_on.then(|| std::time::Duration::from_secs(4))
+    }
+
+    pub(crate) fn has_files(&self) -> bool {
+        matches!(self.state, StateKind::Sqlite(_))
+    }
+
     /// The setup of a seed.
     pub fn draw(seed: u64, workload: &str) -> Self {
         let random = SeededRandom::new(seed ^ 0x5e70);

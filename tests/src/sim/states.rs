@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::{GroupId, NodeId};
+use aspen_storage::state::Checksums;
 use aspen_storage::{MemoryDisk, MemoryStateMachine, SqliteStateMachine, StateError, StateMachine};
 
 use super::cluster::Crash;
@@ -18,13 +19,16 @@ pub(crate) struct States {
     memory: BTreeMap<GroupId, MemoryDisk>,
     /// Which copy of the directory is the node's disk.
     copy: u64,
+    /// Whether new states get checksums.
+    pub(crate) checksums: Checksums,
 }
 
 impl States {
     /// Empty disks below `root`.
     pub(crate) fn new(kind: StateKind, node: NodeId, root: &Path) -> Self {
         let root = root.join(format!("node-{node}"));
-        let states = Self { kind, root, memory: BTreeMap::new(), copy: 0 };
+        let states =
+            Self { kind, root, memory: BTreeMap::new(), copy: 0, checksums: Checksums::Off };
         files::watch(&states.directory());
         states
     }
@@ -39,9 +43,19 @@ impl States {
             }
             StateKind::Sqlite(options) => {
                 let directory = self.directory().join(group.to_string());
-                Ok(SqliteStateMachine::open(&directory, group, options.clone())?)
+                Ok(SqliteStateMachine::open_with(
+                    &directory,
+                    group,
+                    options.clone(),
+                    self.checksums,
+                )?)
             }
         }
+    }
+
+    /// Returns the directory of a group's state, if states are files.
+    pub(crate) fn directory_of(&self, group: GroupId) -> Option<PathBuf> {
+        matches!(self.kind, StateKind::Sqlite(_)).then(|| self.directory().join(group.to_string()))
     }
 
     /// The process is about to die. It still closes its files in order, as no killed process would;

@@ -16,6 +16,7 @@ mod shell;
 mod alerts;
 mod backup;
 mod containers;
+mod damage;
 mod discovery;
 mod disk_full;
 mod host_names;

@@ -19,7 +19,9 @@ const CHANGES: [(u16, ResizePhase, u64); 4] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_resize_while_nodes_are_killed() {
-    let mut cluster = ProcessCluster::start(5).await;
+    // Old shards stay for as long as the history, and each of their replicas costs CPU time.
+    let flags = |_| ["--history-ms", "15000"].map(str::to_owned).to_vec();
+    let mut cluster = ProcessCluster::start_with(5, flags).await;
     let client = Arc::new(cluster.client().await);
     let writers = Writers::start(&client);
     writers.more_writes(&cluster).await;

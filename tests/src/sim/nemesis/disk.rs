@@ -111,7 +111,7 @@ impl BitRot {
 impl World {
     /// Whether every group has lost no disk yet and keeps a majority without one more. Looks twice,
     /// since a change of membership may be about to begin.
-    async fn can_spare_a_disk(&self) -> bool {
+    pub(super) async fn can_spare_a_disk(&self) -> bool {
         if !self.is_a_disk_spare() {
             return false;
         }

@@ -4,8 +4,8 @@ use super::clock::{LEASE_SKEW_PPM_MAX, SKEW_PPM_MAX};
 use super::{
     AddNode, Balance, BitRot, ChangeOfMind, ChangeReplication, ClockChange, CrashAll, CrashOne,
     Direction, DiskFull, DiskSlow, DrainNode, Event, Fault, Isolate, KindTrouble, LoseDisk,
-    MoveReplica, Pause, PowerCut, RemoveNode, Resize, Rolling, Schedule, SetVoters, Snapshot,
-    Split, Swizzle, SyncFailure, Target, Transfer, Weather, Which,
+    MoveReplica, PageDamage, Pause, PowerCut, RemoveNode, Resize, Rolling, Schedule, SetVoters,
+    Snapshot, Split, StateRot, Swizzle, SyncFailure, Target, Transfer, Weather, Which,
 };
 use crate::sim::cluster::Crash;
 use crate::sim::network::Kind;
@@ -68,6 +68,7 @@ impl Schedule {
         events.extend(resizes(setup));
         events.extend(replication_changes(setup));
         events.extend(member_changes(setup));
+        events.extend(state_damage(setup));
         events.sort_by_key(|event| event.at_ms);
         Self { events }
     }
@@ -120,6 +121,30 @@ fn member_changes(setup: &Setup) -> Vec<Event> {
     while setup.is_lifecycle() && at_ms < setup.run_ms {
         let fault = CHANGES[random.below(CHANGES.len() as u64) as usize](&random, setup);
         events.push(Event { at_ms, lasts_ms: 1 + random.below(6_000), fault });
+        at_ms += 1 + random.below(8_000);
+    }
+    events
+}
+
+/// In every other run with files, pages of states are damaged, several times. That needs a sound
+/// replica at all times, which a lower replication factor or a recovery from one node would remove.
+fn state_damage(setup: &Setup) -> Vec<Event> {
+    let random = SeededRandom::new(setup.seed ^ 0xbad5);
+    let keeps_replicas = !setup.is_lifecycle() && replication_changes(setup).is_empty();
+    if !setup.has_files() || !keeps_replicas || !random.one_in(2) {
+        return Vec::new();
+    }
+    let (mut events, mut at_ms) = (Vec::new(), random.below(3_000));
+    while at_ms < setup.run_ms {
+        let damages = [PageDamage::FlippedBit, PageDamage::Zeroed, PageDamage::Misplaced];
+        let fault = Fault::StateRot(StateRot {
+            which: which(&random),
+            target: target(&random),
+            damage: damages[random.below(3) as usize],
+            pages: 1 << random.below(6),
+            crash: random.one_in(2).then(|| how(&random)),
+        });
+        events.push(Event { at_ms, lasts_ms: 1 + random.below(5_000), fault });
         at_ms += 1 + random.below(8_000);
     }
     events

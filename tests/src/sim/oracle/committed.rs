@@ -117,6 +117,10 @@ impl Committed {
         }
     }
 
+    pub(super) fn forget_flushed(&mut self, replica: Replica) {
+        self.flushed.remove(&replica);
+    }
+
     /// The last index that any replica of a group has applied.
     pub(super) fn last(&self, group: GroupId) -> Option<u64> {
         self.entries.get(&group)?.last_key_value().map(|(index, _)| *index)

@@ -64,6 +64,12 @@ impl Votes {
         self.stood.contains_key(&(replica, term))
     }
 
+    pub(super) fn steps_down(&mut self, replica: Replica) {
+        if let Some(vote) = self.last.get_mut(&replica) {
+            vote.granted &= vote.candidate != replica.node.get();
+        }
+    }
+
     /// The term in which a replica leads, as far as it knows.
     pub(super) fn leads(&self, replica: Replica) -> Option<u64> {
         let vote = self.last.get(&replica)?;

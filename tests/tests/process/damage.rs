@@ -1,0 +1,305 @@
+//! Damaged files on one node of three: clients get the right answers, and the replica is rebuilt.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use aspen_client::Client;
+use aspen_core::{
+    GroupId, Key, KeyRange, KeyValueStore, LogIndex, Operation, Proposal, ProposalBatch,
+    ScanRequest, ShardId, Value, WriteCommand, codec,
+};
+use aspen_storage::{
+    Entry, EntryPayload, Position, SqliteStateMachine, StateMachine, StateOptions,
+};
+use aspen_tests::workload::SeededRandom;
+use aspen_tests::{ProcessCluster, program};
+use serde_json::{Value as Json, json};
+
+use crate::shell::{Daemon, aspen, eventually, output, read, scrape, with};
+use crate::upgrade::released;
+
+const KEYS: u64 = 300;
+const BALANCE: &str = "balance=1000";
+
+fn run(cluster: &ProcessCluster, command: &str) -> Result<String, String> {
+    output(&mut aspen(&cluster.ticket(), command))
+}
+
+/// Returns the cluster and the address of node 1's metrics.
+async fn start_with_metrics(nodes: u64) -> (ProcessCluster, String) {
+    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let flags = vec!["--ops-listen".to_owned(), address.clone()];
+    let cluster =
+        ProcessCluster::start_with(
+            nodes,
+            move |id| if id == 1 { flags.clone() } else { Vec::new() },
+        );
+    (cluster.await, address)
+}
+
+fn wait_for_metric(address: &str, line: &str) {
+    eventually(|| with(&format!("\n{line}"), scrape(address)?));
+}
+
+/// Writes the keys, and purges the log of node 1, so that only a snapshot can replace its state.
+async fn fill(cluster: &ProcessCluster) -> Client {
+    let client = cluster.client().await;
+    let put = |number| {
+        Operation::put(
+            Key::new(format!("account/{number:04}")).unwrap(),
+            Value::try_from(BALANCE).unwrap(),
+        )
+    };
+    client.write(WriteCommand::Batch { operations: (0..KEYS).map(put).collect() }).await.unwrap();
+    for group in ["meta", "shard-0"] {
+        eventually(|| run(cluster, &format!("cluster transfer --to 1 --group {group}")));
+        eventually(|| run(cluster, &format!("cluster snapshot --group {group}")));
+    }
+    client
+}
+
+async fn assert_balances(client: &Client) {
+    let page = client.scan(ScanRequest::new(KeyRange::prefix("account/"))).await.unwrap();
+    let right = page.entries.iter().filter(|entry| entry.value.as_bytes() == BALANCE.as_bytes());
+    assert_eq!((right.count() as u64, page.entries.len() as u64), (KEYS, KEYS));
+}
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> =
+        paths.flat_map(|it| if it.is_dir() { files(&it) } else { vec![it] }).collect();
+    files.sort();
+    files
+}
+
+/// Flips a bit in every copy of some text in a group's state.
+fn flip(cluster: &ProcessCluster, id: u64, group: &str, text: &str) {
+    let mut flipped = 0;
+    for path in files(&cluster.node_directory(id).join(group)) {
+        if path.file_name().unwrap().to_string_lossy().starts_with("state-") {
+            let mut bytes = fs::read(&path).unwrap();
+            while let Some(at) = bytes.windows(text.len()).position(|it| it == text.as_bytes()) {
+                bytes[at + text.len() - 1] ^= 1;
+                flipped += 1;
+            }
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+    assert!(flipped > 0, "{text} is not in the state of {group}");
+}
+
+fn check(cluster: &ProcessCluster, id: u64) -> Result<String, String> {
+    output(
+        Command::new(program("aspen-node"))
+            .args(["check", "--dir"])
+            .arg(cluster.node_directory(id)),
+    )
+}
+
+fn wait_for_integrity(cluster: &ProcessCluster, holds: impl Fn(&Json) -> bool) {
+    eventually(|| {
+        let text = run(cluster, "cluster status --json")?;
+        let status: Json = serde_json::from_str(&text).unwrap();
+        let is_online = |node: &Json| node["state"] == "online";
+        let are_online = status["nodes"].as_array().unwrap().iter().all(is_online);
+        (are_online && holds(&status["integrity"])).then_some(()).ok_or(text)
+    });
+}
+
+fn wait_until_sound(cluster: &ProcessCluster) {
+    let sound = json!({"quarantined": [], "disputed": [], "replicas_without_checksums": 0});
+    wait_for_integrity(cluster, |integrity| *integrity == sound);
+    eventually(|| run(cluster, "cluster verify"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_damaged_states_are_never_served_and_are_rebuilt() {
+    let mut cluster = ProcessCluster::start(3).await;
+    let client = fill(&cluster).await;
+    wait_until_sound(&cluster);
+
+    // A read finds this damage.
+    cluster.terminate(1).await;
+    flip(&cluster, 1, "shard-0", BALANCE);
+    with("checksum", check(&cluster, 1).unwrap_err()).unwrap();
+    cluster.restart(1);
+    for _ in 0..10 {
+        let _ = run(&cluster, "cluster transfer --to 1");
+        assert_balances(&client).await;
+    }
+    wait_until_sound(&cluster);
+
+    // The start finds this damage, and the lost directory.
+    cluster.terminate(1).await;
+    flip(&cluster, 1, "meta", "aspen_version");
+    fs::remove_dir_all(cluster.node_directory(1).join("shard-0")).unwrap();
+    cluster.restart(1);
+    wait_until_sound(&cluster);
+
+    // A running node finds this damage in the meta group.
+    flip(&cluster, 1, "meta", "replication");
+    wait_until_sound(&cluster);
+    eventually(|| run(&cluster, "cluster transfer --to 1 --group meta"));
+    eventually(|| run(&cluster, "cluster drain-node 3 --undo"));
+    assert_balances(&client).await;
+    cluster.terminate(1).await;
+    check(&cluster, 1).unwrap();
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_replica_without_a_sound_peer_keeps_its_files_and_waits() {
+    let (mut cluster, metrics) = start_with_metrics(3).await;
+    let client = fill(&cluster).await;
+    wait_until_sound(&cluster);
+    cluster.terminate_all().await;
+    flip(&cluster, 1, "shard-0", "aspen_version");
+    let database = cluster.node_directory(1).join("shard-0/state-1.db");
+    let damaged = fs::read(&database).unwrap();
+    cluster.restart(1);
+    eventually(|| with("no replica provides a snapshot", run(&cluster, "doctor").unwrap_err()));
+    assert!(fs::read(&database).unwrap() == damaged);
+    wait_for_metric(&metrics, "aspen_replicas_quarantined 1");
+
+    // Two of three nodes have no leader until the damaged one is rebuilt.
+    cluster.restart(2);
+    eventually(|| run(&cluster, "kv set other 1"));
+    wait_for_metric(&metrics, "aspen_replica_repairs_total 1");
+    assert_balances(&client).await;
+    client.close().await;
+}
+
+/// Changes a key in a stopped node's state, with valid checksums and at the same log index.
+async fn diverge(cluster: &ProcessCluster, id: u64) {
+    let (directory, group) =
+        (cluster.node_directory(id).join("shard-0"), GroupId::shard(ShardId::new(0)));
+    let state = SqliteStateMachine::open(&directory, group, StateOptions::default()).unwrap();
+    let position = state.applied().position.unwrap();
+    let delete = WriteCommand::Delete { key: Key::try_from("account/0007").unwrap() };
+    let proposals = vec![Proposal {
+        session: None,
+        command: aspen_core::Command::Transaction(delete.into_transaction().unwrap()),
+    }];
+    let payload =
+        EntryPayload::Batch(codec::encode(&ProposalBatch { time_ms: 0, proposals }).unwrap());
+    let later = Position { index: LogIndex::new(u64::from(u32::MAX)), ..position.clone() };
+    for entry in
+        [Entry { position: later, payload }, Entry { position, payload: EntryPayload::Blank }]
+    {
+        state.apply(vec![entry]).await.unwrap();
+        state.flush().await.unwrap();
+    }
+    state.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_replica_that_differs_is_repaired_only_once_a_majority_agrees() {
+    let (mut cluster, metrics) = start_with_metrics(2).await;
+    let client = fill(&cluster).await;
+    wait_until_sound(&cluster);
+    cluster.terminate(2).await;
+    diverge(&cluster, 2).await;
+    cluster.restart(2);
+    eventually(|| {
+        run(&cluster, "cluster transfer --to 1")?;
+        with("no digest has a majority", run(&cluster, "cluster verify").unwrap_err())?;
+        with("\naspen_groups_disputed 1", scrape(&metrics)?)
+    });
+    with("no majority agrees", run(&cluster, "doctor").unwrap_err()).unwrap();
+
+    cluster.add(3);
+    cluster.wait_converged().await;
+    eventually(|| with("node 2 differs", run(&cluster, "cluster verify").unwrap_err()));
+    wait_until_sound(&cluster);
+    eventually(|| run(&cluster, "cluster transfer --to 2"));
+    assert_balances(&client).await;
+    client.close().await;
+}
+
+/// The files of a release have no checksums, so only the comparison can find the flipped bit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_checksums() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(program) = released("a200506", directory.path()) else { return };
+    let mut cluster = ProcessCluster::of_program(program);
+    cluster.launch(3).await;
+    let client = fill(&cluster).await;
+    cluster.terminate(3).await;
+    flip(&cluster, 3, "shard-0", BALANCE);
+    cluster.restart(3);
+    for id in cluster.ids() {
+        cluster.upgrade(id).await;
+    }
+    wait_for_integrity(&cluster, |integrity| integrity["replicas_without_checksums"] == 6);
+    with("upgrade finish", run(&cluster, "cluster verify").unwrap_err()).unwrap();
+    eventually(|| run(&cluster, "cluster upgrade finish"));
+    wait_until_sound(&cluster);
+    eventually(|| run(&cluster, "cluster transfer --to 3"));
+    assert_balances(&client).await;
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_scheduled_comparison_finds_damage_and_a_single_node_refuses_to_serve() {
+    let flags = |_| ["--verify-every-ms", "500"].map(str::to_owned).to_vec();
+    let cluster = ProcessCluster::start_with(1, flags).await;
+    fill(&cluster).await.close().await;
+    let snapshots = cluster.node_directory(1).join("meta/snapshots");
+    assert_eq!(files(&snapshots).len(), 1);
+    flip(&cluster, 1, "shard-0", BALANCE);
+    wait_for_integrity(&cluster, |integrity| integrity["quarantined"][0]["blocked_by"].is_string());
+    with("there is no other replica", run(&cluster, "kv get account/0001").unwrap_err()).unwrap();
+
+    // Nobody has needed the other group's snapshot file.
+    eventually(|| files(&snapshots).is_empty().then_some(()).ok_or("it is still there".to_owned()));
+}
+
+/// Damages one random byte at a time in the states, their write-ahead logs and their snapshots.
+async fn damage_at_random(rounds: u64) {
+    let mut cluster = ProcessCluster::start(3).await;
+    let client = fill(&cluster).await;
+    let random = SeededRandom::new(rounds);
+    for round in 0..rounds {
+        wait_until_sound(&cluster);
+        cluster.kill(1);
+        let group = ["meta", "shard-0"][random.below(2) as usize];
+        let mut files = files(&cluster.node_directory(1).join(group));
+        files.retain(|path| path.metadata().unwrap().len() > 0);
+        let path = random.pick(&files).unwrap();
+        let mut bytes = fs::read(path).unwrap();
+        let at = random.below(bytes.len() as u64) as usize;
+        bytes[at] ^= 1 << random.below(8);
+        fs::write(path, bytes).unwrap();
+        eprintln!("round {round}: byte {at} of {}", path.display());
+        cluster.restart(1);
+        eventually(|| run(&cluster, "cluster transfer --to 1"));
+        assert_balances(&client).await;
+        eventually(|| run(&cluster, "cluster snapshot"));
+    }
+    wait_until_sound(&cluster);
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes; `cargo xtask test --full` runs it"]
+async fn process_soak_200_damaged_bytes_of_states() {
+    damage_at_random(200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_first_node_that_lost_its_volume_starts_no_second_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = |id, flags: &str| {
+        Daemon::node(Command::new(program("aspen-node")), directory.path(), id, flags)
+    };
+    let first = node(1, "--bootstrap");
+    let second = node(2, &format!("--peer {}", first.peer()));
+    let flags = format!("--bootstrap --peer {}", second.peer());
+    drop(first);
+    fs::remove_dir_all(directory.path().join("1")).unwrap();
+    let _first = node(1, &flags);
+    eventually(|| with("`bootstrap` is ignored", read(&directory.path().join("1.log"))?));
+    assert!(!directory.path().join("1/ticket").exists());
+}
