@@ -63,6 +63,30 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} have stopped after a failure."
 
+      - alert: AspenReplicaQuarantined
+        expr: aspen_replicas_quarantined > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} damaged replicas on {{ $labels.instance }} are not rebuilt."
+
+      - alert: AspenReplicaRepaired
+        expr: increase(aspen_replica_repairs_total[1h]) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has rebuilt a damaged replica."
+
+      - alert: AspenReplicasDisputed
+        expr: aspen_groups_disputed > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The replicas of {{ $value }} groups differ, and no majority agrees."
+
       # A restart of every node in turn changes each group's leader about twice.
       - alert: AspenLeaderChanges
         expr: increase(aspen_raft_leader_changes_total[15m]) > 3 + 2 * aspen_raft_groups
