@@ -28,14 +28,20 @@ const FIXED_SEEDS: [u64; 6] = [42, 123, 456, 789, 1_024, 2_048];
 /// features, and would be built again.
 const PACKAGES: [&str; 6] = ["-p", "aspen-tests", "-p", "aspen-raft", "-p", "aspen-layers"];
 
-/// The cargo profile of the simulator's tests, and of the simulator by default.
+/// The cargo profile of the simulator's slow tests, and of the simulator by default.
 const PROFILE: &str = "sim";
+
+/// The unoptimized profile of [`SIMULATION`].
+const QUICK_PROFILE: &str = "sim-quick";
 
 const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
 
-/// The tests of consensus alone, of collections with planted bugs and of the simulator itself, and
-/// the fixed seeds. No new seeds are tried here, so that only a change can make it fail.
+/// The fixed seeds, and the simulator's tests that are not slow. No new seeds are tried here, so
+/// that only a change can make it fail.
 pub(crate) const SIMULATION: Check = Check { name: "simulation", run: simulation };
+
+/// The simulator's slow tests: planted bugs, replayed hazards, costs and determinism.
+pub(crate) const SLOW_SIMULATION: Check = Check { name: "slow simulations", run: slow_simulation };
 
 /// Runs the simulator with these arguments.
 pub(crate) fn run(arguments: &SimArguments) -> Outcome {
@@ -57,12 +63,19 @@ fn simulation(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-tests") {
         return Ok(Verdict::Skipped("nothing that it simulates has changed"));
     }
-    run_command(simulating("test", PROFILE).args(TESTS))?;
-    build_simulator(PROFILE)?;
+    run_command(simulating("test", QUICK_PROFILE).args(TESTS).args(["--", "--skip", "slow_"]))?;
+    build_simulator(QUICK_PROFILE)?;
     for seed in FIXED_SEEDS {
-        run_simulator(PROFILE, &["--seed".into(), seed.to_string().into()])?;
+        run_simulator(QUICK_PROFILE, &["--seed".into(), seed.to_string().into()])?;
     }
     Ok(Verdict::Passed)
+}
+
+fn slow_simulation(scope: &Scope) -> Outcome<Verdict> {
+    if !scope.includes("aspen-tests") {
+        return Ok(Verdict::Skipped("nothing that it simulates has changed"));
+    }
+    run_command(simulating("test", PROFILE).args(TESTS).arg("slow_")).map(|()| Verdict::Passed)
 }
 
 /// A build of the simulator's tests at the lowest priority. It stops when dropped. Its errors are
@@ -71,7 +84,7 @@ pub(crate) struct BackgroundBuild(Option<Child>);
 
 impl BackgroundBuild {
     pub(crate) fn start() -> Self {
-        let (build, mut nice) = (simulating("test", PROFILE), Command::new("nice"));
+        let (build, mut nice) = (simulating("test", QUICK_PROFILE), Command::new("nice"));
         for (name, value) in build.get_envs() {
             match value {
                 Some(value) => nice.env(name, value),

@@ -7,7 +7,7 @@ use crate::check::{
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::Outcome;
 use crate::scope::Scope;
-use crate::sim::{self, SIMULATION};
+use crate::sim::{self, SIMULATION, SLOW_SIMULATION};
 use crate::tools::TOOLS;
 
 /// Arguments of `cargo xtask test`.
@@ -57,7 +57,8 @@ pub(crate) fn run(arguments: &TestArguments) -> Outcome {
         // Tests fail instead of skipping when they see it.
         exec::set_for_cargo("ASPEN_TEST_FULL", "1");
         return run_all(
-            &[&[TOOLS], DEFAULT, EXTENDED, &[IGNORED_TESTS, CLIENT_ONLY, API]].concat(),
+            &[&[TOOLS], DEFAULT, EXTENDED, &[SLOW_SIMULATION, IGNORED_TESTS, CLIENT_ONLY, API]]
+                .concat(),
             &scope,
         );
     }

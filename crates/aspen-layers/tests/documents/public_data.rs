@@ -144,7 +144,8 @@ fn common(records: &Records) -> (String, String) {
 /// Loads the records with two indexes and builds a third one afterwards. Every result is compared
 /// with one that is computed from the records directly.
 #[tokio::test]
-async fn slow_public_records_are_found_as_by_hand() {
+#[ignore = "a soak test"]
+async fn soak_public_records_are_found_as_by_hand() {
     let Some(records) = records() else {
         let reason =
             format!("no {RECORDS_MIN} records here; `apt-get update` on Debian brings them");

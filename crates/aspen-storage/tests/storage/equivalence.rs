@@ -58,7 +58,8 @@ fn memory_is_equal_to_the_model() {
 }
 
 #[test]
-fn slow_memory_is_equal_to_the_model() {
+#[ignore = "a soak test"]
+fn soak_memory_is_equal_to_the_model() {
     run::<Memory>(300, 120);
 }
 
@@ -68,7 +69,8 @@ fn sqlite_is_equal_to_the_model() {
 }
 
 #[test]
-fn slow_sqlite_is_equal_to_the_model() {
+#[ignore = "a soak test"]
+fn soak_sqlite_is_equal_to_the_model() {
     run::<Sqlite>(60, 120);
 }
 

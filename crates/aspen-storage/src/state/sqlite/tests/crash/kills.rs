@@ -176,7 +176,8 @@ async fn killed_again_and_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_killed_at_any_microsecond() {
+#[ignore = "a soak test"]
+async fn soak_killed_at_any_microsecond() {
     let (_kept, install) = source(7).await;
     let mut killed = 0;
     for seed in 0..24 {

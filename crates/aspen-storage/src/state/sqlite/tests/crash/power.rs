@@ -268,7 +268,8 @@ async fn a_power_cut_loses_nothing_flushed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_a_power_cut_loses_nothing_flushed() {
+#[ignore = "a soak test"]
+async fn soak_a_power_cut_loses_nothing_flushed() {
     for seed in 11..13 {
         let verified = cut_power(seed, 1).await;
         assert!(verified > 70, "only {verified} images");
