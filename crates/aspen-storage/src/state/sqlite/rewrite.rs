@@ -11,9 +11,8 @@ use super::body::schema::{self, Checksums, Role};
 use super::body::sql::from_sql;
 use super::core::StateCore;
 use super::files::remove;
-use super::snapshot::install::finish;
+use super::snapshot::install::{finish, switch_generation};
 use crate::state::StateError;
-use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 
 /// Runs on the flush thread, so the body does not change. The head stays valid on top of the copy.
@@ -61,24 +60,12 @@ fn copy(core: &StateCore, source: &Path, building: &Path) -> Result<(), StateErr
 }
 
 fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result<(), StateError> {
-    let path = core.files.database(new);
-    let mut applier = core.applier.lock();
-    std::fs::rename(core.files.building(new), &path).map_err(|error| from_io(&path, &error))?;
-    FaultPoint::InstallNamed.reach();
-    let open = |role| schema::open(&path, role, &core.options);
-    match sync_parent(&path).and_then(|()| Ok((open(Role::Writer)?, open(Role::Reader)?))) {
-        Ok((new_writer, reader)) => {
-            core.head.write().generation = new;
-            core.set_checksums(Checksums::On);
-            applier.reconnect(reader);
-            *writer = Some(new_writer);
-            Ok(())
-        }
-        Err(error) => {
-            // The next open uses the new file, so nothing may be flushed to the old one.
-            applier.stop("the rewritten state could not be opened");
-            *writer = None;
-            Err(error)
-        }
-    }
+    switch_generation(core, writer, new, |path, applier| {
+        let open = |role| schema::open(path, role, &core.options);
+        let (new_writer, reader) = (open(Role::Writer)?, open(Role::Reader)?);
+        core.head.write().generation = new;
+        core.set_checksums(Checksums::On);
+        applier.reconnect(reader);
+        Ok(new_writer)
+    })
 }

@@ -15,6 +15,7 @@ use super::row::{RowState, SnapshotRow, malformed};
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::parts_floor_of;
+use crate::state::sqlite::apply::applier::Applier;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
 use crate::state::sqlite::body::lease_rows::{load_leases, store_lease};
 use crate::state::sqlite::body::part_rows::{load_parts, store_part};
@@ -110,28 +111,41 @@ pub(crate) fn finish(connection: Connection, building: &Path) -> Result<(), Stat
 
 /// Makes the new file the body, atomically for writers, readers and the next open.
 fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result<(), StateError> {
+    switch_generation(core, writer, new, |path, applier| {
+        let opened = open(core, path)?;
+        let locks = opened.group.transactions.locks().clone();
+        let mut head = core.head.write();
+        *head = Head::new(opened.registers.clone(), locks, new, &core.options);
+        core.count_prepared(&head);
+        drop(head);
+        core.note_resize(&opened.group);
+        applier.replace(opened.group, opened.registers.applied, opened.applier);
+        core.leases.replaced();
+        core.announce_revision();
+        Ok(opened.writer)
+    })
+}
+
+/// Puts a finished generation in place while no entry is applied. `adopt` opens it and returns the
+/// new writer.
+pub(in crate::state::sqlite) fn switch_generation(
+    core: &StateCore,
+    writer: &mut Option<Connection>,
+    new: u64,
+    adopt: impl FnOnce(&Path, &mut Applier) -> Result<Connection, StateError>,
+) -> Result<(), StateError> {
     let path = core.files.database(new);
     let mut applier = core.applier.lock();
     fs::rename(core.files.building(new), &path).map_err(|error| from_io(&path, &error))?;
     FaultPoint::InstallNamed.reach();
-    let opened = sync_parent(&path).and_then(|()| open(core, &path));
-    match opened {
-        Ok(opened) => {
-            let locks = opened.group.transactions.locks().clone();
-            let mut head = core.head.write();
-            *head = Head::new(opened.registers.clone(), locks, new, &core.options);
-            core.count_prepared(&head);
-            drop(head);
-            core.note_resize(&opened.group);
-            applier.replace(opened.group, opened.registers.applied, opened.applier);
-            core.leases.replaced();
-            *writer = Some(opened.writer);
-            core.announce_revision();
+    match sync_parent(&path).and_then(|()| adopt(&path, &mut applier)) {
+        Ok(new_writer) => {
+            *writer = Some(new_writer);
             Ok(())
         }
         Err(error) => {
-            // The next open will use the new file, but this state machine cannot.
-            applier.stop("an installed snapshot could not be opened");
+            // The next open uses the new file, so nothing may be flushed to the old one.
+            applier.stop("the new database could not be opened");
             *writer = None;
             Err(error)
         }

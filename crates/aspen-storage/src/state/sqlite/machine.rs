@@ -1,0 +1,263 @@
+//! The [`StateMachine`] interface of the SQLite state machine.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+use aspen_core::runtime::watch;
+use aspen_core::{
+    Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
+    Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation, runtime,
+};
+use async_trait::async_trait;
+use tokio::sync::oneshot;
+
+use super::apply::applier::ApplyJob;
+use super::flush::flusher::FlushJob;
+use super::read::pool::ReadJob;
+use super::{
+    Checksums, DigestScan, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
+};
+use crate::state::{
+    AppliedState, Changes, ChangesRequest, Entry, LeaseFeed, LeaseTerms, LeasedKeys, SnapshotFile,
+    SnapshotReader, StateError, StateMachine,
+};
+
+/// How many times a read of the newest state is tried when compaction overtakes it.
+const READ_TRIES_MAX: usize = 8;
+
+/// Whether a read of the newest state was overtaken by compaction, and is worth another try.
+fn was_overtaken<T>(at: Option<Revision>, result: &Result<T, StateError>) -> bool {
+    at.is_none() && matches!(result, Err(StateError::Compacted { .. }))
+}
+
+#[async_trait]
+impl StateMachine for SqliteStateMachine {
+    fn applied(&self) -> AppliedState {
+        self.core.head.read().registers.applied.clone()
+    }
+
+    fn revision(&self) -> Revision {
+        self.core.head.read().registers.revision
+    }
+
+    async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
+        self.room().await?;
+        let entries = match apply::in_memory::try_apply(&self.core, &self.flush, entries) {
+            Ok(applied) => return applied,
+            Err(entries) => entries,
+        };
+        let (reply, answer) = oneshot::channel();
+        self.apply.send(ApplyJob { entries, reply }).await.map_err(|_| stopped())?;
+        answer.await.map_err(|_| stopped())?
+    }
+
+    async fn read(
+        &self,
+        requests: Vec<(Vec<Key>, Option<Revision>)>,
+    ) -> Vec<Result<ReadReply, StateError>> {
+        let mut replies = self.read_once(&requests).await;
+        for (request, reply) in requests.into_iter().zip(&mut replies) {
+            let mut tries = 1;
+            while was_overtaken(request.1, reply) && tries < READ_TRIES_MAX {
+                let again = self.read_once(std::slice::from_ref(&request)).await.pop();
+                *reply = again.unwrap_or_else(|| Err(stopped()));
+                tries += 1;
+            }
+        }
+        replies
+    }
+
+    fn read_in_memory(&self, keys: &[Key], at: Option<Revision>) -> Option<ReadReply> {
+        self.core.check_sound().ok()?;
+        self.core.head.read().read(keys, at)
+    }
+
+    async fn scan(
+        &self,
+        request: ScanRequest,
+        at: Option<Revision>,
+    ) -> Result<ScanPage, StateError> {
+        self.core.check_sound()?;
+        let mut tries = 0;
+        loop {
+            let revision = self.core.head.read().registers.resolve(at)?;
+            if let Ok(page) = self.core.head.read().page(&request, revision) {
+                return Ok(page);
+            }
+            let (reply, answer) = oneshot::channel();
+            self.pool.send(ReadJob::Page(Box::new(request.clone()), revision, reply)).await?;
+            let page = answer.await.map_err(|_| stopped())?;
+            tries += 1;
+            if !was_overtaken(at, &page) || tries == READ_TRIES_MAX {
+                return page.map_err(|error| self.core.note_error(error));
+            }
+        }
+    }
+
+    fn lock_on(
+        &self,
+        accesses: &mut dyn Iterator<Item = Access>,
+        prepares: u64,
+    ) -> Option<LockHeld> {
+        match self.prepared_transactions() {
+            0 => None,
+            _ => self.core.head.read().locks.check_first(prepares, accesses).err(),
+        }
+    }
+
+    fn is_restoring_whole(&self) -> bool {
+        self.core.is_restoring_whole.load(Ordering::Acquire)
+    }
+
+    fn resize_number(&self) -> Option<u64> {
+        *self.core.resize_number.read()
+    }
+
+    fn prepares(&self) -> u64 {
+        self.core.head.read().locks.prepares()
+    }
+
+    fn prepared_transactions(&self) -> usize {
+        self.core.prepared.load(Ordering::Acquire)
+    }
+
+    fn held_transactions(&self) -> Vec<LockHeld> {
+        self.core.head.read().locks.held()
+    }
+
+    async fn validate(
+        &self,
+        reads: Vec<ReadConflict>,
+        prepares: u64,
+    ) -> Result<Validation, StateError> {
+        self.between_entries(move |core, applier| applier.validate(core, &reads, prepares)).await
+    }
+
+    async fn parts(&self, request: PartsRequest) -> Result<PartsReply, StateError> {
+        self.between_entries(move |_, applier| applier.list_parts(&request)).await
+    }
+
+    async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.query(request).await
+    }
+
+    async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError> {
+        self.core.check_sound()?;
+        if let Some(changes) = self.core.head.read().changes(&request)? {
+            return Ok(changes);
+        }
+        let (reply, answer) = oneshot::channel();
+        self.pool.send(ReadJob::Changes(Box::new(request), reply)).await?;
+        answer.await.map_err(|_| stopped())?.map_err(|error| self.core.note_error(error))
+    }
+
+    fn revisions(&self) -> watch::Receiver<Revision> {
+        self.core.revisions.subscribe()
+    }
+
+    fn lease_feed(&self) -> &LeaseFeed {
+        &self.core.leases
+    }
+
+    async fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
+        self.between_entries(|_, applier| applier.leases()).await
+    }
+
+    async fn granted_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, StateError> {
+        self.between_entries(move |core, applier| applier.granted_ttls(core, &leases)).await
+    }
+
+    async fn leased(
+        &self,
+        lease: LeaseId,
+        keys_max: usize,
+    ) -> Result<Option<LeasedKeys>, StateError> {
+        self.between_entries(move |core, applier| applier.leased(core, lease, keys_max)).await
+    }
+
+    async fn flush(&self) -> Result<AppliedState, StateError> {
+        self.ask_flush(FlushJob::Barrier).await
+    }
+
+    fn flushed(&self) -> AppliedState {
+        self.core.head.read().flushed.clone()
+    }
+
+    async fn build_snapshot(&self) -> Result<SnapshotFile, StateError> {
+        let _one = self.snapshots.lock().await;
+        self.flush().await?;
+        let core = self.core.clone();
+        let build = move || snapshot::build::build(&core).map_err(|error| core.note_error(error));
+        runtime::spawn_blocking(build).await.unwrap_or_else(broken_task)
+    }
+
+    async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
+        self.core.check_sound()?;
+        Ok(self.core.snapshot.lock().clone())
+    }
+
+    async fn remove_snapshots(&self) -> Result<(), StateError> {
+        let Ok(_one) = self.snapshots.try_lock() else { return Ok(()) };
+        self.core.snapshot.lock().take();
+        let files = self.core.files.clone();
+        runtime::spawn_blocking(move || files.remove_snapshots()).await.unwrap_or_else(broken_task)
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.core.damage.get().cloned()
+    }
+
+    fn mark_damaged(&self, reason: &str) {
+        self.core.note_damage(reason);
+    }
+
+    fn checksums(&self) -> Option<Checksums> {
+        Some(self.core.checksums())
+    }
+
+    async fn add_checksums(&self) -> Result<(), StateError> {
+        let _one = self.snapshots.lock().await;
+        self.ask_flush(FlushJob::AddChecksums).await
+    }
+
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        let ((frozen, is_frozen), (reply, scanner)) = (oneshot::channel(), oneshot::channel());
+        self.flush.send(FlushJob::Digest { frozen, reply }).await.map_err(|_| stopped())?;
+        // After a failure the scan reports the reason.
+        let _ = is_frozen.await;
+        Ok(DigestScan::new(self.core.clone(), scanner))
+    }
+
+    fn incoming_path(&self) -> PathBuf {
+        self.core.files.incoming(self.incoming.fetch_add(1, Ordering::Relaxed))
+    }
+
+    async fn install_snapshot(&self, path: PathBuf) -> Result<AppliedState, StateError> {
+        let _one = self.snapshots.lock().await;
+        self.ask_flush(|reply| FlushJob::Install(path, reply)).await
+    }
+
+    async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
+        let _one = self.snapshots.lock().await;
+        self.flush().await?;
+        let leases = self.between_entries(|core, applier| applier.check_leases(core)).await?;
+        let (_, path) = self.core.body();
+        let snapshot = self.core.snapshot.lock().clone();
+        let check = move || {
+            let mut faults = body::integrity::check_database(&path)?;
+            faults.extend(leases);
+            let verified = snapshot.map(|file| SnapshotReader::verify(&file.path));
+            faults.extend(verified.and_then(Result::err).map(|error| error.to_string()));
+            Ok(faults)
+        };
+        runtime::spawn_blocking(check).await.unwrap_or_else(broken_task)
+    }
+
+    fn head_bytes(&self) -> usize {
+        self.core.head.read().bytes()
+    }
+
+    async fn close(&self) -> Result<(), StateError> {
+        self.ask_flush(FlushJob::Close).await
+    }
+}
