@@ -97,13 +97,14 @@ impl Retries<'_> {
             self.attempts.not_leader(peer, hint);
             return Ok(());
         }
+        let reason = error.message().to_owned();
         match error.kind() {
             _ if error.is_unsupported() => self.unsupported = Some(error),
             _ if error.is_not_enabled() => return Err(error),
-            ErrorKind::Retry => self.attempts.pause_before_next(&error),
-            ErrorKind::Refresh => self.attempts.try_another(&error),
-            ErrorKind::Unavailable if self.attempts.unavailable(&error, UNAVAILABLE_RETRY_TIME) => {
-            }
+            ErrorKind::Retry => self.attempts.pause_before_next(&reason),
+            ErrorKind::Refresh => self.attempts.try_another(&reason),
+            ErrorKind::Unavailable
+                if self.attempts.unavailable(&reason, UNAVAILABLE_RETRY_TIME) => {}
             _ => return Err(error),
         }
         Ok(())

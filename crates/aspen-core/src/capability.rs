@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn released_names_stay_supported() {
-        let released = Capabilities::from_iter(["extended-commands", "replication-change"]);
+        let released =
+            Capabilities::from_iter(["extended-commands", "integrity", "replication-change"]);
         assert_eq!(released.without(&Capabilities::supported()), Capabilities::default());
         assert_eq!(Capabilities::supported().names().count(), Capability::ALL.len());
     }

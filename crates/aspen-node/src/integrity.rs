@@ -22,6 +22,7 @@ pub use self::repair::rebuild_state;
 pub(crate) use self::repair::{quarantine_damaged, repair_quarantined};
 pub(crate) use self::verification::{verify_group, verify_on_schedule};
 use crate::core::Core;
+use crate::registry::Registry;
 use crate::remote;
 
 /// How often each group's replicas are compared, by default.
@@ -66,18 +67,19 @@ async fn collect(core: &Core, others: Vec<NodeId>) -> Vec<NodeIntegrity> {
 }
 
 pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
-    let groups = core.host.groups();
-    let ids = |holds: fn(&Group) -> bool| {
+    let (groups, registry) = (core.host.groups(), core.registry());
+    let ids = |holds: &dyn Fn(&Group) -> bool| {
         groups.iter().filter(|it| holds(it)).map(|it| it.id()).collect()
     };
     NodeIntegrity {
         node: core.node,
         quarantined: core.host.quarantined(),
-        without_checksums: ids(lacks_checksums),
-        disputed: ids(Group::is_disputed),
+        without_checksums: ids(&|group| needs_checksums(&registry, group)),
+        disputed: ids(&Group::is_disputed),
     }
 }
 
-fn lacks_checksums(group: &Group) -> bool {
-    group.state().checksums() == Some(Checksums::Off)
+/// A retired shard is soon deleted, so it is not migrated.
+fn needs_checksums(registry: &Registry, group: &Group) -> bool {
+    group.state().checksums() == Some(Checksums::Off) && !registry.is_retired(group.id())
 }

@@ -15,6 +15,7 @@
 //! * `shards-since`: the revision from which on the present shards count;
 //! * `topology`: the [`Topology`], in its own encoding;
 //! * `upgrade/enabled`: the [`Capabilities`] that the cluster has enabled; none when absent;
+//! * `upgrade/required`: the [`Capabilities`] of the last finish that was begun;
 //! * `upgrade/node/<id as 20 digits>`: what the node supports, a [`SupportRecord`].
 //!
 //! Versions before 0.1.2 read only up to `topology`, and warn about keys there that they do not
@@ -46,8 +47,8 @@ pub(crate) use eras::{GroupEra, PastShards};
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
     registration, removal, set_draining, set_enabled, set_move_request, set_next_topology,
-    set_past, set_replication, set_resize, set_since, set_support, set_topology, set_voters,
-    set_zone,
+    set_past, set_replication, set_required, set_resize, set_since, set_support, set_topology,
+    set_voters, set_zone,
 };
 
 use crate::resize::ResizeRecord;
@@ -84,6 +85,8 @@ pub(crate) struct Registry {
     pub(crate) since: Revision,
     /// The capabilities that the cluster may use.
     pub(crate) enabled: Capabilities,
+    /// The capabilities that some data directories may require, even if they are not enabled.
+    pub(crate) required: Capabilities,
     /// What each node has recorded that it supports. A node without a record supports nothing.
     pub(crate) support: BTreeMap<NodeId, SupportRecord>,
 }
@@ -184,6 +187,9 @@ impl Registry {
             Some(keys::RegistryKey::Since) => keys::decode(value).map(|since| self.since = since),
             Some(keys::RegistryKey::Enabled) => {
                 keys::decode(value).map(|enabled| self.enabled = enabled)
+            }
+            Some(keys::RegistryKey::Required) => {
+                keys::decode(value).map(|required| self.required = required)
             }
             Some(keys::RegistryKey::Support(id)) => keys::decode(value).map(|record| {
                 self.support.insert(id, record);

@@ -191,7 +191,14 @@ pub(crate) async fn enable_pending(
     }
     core.require_meta_leader()?;
     let status = progress(&registry, &responses);
-    require_everywhere(core, &registry, status.enabled.union(&status.pending)).await?;
+    let required = status.enabled.union(&status.pending);
+    // Recorded first, so that the status never promises a downgrade that a directory refuses.
+    let announce = |current: &Registry| {
+        let is_new = current.required != required;
+        Ok::<_, RequestError>(Vec::from_iter(is_new.then(|| registry::set_required(&required))))
+    };
+    registry::change(&core.meta(), announce).await?;
+    require_everywhere(core, &registry, required).await?;
     let before = registry::change(&core.meta(), decide).await?;
     let enabled = before.enabled.union(&progress(&before, &responses).pending);
     tracing::info!(%enabled, "upgrade finished");

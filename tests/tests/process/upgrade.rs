@@ -118,6 +118,8 @@ async fn an_interrupted_finish_enables_nothing(cluster: &mut ProcessCluster) {
     cluster.ids().into_iter().for_each(|id| cluster.restart(id));
     cluster.wait_converged().await;
     wait_for_status(cluster, |it| it["finished"] == false && it["enabled"] == json!([]));
+    let status = eventually(|| run(cluster, "cluster upgrade status"));
+    assert!(status.contains("nodes may refuse a downgrade"), "{status}");
 }
 
 fn released_clients_work(cluster: &ProcessCluster) {

@@ -102,7 +102,7 @@ fn sentence(status: &ReplicationStatus) -> String {
     match problems.as_slice() {
         [] => progress,
         [only] => format!("{progress}; {only}"),
-        [first, more @ ..] => format!("{progress}; {first} (and {} more problems)", more.len()),
+        [first, more @ ..] => format!("{progress}; {first} (and {} more)", more.len()),
     }
 }
 

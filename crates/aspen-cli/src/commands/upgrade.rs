@@ -52,6 +52,11 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
     if status.is_finished() {
         return "the upgrade is finished".to_owned();
     }
+    if status.is_finishing {
+        return "a finish has begun, so nodes may refuse a downgrade; run `aspen cluster upgrade \
+                finish` to complete it"
+            .to_owned();
+    }
     if !status.waiting_for.is_empty() {
         // 0.1.0 cannot read what later versions write, whatever is enabled.
         let to = if status.enabled.is_empty() { " to 0.1.1" } else { "" };
@@ -94,6 +99,7 @@ fn status_json(status: &UpgradeStatus) -> Json {
     });
     json!({
         "finished": status.is_finished(),
+        "finishing": status.is_finishing,
         "enabled": status.enabled,
         "pending": status.pending,
         "waiting_for": status.waiting_for,

@@ -62,6 +62,11 @@ impl RequestError {
         Self { applied: Applied::Maybe, ..self }
     }
 
+    /// Returns the description, without the remark on whether the request took effect.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// Returns what the caller should do.
     pub fn kind(&self) -> ErrorKind {
         self.kind

@@ -40,8 +40,9 @@ fn upgrade_requests_are_pinned() {
         members: vec![MemberBuild { node: NodeId::new(7), is_online: true, build: None }],
         waiting_for: vec!["w".to_owned()],
         finishes_at_ms: Some(9),
+        is_finishing: true,
     };
-    pin(&GetUpgradeStatus, &[2, 0], &status, b"\x00\x01\x01c\x01\x07\x01\x00\x01\x01w\x01\x09");
+    pin(&GetUpgradeStatus, &[2, 0], &status, b"\x00\x01\x01c\x01\x07\x01\x00\x01\x01w\x01\x09\x01");
     pin(&FinishUpgrade, &[3, 0], &capabilities, b"\x01\x01c");
     let capabilities = ["a"].into_iter().collect();
     pin(&RequireCapabilities { capabilities }, &[4, 3, 1, 1, b'a'], &(), &[]);

@@ -69,6 +69,8 @@ pub struct UpgradeStatus {
     /// When the cluster finishes the upgrade automatically, in Unix milliseconds. `None` while a
     /// member is not upgraded, or if that is turned off.
     pub finishes_at_ms: Option<u64>,
+    /// Whether a finish has begun but not completed. Some nodes may already refuse a downgrade.
+    pub is_finishing: bool,
 }
 
 impl UpgradeStatus {

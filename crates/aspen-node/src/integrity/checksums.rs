@@ -9,9 +9,9 @@ use aspen_core::request::integrity::{NodeIntegrity, Pace, Verdict, VerifyGroup};
 use aspen_core::{ClusterController, GroupMetrics, NodeId, runtime};
 use aspen_raft::Group;
 
-use super::{collect, lacks_checksums};
+use super::{collect, needs_checksums};
 use crate::core::Core;
-use crate::registry::{GroupEra, Registry};
+use crate::registry::Registry;
 
 /// How often a new node checks whether it has joined.
 const JOIN_CHECK_EVERY: Duration = Duration::from_millis(100);
@@ -47,8 +47,7 @@ pub(crate) async fn migrate(core: Arc<Core>, client: Client) {
 /// Migrates the replicas whose turn it is. Returns whether one has failed.
 async fn migrate_next(core: &Core, client: &Client) -> bool {
     let (registry, mut groups) = (core.registry(), core.host.groups());
-    let is_retired = |id| matches!(registry.era_of(id), GroupEra::Past | GroupEra::Forgotten);
-    groups.retain(|group| lacks_checksums(group) && !is_retired(group.id()));
+    groups.retain(|group| needs_checksums(&registry, group));
     if !enable_for_new_states(core, &registry).await || groups.is_empty() {
         return false;
     }

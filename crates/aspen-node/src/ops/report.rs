@@ -109,7 +109,7 @@ impl Report {
         if self.groups.is_empty() {
             problems.push("no groups are open".to_owned());
         }
-        for group in &self.groups {
+        for group in self.groups.iter().filter(|group| !group.is_retired) {
             let GroupSample { metrics, is_behind, hears_majority, log_conflicts, .. } = group;
             // A leader whose log conflicts with that of a member serves; the member does not.
             let leader = log_conflicts.iter().find(|(node, _)| metrics.leader == Some(*node));
@@ -118,7 +118,7 @@ impl Report {
             }
             if metrics.role == GroupRole::Stopped {
                 problems.push(format!("{} has stopped", metrics.group));
-            } else if !hears_majority && metrics.leader.is_some() && !group.is_retired {
+            } else if !hears_majority && metrics.leader.is_some() {
                 problems.push(format!("{} does not hear from a majority", metrics.group));
             }
             if *is_behind {

@@ -58,6 +58,11 @@ impl Registry {
         }
     }
 
+    /// Returns whether a resize has moved the group's keys elsewhere.
+    pub(crate) fn is_retired(&self, group: GroupId) -> bool {
+        matches!(self.era_of(group), GroupEra::Past | GroupEra::Forgotten)
+    }
+
     /// The topology that names a group.
     pub(crate) fn topology_of(&self, group: GroupId) -> Option<&Arc<Topology>> {
         self.topologies().find(|it| it.shards().iter().any(|placed| placed.group == group))

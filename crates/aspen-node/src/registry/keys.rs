@@ -30,6 +30,7 @@ const PAST: &str = "shards-past/";
 const SINCE: &str = "shards-since";
 const TOPOLOGY: &str = "topology";
 const ENABLED: &str = "upgrade/enabled";
+const REQUIRED: &str = "upgrade/required";
 const SUPPORT: &str = "upgrade/node/";
 /// The end of the range of all entries: the first key after those that begin with `upgrade/`.
 const END: &str = "upgrade0";
@@ -50,6 +51,7 @@ pub(super) enum RegistryKey {
     Since,
     Topology,
     Enabled,
+    Required,
     Support(NodeId),
 }
 
@@ -70,6 +72,7 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
         SINCE => return Some(RegistryKey::Since),
         TOPOLOGY => return Some(RegistryKey::Topology),
         ENABLED => return Some(RegistryKey::Enabled),
+        REQUIRED => return Some(RegistryKey::Required),
         _ => {}
     }
     let node = |digits: &str| digits.parse().ok().map(NodeId::new);
@@ -208,6 +211,11 @@ pub(crate) fn set_replication(replication: ReplicationFactor) -> Operation {
 /// Sets the capabilities that the cluster may use.
 pub(crate) fn set_enabled(enabled: &Capabilities) -> Operation {
     Operation::put(key(ENABLED), encode(enabled))
+}
+
+/// Records the capabilities that the members' data directories are about to require.
+pub(crate) fn set_required(required: &Capabilities) -> Operation {
+    Operation::put(key(REQUIRED), encode(required))
 }
 
 /// Records what a node supports, or removes the record.

@@ -26,6 +26,7 @@ pub(super) fn progress(registry: &Registry, responses: &Responses) -> UpgradeSta
         enabled: registry.enabled.clone(),
         waiting_for: waiting_for.collect(),
         finishes_at_ms: finishes_at_ms(registry).filter(|_| members.iter().all(is_upgraded)),
+        is_finishing: !registry.required.without(&registry.enabled).is_empty(),
         pending,
         members,
     }

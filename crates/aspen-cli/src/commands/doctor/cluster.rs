@@ -143,7 +143,8 @@ fn upgrade(sample: &ClusterSample) -> Option<Finding> {
     let status = sample.upgrade.as_ref()?;
     let action = "see `aspen cluster upgrade status`";
     if !status.is_finished() {
-        return Some(Note.of("upgrade_unfinished", summary(status), action));
+        let severity = if status.is_finishing { Warning } else { Note };
+        return Some(severity.of("upgrade_unfinished", summary(status), action));
     }
     let problem = format!("a node lacks an enabled capability: {}", status.waiting_for.first()?);
     Some(Warning.of("missing_capability", problem, action))

@@ -79,6 +79,8 @@ fn a_retired_group_needs_neither_a_majority_nor_a_leader() {
         let retire = |report: &mut Report| {
             let group = &mut report.groups[0];
             (group.is_retired, group.hears_majority, group.metrics.leader) = (true, false, leader);
+            // A replica that left the group just before the resize never catches up.
+            group.is_behind = true;
         };
         assert_eq!(status("/ready", retire), Status::Ok);
         has_line(&answer("/metrics", retire).body, "aspen_raft_groups_without_majority 0");
