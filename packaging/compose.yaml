@@ -1,4 +1,4 @@
-# Three nodes that find each other. docs/installation.md has the commands.
+# Three nodes that find each other. They wait for `aspen-node init`; see docs/installation.md.
 name: aspen
 
 x-node: &node
@@ -8,6 +8,7 @@ x-node: &node
   environment:
     ASPEN_COOKIE: ${ASPEN_COOKIE:?set it to a random text, or write it into packaging/.env}
     ASPEN_DISCOVER: lan
+    ASPEN_REPLACE_LOST: "true"
     ASPEN_OPS_LISTEN: 0.0.0.0:9800
     ASPEN_OPS_PUBLIC: "true"
   healthcheck:
@@ -22,7 +23,7 @@ x-node: &node
 services:
   node1:
     <<: *node
-    command: [--id=1, "--advertise=node1:7400", --bootstrap]
+    command: [--id=1, "--advertise=node1:7400"]
     volumes: ["node1:/data"]
   node2:
     <<: *node

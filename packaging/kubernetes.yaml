@@ -1,6 +1,7 @@
-# Three nodes, for Kubernetes 1.28 or later. docs/installation.md has the commands.
+# Three nodes, for Kubernetes 1.28 or later. They wait for `aspen-node init`; see
+# docs/installation.md.
 
-# Gets the keys `cookie` and, once the first node serves, `ticket`.
+# Gets the key `cookie`.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -14,7 +15,7 @@ metadata:
 spec:
   serviceName: aspen
   replicas: 3
-  # The ordinal of a pod is the id of its node.
+  # The ordinal of a pod is the id of its first node.
   ordinals:
     start: 1
   # After a restart of all, none is ready before a majority runs.
@@ -48,10 +49,8 @@ spec:
             - sh
             - -ec
             - |
-              id=${POD##*-}
-              origin=--join-file=/secrets/ticket
-              if [ "$id" = 1 ] && [ ! -e /secrets/ticket ]; then origin=--bootstrap; fi
-              exec aspen-node --id "$id" --advertise "$POD.aspen.$NAMESPACE.svc:7400" "$origin"
+              exec aspen-node --id "${POD##*-}" --advertise "$POD.aspen.$NAMESPACE.svc:7400" \
+                --seeds "aspen.$NAMESPACE.svc:9800"
           env:
             - name: POD
               valueFrom:
@@ -60,6 +59,9 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
             - {name: ASPEN_COOKIE_FILE, value: /secrets/cookie}
+            - {name: ASPEN_REPLACE_LOST, value: "true"}
+            # As long as the startup probe allows.
+            - {name: ASPEN_JOIN_TIMEOUT_MS, value: "3600000"}
             - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
             - {name: ASPEN_OPS_PUBLIC, value: "true"}
           ports:
@@ -109,7 +111,7 @@ spec:
   selector:
     matchLabels: {app: aspen}
 ---
-# Gives each pod a DNS name that outlives its IP address.
+# Gives each pod a DNS name that outlives its IP address. Its own name resolves to all pods.
 apiVersion: v1
 kind: Service
 metadata:

@@ -57,6 +57,7 @@ mod command;
 mod duration_histogram;
 mod error;
 mod id;
+mod join_options;
 mod key;
 mod key_value;
 mod lease;
@@ -101,6 +102,7 @@ pub use error::{
     Applied, ErrorKind, InvalidRequest, Moved, NotLeader, ReadError, WriteError, WriteFailure,
 };
 pub use id::{ClientId, ClusterId, EndpointKey, GroupId, LeaseId, LogIndex, NodeId, ShardId, Term};
+pub use join_options::JoinOptions;
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value, ValueTooLarge};
 pub use key_value::KeyValue;
 pub use lease::{

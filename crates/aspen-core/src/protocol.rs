@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use crate::capability::Capabilities;
 use crate::codec::bounded::bounded_by;
 use crate::request::{EncodedRequest, EncodedResponse, RequestError};
 use crate::{
     ClusterId, ClusterStatus, Command, ControlError, EndpointKey, GroupId, GroupMetrics,
-    LeaseRequest, LeaseResponse, NodeId, NodeRecord, NodeReport, PartsReply, PartsRequest,
-    ReadConflict, ReadError, ReadReply, ReadRequest, Reply, ResizeRequest, ResizeStatus,
-    SHARD_ERAS_MAX, ScanPage, ScanRequest, SessionStamp, ShardEra, ShardId, ShardMap, SqlError,
-    SqlReply, SqlRequest, TRANSACTION_OPERATIONS_MAX, Validation, WatchPoll, WatchPollError,
-    WatchReply, WriteError, WriteFailure,
+    JoinOptions, LeaseRequest, LeaseResponse, NodeId, NodeRecord, NodeReport, PartsReply,
+    PartsRequest, ReadConflict, ReadError, ReadReply, ReadRequest, Reply, ResizeRequest,
+    ResizeStatus, SHARD_ERAS_MAX, ScanPage, ScanRequest, SessionStamp, ShardEra, ShardId, ShardMap,
+    SqlError, SqlReply, SqlRequest, TRANSACTION_OPERATIONS_MAX, Validation, WatchPoll,
+    WatchPollError, WatchReply, WriteError, WriteFailure,
 };
 
 bounded_by!(reads_bound, TRANSACTION_OPERATIONS_MAX);
@@ -308,9 +307,9 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Handles a process that asks to become a node.
     async fn join(&self, request: JoinRequest) -> JoinReply;
 
-    /// Handles a joining process whose capabilities the transport knows. Without them,
+    /// Handles a joining process whose options the transport knows. Without them,
     /// [`RequestHandler::join`] assumes that it runs the same version as this node.
-    async fn join_with(&self, request: JoinRequest, _supported: Capabilities) -> JoinReply {
+    async fn join_with(&self, request: JoinRequest, _options: JoinOptions) -> JoinReply {
         self.join(request).await
     }
 

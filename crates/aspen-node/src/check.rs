@@ -12,6 +12,10 @@ use crate::StartError;
 use crate::data_dir::{DataDir, Stage};
 use crate::recovery::interrupted;
 
+/// What to do about a log that is damaged or lost.
+pub(crate) const REPLACE_NODE: &str =
+    "replace this node: empty its directory, and join with a new id or with `replace_lost`";
+
 /// The last entry that each group's log has purged.
 type PurgedByGroup = BTreeMap<GroupId, Option<LogIndex>>;
 
@@ -83,8 +87,22 @@ pub(crate) fn check_owner(dir: &DataDir, log: &RedbLogStore) -> Result<(), LogEr
     Err(LogError::Incompatible(detail.to_owned()))
 }
 
+/// Refuses a member's log that was created anew. With it, the node could vote twice in a term and
+/// forget entries that it has acknowledged.
+pub(crate) fn require_log(dir: &DataDir, log: &RedbLogStore) -> Result<(), LogError> {
+    if dir.identity().stage != Stage::Member || log.cluster().is_some() {
+        return Ok(());
+    }
+    let path = dir.log_file();
+    Err(LogError::Corrupt(format!(
+        "{} has lost its votes and entries; {REPLACE_NODE}",
+        path.display()
+    )))
+}
+
 async fn verify(dir: &DataDir, log: &RedbLogStore) -> Result<String, LogError> {
     check_owner(dir, log)?;
+    require_log(dir, log)?;
     let check = log.verify().await?;
     Ok(format!("log: {} entries of {} groups", check.entries, check.groups))
 }

@@ -23,7 +23,7 @@ use crate::compose::{GroupSource, Links};
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::IntegrityState;
-use crate::placement::{PlacementResult, PlacementSettings};
+use crate::placement::{Downtime, PlacementResult, PlacementSettings};
 use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
 use crate::request_metrics::RequestMetrics;
@@ -65,6 +65,8 @@ pub(crate) struct Core {
     pub(crate) placement: PlacementSettings,
     /// The results of placement, while this node leads the meta group.
     pub(crate) placement_result: Mutex<PlacementResult>,
+    /// The nodes that do not answer, while this node leads the meta group.
+    pub(crate) downtime: Mutex<Downtime>,
     /// The progress of the resize that this node coordinates.
     pub(crate) resize: ResizeProgress,
     /// This node's part in rolling upgrades.

@@ -86,6 +86,12 @@ impl DataDir {
         })
     }
 
+    /// Makes a new directory a member of a cluster, under the id that the cluster has given it.
+    pub(crate) fn join_as(&mut self, node: NodeId, cluster: ClusterId) -> Result<(), DataDirError> {
+        let (cluster, stage) = (Some(cluster), Stage::Member);
+        self.become_identity(Identity { node, cluster, stage, ..self.identity.clone() })
+    }
+
     /// Begins to leave the directory's cluster for a new one, durably. From here on no node starts
     /// in it, until [`DataDir::enter`] completes that. A rerun finds `above` again.
     pub(crate) fn begin_recovery(

@@ -29,6 +29,11 @@ pub(crate) enum Command {
         /// Their directory.
         dir: PathBuf,
     },
+    /// Tell a waiting node to bootstrap a cluster.
+    Init {
+        /// Its data directory.
+        dir: PathBuf,
+    },
     /// Check a data directory.
     Check {
         /// The directory.
@@ -59,6 +64,7 @@ impl Flags {
             std::process::exit(error.exit_code())
         });
         let command = match matches.subcommand() {
+            Some(("init", init)) => Command::Init { dir: path(init, "dir").unwrap_or_default() },
             Some(("check", check)) => {
                 Command::Check { dir: path(check, "dir").unwrap_or_default() }
             }
@@ -93,6 +99,9 @@ pub(crate) fn program() -> Program {
     let path = clap::value_parser!(PathBuf);
     let dir = Arg::new("dir").long("dir").required(true).value_parser(path.clone());
     let dir = dir.help("The node's data directory");
+    let init = Program::new("init")
+        .about("Tell the running node, which waits for a cluster, to bootstrap one. Run this once")
+        .arg(dir.clone().env("ASPEN_DIR"));
     let check = Program::new("check")
         .about("Check a stopped node's files. Exits with 1 if there is a problem")
         .arg(dir.clone());
@@ -122,6 +131,7 @@ pub(crate) fn program() -> Program {
         .version(aspen_client::version::long_version())
         .subcommand_negates_reqs(true)
         .args_conflicts_with_subcommands(true)
+        .subcommand(init)
         .subcommand(check)
         .subcommand(recover)
         .subcommands(generators())

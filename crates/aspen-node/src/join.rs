@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{ClusterId, JoinReply, JoinRequest, NodeRecord};
+use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord};
 use aspen_net::{JoinError, PeerAddress};
 
 use crate::compose::{Entry, Links};
@@ -17,6 +17,22 @@ const REDIRECTS_MAX: usize = 4;
 /// The pauses between rounds over all peers.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The difference between the ids of a lost node and its replacement. It is part of the format:
+/// the configured id of a data directory follows from it.
+const REPLACEMENT_ID_STEP: u64 = 1_000_000;
+
+/// Returns a configured id, and then the ids of its replacements in order.
+pub(crate) fn successive_ids(configured: NodeId) -> impl Iterator<Item = NodeId> {
+    std::iter::successors(Some(configured.get()), |id| id.checked_add(REPLACEMENT_ID_STEP))
+        .map(NodeId::new)
+}
+
+/// Returns whether `id` is among the [`successive_ids`] of `configured`.
+#[cfg(not(madsim))]
+pub(crate) fn succeeds(id: NodeId, configured: NodeId) -> bool {
+    id.get().checked_sub(configured.get()).is_some_and(|step| step % REPLACEMENT_ID_STEP == 0)
+}
 
 /// A join that failed; trying again with the same settings would fail again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,20 +84,22 @@ pub async fn ask_to_join(
     cluster: ClusterId,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    join_through(links, peers, Some(cluster), timeout).await
+    let request = JoinRequest { node: links.record(), cluster: Some(cluster) };
+    let find_peers = || std::future::ready(peers.to_vec());
+    join_through(links, find_peers, &request, &JoinOptions::current(), timeout).await
 }
 
-/// The same; without a `cluster`, the node joins whichever the peers belong to.
-pub(crate) async fn join_through(
+/// Like [`ask_to_join`], but looks for the peers before each attempt.
+pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     links: &dyn Links,
-    peers: &[PeerAddress],
-    cluster: Option<ClusterId>,
+    find_peers: impl Fn() -> F,
+    request: &JoinRequest,
+    options: &JoinOptions,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let request = JoinRequest { node: links.record(), cluster };
     let mut backoff = Backoff::new(timeout);
     loop {
-        let last = match ask_any(links, peers, &request).await {
+        let last = match ask_any(links, &find_peers().await, request, options).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),
             JoinAnswer::Refused(refusal) => return Err(JoinFailure::Refused(refusal)),
             JoinAnswer::NotNow(cause) => cause,
@@ -98,10 +116,11 @@ pub(crate) async fn ask_any(
     links: &dyn Links,
     peers: &[PeerAddress],
     request: &JoinRequest,
+    options: &JoinOptions,
 ) -> JoinAnswer {
     let mut last = "there is no node to ask".to_owned();
     for peer in peers {
-        match ask(links, peer, request).await {
+        match ask(links, peer, request, options).await {
             JoinAnswer::NotNow(cause) => last = cause,
             decided => return decided,
         }
@@ -110,10 +129,15 @@ pub(crate) async fn ask_any(
 }
 
 /// Asks one peer, and follows its redirects.
-async fn ask(links: &dyn Links, peer: &PeerAddress, request: &JoinRequest) -> JoinAnswer {
+async fn ask(
+    links: &dyn Links,
+    peer: &PeerAddress,
+    request: &JoinRequest,
+    options: &JoinOptions,
+) -> JoinAnswer {
     let mut peer = peer.clone();
     for _ in 0..=REDIRECTS_MAX {
-        match links.join(&peer, request.clone(), ANSWER_TIMEOUT).await {
+        match links.join_with(&peer, request.clone(), options, ANSWER_TIMEOUT).await {
             Ok(JoinReply::Welcome { cluster, nodes }) => {
                 return JoinAnswer::Welcome { cluster, nodes };
             }

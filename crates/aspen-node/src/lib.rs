@@ -91,6 +91,8 @@ mod builder;
 #[cfg(not(madsim))]
 mod config;
 #[cfg(not(madsim))]
+mod init;
+#[cfg(not(madsim))]
 mod memory_node;
 #[cfg(not(madsim))]
 mod node;
@@ -111,6 +113,8 @@ pub use config::{
     AddressList, Config, ConfigError, DiscoverSetting, LogFormat, NodeOptions, PeerList,
     ReachSetting, SecretText, Setting, settings,
 };
+#[cfg(not(madsim))]
+pub use init::init_cluster;
 #[cfg(not(madsim))]
 pub use memory_node::MemoryNode;
 #[cfg(not(madsim))]

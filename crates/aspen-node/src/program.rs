@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use aspen_core::runtime::worker_threads;
 use aspen_net::Ticket;
-use aspen_node::{Layers, NodeOptions, check_dir, flush_traces};
+use aspen_node::{Layers, NodeOptions, check_dir, flush_traces, init_cluster};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::flags::{Command, Flags, program};
@@ -15,6 +16,9 @@ use crate::serve::serve;
 
 /// The exit code of a node that could not start, and of a check that found something.
 pub(crate) const FAILED: u8 = 1;
+
+/// How long `init` waits for the node.
+const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type Failure = Box<dyn std::error::Error>;
 
@@ -33,6 +37,11 @@ fn run(flags: Flags) -> Result<ExitCode, Failure> {
     let runtime = builder.worker_threads(worker_threads()).enable_all().build()?;
     let code = runtime.block_on(async {
         match &flags.command {
+            Command::Init { dir } => {
+                let cluster = init_cluster(dir, INIT_TIMEOUT).await?;
+                println!("the node is a member of cluster {cluster}");
+                Ok(ExitCode::SUCCESS)
+            }
             Command::Check { dir } => check(dir).await,
             Command::Recover { dir, above, yes } => recover(dir, *above, *yes).await,
             Command::PrintConfig => {

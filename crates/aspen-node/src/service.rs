@@ -11,6 +11,7 @@ mod data;
 mod node_reports;
 mod owners;
 mod refusal;
+mod replacement;
 mod replication;
 mod requests;
 mod rights;
@@ -23,11 +24,10 @@ mod wait_for_members;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use aspen_core::capability::Capabilities;
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, GroupId, JoinReply, JoinRequest, ReadReply, ReadRequest,
-    RequestHandler, runtime,
+    Caller, ClientRequest, ClientResponse, GroupId, JoinOptions, JoinReply, JoinRequest, ReadReply,
+    ReadRequest, RequestHandler, runtime,
 };
 use async_trait::async_trait;
 
@@ -125,11 +125,11 @@ impl RequestHandler for Service {
     }
 
     async fn join(&self, request: JoinRequest) -> JoinReply {
-        self.join_with(request, Capabilities::supported()).await
+        self.join_with(request, JoinOptions::current()).await
     }
 
-    async fn join_with(&self, request: JoinRequest, supported: Capabilities) -> JoinReply {
-        admission::admit(&self.core, request, &supported).await
+    async fn join_with(&self, request: JoinRequest, options: JoinOptions) -> JoinReply {
+        admission::admit(&self.core, request, &options).await
     }
 
     async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {

@@ -7,6 +7,7 @@ mod ignored_settings;
 mod network;
 mod peer_files;
 mod restricted;
+mod seeds;
 pub(crate) mod storage;
 mod ticket_file;
 
@@ -26,8 +27,9 @@ use crate::compose::{
     PlacementSettings, Running, Settings,
 };
 use crate::config::OpenSettings;
-use crate::data_dir::{DataDir, Stage};
+use crate::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk_guard::FileSystemProbe;
+use crate::join::{Backoff, succeeds};
 use crate::tasks::save_ticket;
 use crate::{Config, NodeBuilder, NodeOptions, StartError, ops, recovery};
 
@@ -38,6 +40,12 @@ use storage::Storage;
 
 /// The pause between two attempts to rebuild the meta group's state.
 const REPAIR_AGAIN_AFTER: Duration = Duration::from_millis(500);
+
+/// How long a closed endpoint may take to release its port.
+const REBIND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The node's links to its peers, and the transport of consensus.
+type Network = (Arc<dyn Links>, Arc<dyn Transport>);
 
 /// What has been started so far. Whatever the stage, [`Started::stop`] closes exactly that, so a
 /// failure half way leaves nothing open.
@@ -57,14 +65,23 @@ impl Started {
     pub(crate) async fn prepare(builder: NodeBuilder) -> Result<Self, StartError> {
         let NodeBuilder { options: NodeOptions { mut config, open }, network } = builder;
         if matches!(network, NetworkMode::Offline) {
-            network::prepare_offline(&mut config)?;
+            network::prepare_offline(&mut config, &open)?;
         }
         for warning in config.validate()? {
             tracing::warn!("{warning}");
         }
+        open.validate()?;
         raft_options(&config).validate()?;
         let (path, node) = (config.dir.clone(), NodeId::new(config.id));
-        let dir = runtime::spawn_blocking(move || DataDir::open(&path, node)).await??;
+        let replace_lost = open.replace_lost;
+        let dir = runtime::spawn_blocking(move || match DataDir::open(&path, node) {
+            Err(DataDirError::OtherNode { found, .. }) if replace_lost && succeeds(found, node) => {
+                DataDir::open(&path, found)
+            }
+            opened => opened,
+        });
+        let dir = dir.await??;
+        config.id = dir.identity().node.get();
         if dir.identity().stage == Stage::Recovering {
             return Err(recovery::interrupted(dir.path()).into());
         }
@@ -88,7 +105,11 @@ impl Started {
         let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
-        let (links, transport) = self.open_network().await?;
+        let is_back = self.dir.identity().cluster.is_some();
+        let (links, transport) = match self.open.replace_lost && !is_back {
+            true => self.enter_and_open_network(&log).await?,
+            false => self.open_network().await?,
+        };
         self.repair_meta(&storage, &*links, &transport).await?;
         let parts = compose::Parts {
             links: links.clone(),
@@ -103,11 +124,11 @@ impl Started {
             .finish_upgrade_after(unless_zero(self.open.upgrade_finish_after_ms))
             .verify_every(unless_zero(self.open.verify_every_ms));
         self.running = Some(node.running());
-        let is_back = self.dir.identity().cluster.is_some();
         // After everything that takes time: once a node is admitted, its peers try to reach it.
-        let entry = cluster::enter(&self.config, &mut self.dir, &*links).await?;
+        let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, &*links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let node = node.enter(entry).await?;
+        self.require_own_key(&node).await?;
         self.net.iter().for_each(|net| net.serve(node.peers(), node.requests()));
         self.found(&node).await?;
         let files = Arc::new(PeerFiles::new(&self.dir));
@@ -126,7 +147,28 @@ impl Started {
         Ok(node)
     }
 
-    async fn open_network(&mut self) -> Result<(Arc<dyn Links>, Arc<dyn Transport>), StartError> {
+    /// Enters the cluster first, because the id that it assigns is part of the endpoint.
+    async fn enter_and_open_network(&mut self, log: &RedbLogStore) -> Result<Network, StartError> {
+        let network = self.open_network().await?;
+        cluster::enter(&self.config, &self.open, &mut self.dir, log, &*network.0).await?;
+        let id = self.dir.identity().node.get();
+        if id == self.config.id {
+            return Ok(network);
+        }
+        tracing::warn!(id, configured = self.config.id, "this node replaces a lost one");
+        self.config.id = id;
+        drop(network);
+        self.close_network().await;
+        let mut backoff = Backoff::new(REBIND_TIMEOUT);
+        loop {
+            match self.open_network().await {
+                Err(StartError::Bind(_)) if backoff.pause().await => {}
+                opened => return opened,
+            }
+        }
+    }
+
+    async fn open_network(&mut self) -> Result<Network, StartError> {
         if matches!(self.network, NetworkMode::Offline) {
             let net = network::offline(&self.dir).await?;
             return Ok((net.clone(), net));
@@ -151,7 +193,8 @@ impl Started {
         let group = GroupId::META;
         let Some(reason) = storage.damage(group) else { return Ok(()) };
         tracing::error!(%group, reason, "a damaged replica is quarantined");
-        let entry = cluster::enter(&self.config, &mut self.dir, links).await?;
+        let log = storage.log();
+        let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let nodes = entry.nodes.iter().map(|record| record.id);
         let others: Vec<NodeId> = nodes.filter(|node| *node != self.dir.identity().node).collect();
@@ -165,6 +208,17 @@ impl Started {
             runtime::sleep(REPAIR_AGAIN_AFTER).await;
         }
         Ok(())
+    }
+
+    /// A damaged or recreated key may be valid, but the other members would reject it.
+    async fn require_own_key(&self, node: &ComposedNode) -> Result<(), DataDirError> {
+        let (registry, own) = (node.core().current_registry().await, node.record());
+        let known = registry.nodes.get(&own.id).filter(|_| registry.nodes.len() > 1);
+        if known.is_none_or(|known| known.endpoint == own.endpoint) {
+            return Ok(());
+        }
+        let detail = format!("it is not the key that the cluster knows for node {}", own.id);
+        Err(DataDirError::Damaged { path: self.dir.secret_key_file(), detail })
     }
 
     /// The first node of a new cluster is its first member.
@@ -215,14 +269,18 @@ impl Started {
         if let Some(running) = self.running.take() {
             running.stop().await;
         }
+        self.close_network().await;
+        if let Some(storage) = self.storage.take() {
+            storage.close().await;
+        }
+    }
+
+    async fn close_network(&mut self) {
         if let Some(filtered) = self.filtered.take() {
             filtered.disconnect();
         }
         if let Some(net) = self.net.take() {
             net.close().await;
-        }
-        if let Some(storage) = self.storage.take() {
-            storage.close().await;
         }
     }
 }

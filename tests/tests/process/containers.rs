@@ -8,8 +8,9 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::hosts;
 use crate::isolation::isolated;
-use crate::shell::{Daemon, eventually, output, read, scrape, wait_for_voters};
+use crate::shell::{Daemon, aspen, eventually, output, read, scrape, wait_for_voters, with};
 
+const GUIDE: &str = include_str!("../../../docs/installation.md");
 const DOCKERFILE: &str = include_str!("../../../packaging/Dockerfile");
 const COMPOSE: &str = include_str!("../../../packaging/compose.yaml");
 const KUBERNETES: &str = include_str!("../../../packaging/kubernetes.yaml");
@@ -38,6 +39,29 @@ fn container(dir: &Path, id: u64, command: &[&str], variables: &[(&str, &str)]) 
     container
 }
 
+const VOTERS_AFTERWARDS: [u64; 3] = [2, 3, 1_000_001];
+
+/// Forms a cluster with the guide's command that begins with `exec`, and wipes the first node.
+fn form_and_replace(dir: &Path, start: impl Fn(u64) -> Daemon, exec: &str) -> [Daemon; 3] {
+    let [first, second, third] = [1, 2, 3].map(&start);
+    let init = GUIDE.lines().find_map(|line| line.strip_prefix(exec)).unwrap();
+    output(&mut container(dir, 1, &init.split(' ').collect::<Vec<_>>(), &[])).unwrap();
+    let ticket = |id: u64| eventually(|| read(&dir.join(format!("{id}/ticket"))));
+    wait_for_voters(&ticket(3), &[1, 2, 3]);
+    eventually(|| output(&mut aspen(&ticket(3), "kv set greeting hello")));
+
+    drop(first);
+    std::fs::remove_dir_all(dir.join("1")).unwrap();
+    let first = start(1);
+    wait_for_voters(&ticket(1), &VOTERS_AFTERWARDS);
+
+    // The same command restarts the replacement, and the majority now needs it.
+    drop((first, second));
+    let first = start(1);
+    eventually(|| with("hello", output(&mut aspen(&ticket(1), "kv get greeting"))?));
+    [first, start(2), third]
+}
+
 #[test]
 fn process_the_services_of_compose_form_a_cluster() {
     isolated("containers::process_the_services_of_compose_form_a_cluster", async {
@@ -49,12 +73,12 @@ fn process_the_services_of_compose_form_a_cluster() {
         let variables = shared["environment"].as_hash().unwrap().iter();
         let variables: Vec<_> =
             variables.map(|it| it.0.as_str().zip(it.1.as_str()).unwrap()).collect();
-        let _nodes = [1, 2, 3].map(|id| {
+        let start = |id| {
             let flags = texts(&file["services"][&*format!("node{id}")]["command"]);
             let mut node = container(dir, id, &["aspen-node"], &variables);
             Daemon::start(node.args(flags), dir.join(format!("{id}.log")))
-        });
-        wait_for_voters(&eventually(|| read(&dir.join("3/ticket"))), &[1, 2, 3]);
+        };
+        let _nodes = form_and_replace(dir, start, "docker compose exec node1 ");
         output(&mut container(dir, 3, &texts(&shared["healthcheck"]["test"])[1..], &variables))
             .unwrap();
     });
@@ -68,20 +92,24 @@ fn process_the_pods_of_kubernetes_form_a_cluster() {
             (tempfile::tempdir().unwrap(), YamlLoader::load_from_str(KUBERNETES).unwrap());
         let (dir, node) = (dir.path(), &objects[1]["spec"]["template"]["spec"]["containers"][0]);
         let service = objects[1]["spec"]["serviceName"].as_str().unwrap();
-        hosts::publish_names(dir, |id| format!("aspen-{id}.{service}.shop.svc"), &addresses());
+        let names = |id| format!("aspen-{id}.{service}.shop.svc {service}.shop.svc");
+        hosts::publish_names(dir, names, &addresses());
         std::fs::write(dir.join("cookie"), "secret").unwrap();
         let variables = node["env"].as_vec().unwrap().iter();
         let variables: Vec<_> =
             variables.filter_map(|it| it["name"].as_str().zip(it["value"].as_str())).collect();
-        let _pods = [1, 2, 3].map(|id| {
+        let start = |id| {
             let mut pod = container(dir, id, &texts(&node["command"]), &variables);
-            pod.env("POD", format!("aspen-{id}")).env("NAMESPACE", "shop");
+            // The last one makes glibc return every address of a name in /etc/hosts.
+            pod.env("POD", format!("aspen-{id}"))
+                .env("NAMESPACE", "shop")
+                .env("RESOLV_MULTI", "on");
             Daemon::start(&mut pod, dir.join(format!("{id}.log")))
-        });
+        };
+        let _pods = form_and_replace(dir, start, "kubectl exec aspen-1 -- ");
         let issue = ["aspen", "--ticket-file", "/data/node/ticket", "ticket", "--names"];
         let ticket = eventually(|| output(&mut container(dir, 1, &issue, &variables)));
-        std::fs::write(dir.join("ticket"), &ticket).unwrap();
-        wait_for_voters(&ticket, &[1, 2, 3]);
+        wait_for_voters(&ticket, &VOTERS_AFTERWARDS);
         eventually(|| {
             scrape(&format!("10.88.0.3:{}", node["ports"][1]["containerPort"].as_i64().unwrap()))
         });

@@ -17,7 +17,7 @@ use aspen_tests::workload::SeededRandom;
 use aspen_tests::{ProcessCluster, program};
 use serde_json::{Value as Json, json};
 
-use crate::shell::{Daemon, aspen, eventually, output, read, scrape, with};
+use crate::shell::{aspen, eventually, output, read, scrape, with};
 use crate::upgrade::released;
 
 const KEYS: u64 = 300;
@@ -124,6 +124,8 @@ async fn process_damaged_states_are_never_served_and_are_rebuilt() {
     cluster.terminate(1).await;
     flip(&cluster, 1, "shard-0", BALANCE);
     with("checksum", check(&cluster, 1).unwrap_err()).unwrap();
+    let doctor = format!("doctor --dir {}", cluster.node_directory(1).display());
+    with("checksum", run(&cluster, &doctor).unwrap_err()).unwrap();
     cluster.restart(1);
     for _ in 0..10 {
         let _ = run(&cluster, "cluster transfer --to 1");
@@ -256,50 +258,60 @@ async fn process_a_scheduled_comparison_finds_damage_and_a_single_node_refuses_t
     eventually(|| files(&snapshots).is_empty().then_some(()).ok_or("it is still there".to_owned()));
 }
 
-/// Damages one random byte at a time in the states, their write-ahead logs and their snapshots.
-async fn damage_at_random(rounds: u64) {
+/// Returns a random file of node 1. The log and each state are as likely as all small files.
+fn random_file(cluster: &ProcessCluster, random: &SeededRandom) -> PathBuf {
+    let directory = cluster.node_directory(1);
+    let mut files = match *random.pick(&["meta", "shard-0", "log.redb", ""]).unwrap() {
+        "log.redb" => vec![directory.join("log.redb")],
+        "" => files(&directory).into_iter().filter(|it| it.parent() == Some(&directory)).collect(),
+        group => files(&directory.join(group)),
+    };
+    // `log` is the test's record of the node's output.
+    files.retain(|path| path.metadata().unwrap().len() > 0 && !path.ends_with("log"));
+    random.pick(&files).unwrap().clone()
+}
+
+/// Waits until node 1 leads its shard, or has refused to run and said what to do.
+fn serves_or_explains(cluster: &ProcessCluster, output_start: usize, damaged: &Path) -> bool {
+    eventually(|| {
+        let output = read(&cluster.node_directory(1).join("log"))?;
+        let exit = output[output_start..].lines().find(|line| line.starts_with("aspen-node: "));
+        match exit {
+            // The damage may look like the file of another node, cluster or version.
+            Some(_) if damaged.ends_with("identity.json") => Ok(false),
+            Some(line) => with("new id", line.to_owned()).map(|_| false),
+            None => run(cluster, "--timeout 2s cluster transfer --to 1").map(|_| true),
+        }
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes; `cargo xtask test --full` runs it"]
+async fn process_soak_200_damaged_bytes() {
     let mut cluster = ProcessCluster::start(3).await;
     let client = fill(&cluster).await;
-    let random = SeededRandom::new(rounds);
-    for round in 0..rounds {
+    let random = SeededRandom::new(200);
+    for round in 0..200 {
         wait_until_sound(&cluster);
         cluster.kill(1);
-        let group = ["meta", "shard-0"][random.below(2) as usize];
-        let mut files = files(&cluster.node_directory(1).join(group));
-        files.retain(|path| path.metadata().unwrap().len() > 0);
-        let path = random.pick(&files).unwrap();
-        let mut bytes = fs::read(path).unwrap();
-        let at = random.below(bytes.len() as u64) as usize;
+        let path = random_file(&cluster, &random);
+        let intact = fs::read(&path).unwrap();
+        let (mut bytes, at) = (intact.clone(), random.below(intact.len() as u64) as usize);
         bytes[at] ^= 1 << random.below(8);
-        fs::write(path, bytes).unwrap();
+        fs::write(&path, bytes).unwrap();
         eprintln!("round {round}: byte {at} of {}", path.display());
+        let output_start = read(&cluster.node_directory(1).join("log")).unwrap().len();
         cluster.restart(1);
-        eventually(|| run(&cluster, "cluster transfer --to 1"));
+        if !serves_or_explains(&cluster, output_start, &path) {
+            // It has not talked to anybody, so the next round can go on with the same node.
+            eprintln!("round {round}: the node asks to be replaced");
+            cluster.kill(1);
+            fs::write(&path, intact).unwrap();
+            cluster.restart(1);
+        }
         assert_balances(&client).await;
         eventually(|| run(&cluster, "cluster snapshot"));
     }
     wait_until_sound(&cluster);
     client.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; `cargo xtask test --full` runs it"]
-async fn process_soak_200_damaged_bytes_of_states() {
-    damage_at_random(200).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_a_first_node_that_lost_its_volume_starts_no_second_cluster() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = |id, flags: &str| {
-        Daemon::node(Command::new(program("aspen-node")), directory.path(), id, flags)
-    };
-    let first = node(1, "--bootstrap");
-    let second = node(2, &format!("--peer {}", first.peer()));
-    let flags = format!("--bootstrap --peer {}", second.peer());
-    drop(first);
-    fs::remove_dir_all(directory.path().join("1")).unwrap();
-    let _first = node(1, &flags);
-    eventually(|| with("`bootstrap` is ignored", read(&directory.path().join("1.log"))?));
-    assert!(!directory.path().join("1/ticket").exists());
 }

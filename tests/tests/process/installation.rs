@@ -105,11 +105,14 @@ fn process_three_hosts_in_ten_minutes() {
         let hosts = [1, 2, 3].map(|id| Host::install(dir.path(), id, &package));
         check_files(&hosts[0].root);
         let cookie = read(&hosts[0].root.join("etc/aspen/cookie")).unwrap();
+        let init = PAGE.lines().find(|line| line.starts_with("sudo aspen-node init")).unwrap();
+        let mut init = hosts[0].shell(init).spawn().unwrap();
         let [_first, _second, third] = hosts.each_ref().map(|host| {
             fs::write(host.root.join("etc/aspen/cookie"), &cookie).unwrap();
             host.follow(&[&format!("'id = {}", host.id)]).unwrap();
             host.start()
         });
+        assert!(init.wait().unwrap().success());
         wait_for_voters(
             &eventually(|| read(&hosts[0].root.join("var/lib/aspen/ticket"))),
             &[1, 2, 3],

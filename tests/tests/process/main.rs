@@ -28,6 +28,7 @@ mod links;
 mod lock;
 mod lookups;
 mod lost_nodes;
+mod lost_volume;
 mod membership;
 mod operations_page;
 mod outage;

@@ -5,14 +5,13 @@
 //! connect to a member.
 //!
 //! joiner → member: proof; member → joiner: proof; joiner → member: [`JoinRequest`] and, unless
-//! one side knows only the first version of the protocol, its [`Capabilities`];
+//! one side knows only the first version of the protocol, its [`JoinOptions`];
 //! member → joiner: [`JoinReply`]; the joiner closes.
 
 use std::io;
 use std::time::Duration;
 
-use aspen_core::capability::Capabilities;
-use aspen_core::{JoinReply, JoinRequest, RequestHandler, runtime};
+use aspen_core::{JoinOptions, JoinReply, JoinRequest, RequestHandler, runtime};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 
 use crate::access::channel_proof::JoinRole;
@@ -38,6 +37,7 @@ pub(crate) async fn ask_to_join(
     cookie: &Cookie,
     peer: &PeerAddress,
     request: JoinRequest,
+    options: &JoinOptions,
     timeout: Duration,
 ) -> Result<JoinReply, JoinError> {
     let attempt = async {
@@ -46,7 +46,7 @@ pub(crate) async fn ask_to_join(
             .await
             .map_err(|_| JoinError::Unreachable("no answer to the connection".to_owned()))?
             .map_err(|error| JoinError::Unreachable(error.to_string()))?;
-        let reply = exchange(&connection, cookie, &request).await;
+        let reply = exchange(&connection, cookie, &request, options).await;
         close(&connection, CloseCode::Done, "done");
         reply
     };
@@ -57,6 +57,7 @@ async fn exchange(
     connection: &Connection,
     cookie: &Cookie,
     request: &JoinRequest,
+    options: &JoinOptions,
 ) -> Result<JoinReply, JoinError> {
     let ended = |error: io::Error| close_error(connection, &error);
     let (mut send, mut recv) =
@@ -69,13 +70,13 @@ async fn exchange(
         return Err(JoinError::CookieMismatch);
     }
     write_frame(&mut send, request).await.map_err(ended)?;
-    if carries_capabilities(connection) {
-        write_frame(&mut send, &Capabilities::supported()).await.map_err(ended)?;
+    if carries_options(connection) {
+        write_frame(&mut send, options).await.map_err(ended)?;
     }
     read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(ended)
 }
 
-fn carries_capabilities(connection: &Connection) -> bool {
+fn carries_options(connection: &Connection) -> bool {
     connection.alpn() == Protocol::Join.alpn()
 }
 
@@ -96,10 +97,10 @@ pub(crate) async fn receive_join(
     timeout: Duration,
 ) -> Result<(), Refusal> {
     let receiving = receive_request(connection, cookie);
-    let (mut send, request, supported) = runtime::timeout(timeout, receiving)
+    let (mut send, request, options) = runtime::timeout(timeout, receiving)
         .await
         .map_err(|_| refusal(CloseCode::Malformed, "no proof and request in time"))??;
-    let reply = decide(connection, handler, request, supported).await;
+    let reply = decide(connection, handler, request, options).await;
     let written = write_frame(&mut send, &reply).await;
     written.map_err(|error| refusal(CloseCode::Malformed, &error.to_string()))?;
     // Closing here could overtake the reply: the joiner closes once it has it.
@@ -112,7 +113,7 @@ pub(crate) async fn receive_join(
 async fn receive_request(
     connection: &Connection,
     cookie: &Cookie,
-) -> Result<(SendStream, JoinRequest, Capabilities), Refusal> {
+) -> Result<(SendStream, JoinRequest, JoinOptions), Refusal> {
     let malformed = |error: io::Error| refusal(CloseCode::Malformed, &error.to_string());
     let (mut send, mut recv) =
         connection.accept_bi().await.map_err(|error| malformed(error.into()))?;
@@ -125,12 +126,12 @@ async fn receive_request(
     let own: Proof = *cookie.join_proof(connection, JoinRole::Member).as_bytes();
     write_frame(&mut send, &own).await.map_err(malformed)?;
     let request = read_request(&mut recv).await.map_err(malformed)?;
-    let supported = if carries_capabilities(connection) {
+    let options = if carries_options(connection) {
         read_frame(&mut recv, AUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?
     } else {
-        Capabilities::default()
+        JoinOptions::default()
     };
-    Ok((send, request, supported))
+    Ok((send, request, options))
 }
 
 async fn read_request(recv: &mut RecvStream) -> io::Result<JoinRequest> {
@@ -141,7 +142,7 @@ async fn decide(
     connection: &Connection,
     handler: &dyn RequestHandler,
     request: JoinRequest,
-    supported: Capabilities,
+    options: JoinOptions,
 ) -> JoinReply {
     let key = endpoint_key(connection.remote_id());
     if request.node.endpoint != key {
@@ -149,7 +150,7 @@ async fn decide(
         let text = format!("the request names key {named}, but the connection's key is {key}");
         return JoinReply::Refused(text);
     }
-    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join_with(request, supported)).await;
+    let decision = runtime::timeout(DECISION_TIMEOUT, handler.join_with(request, options)).await;
     decision.unwrap_or_else(|_| JoinReply::Retry("the node did not decide in time".to_owned()))
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinReply, JoinRequest, NodeId,
-    NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
+    ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinOptions, JoinReply, JoinRequest,
+    NodeId, NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
 };
 use iroh::Endpoint;
 use parking_lot::Mutex;
@@ -252,7 +252,21 @@ impl NodeNet {
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
-        ask_to_join(&self.dialer, &self.options.cookie, peer, request, timeout).await
+        self.join_with(peer, request, &JoinOptions::current(), timeout).await
+    }
+
+    /// Like [`NodeNet::join`], with options. Members older than 0.1.2 ignore them.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    pub async fn join_with(
+        &self,
+        peer: &PeerAddress,
+        request: JoinRequest,
+        options: &JoinOptions,
+        timeout: Duration,
+    ) -> Result<JoinReply, JoinError> {
+        ask_to_join(&self.dialer, &self.options.cookie, peer, request, options, timeout).await
     }
 
     /// Sends a client's request to a member, with all rights.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
-    ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
+    ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, PeerAddress, RateLimited,
@@ -67,6 +67,20 @@ pub trait Links: Send + Sync + 'static {
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError>;
+
+    /// Like [`Links::join`], with options. The default implementation does not send them.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    async fn join_with(
+        &self,
+        peer: &PeerAddress,
+        request: JoinRequest,
+        _options: &JoinOptions,
+        timeout: Duration,
+    ) -> Result<JoinReply, JoinError> {
+        self.join(peer, request, timeout).await
+    }
 
     /// Makes a grant of `rights` for a ticket; `ttl_ms` of `None` never ends.
     ///

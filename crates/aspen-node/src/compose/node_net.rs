@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    ClientRequest, ClientResponse, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
+    ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress, RateLimited,
@@ -56,6 +56,16 @@ impl Links for NodeNet {
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
         NodeNet::join(self, peer, request, timeout).await
+    }
+
+    async fn join_with(
+        &self,
+        peer: &PeerAddress,
+        request: JoinRequest,
+        options: &JoinOptions,
+        timeout: Duration,
+    ) -> Result<JoinReply, JoinError> {
+        NodeNet::join_with(self, peer, request, options, timeout).await
     }
 
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown> {

@@ -162,6 +162,7 @@ impl OpenNode {
             zone: self.settings.zone,
             placement: self.settings.placement,
             placement_result: Mutex::default(),
+            downtime: Mutex::default(),
             resize: ResizeProgress::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),

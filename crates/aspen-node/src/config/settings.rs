@@ -330,5 +330,13 @@ open {
     /// How often the replicas of each group that this node leads are compared, in milliseconds (0:
     /// never). A comparison also reads all stored data, so it finds damage that no request meets.
     verify_every_ms: u64 = crate::integrity::VERIFY_EVERY_DEFAULT.as_millis() as u64, Integer;
+    /// Comma-separated `ops_listen` addresses of the cluster's nodes, as `host:port`. An empty node
+    /// asks every address of each name for a member to join through. Unlike a ticket or `peer`,
+    /// this keeps working after all nodes have been replaced.
+    seeds: Option<String> = None, Text;
+    /// If the data directory is empty and `id` was used before, join under a new id (1,000,000
+    /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
+    /// two nodes with this setting the same `id`.
+    replace_lost: bool = false, Flag;
 }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use aspen_sharding::ShardCount;
 
-use super::{Config, ConfigError, DiscoverSetting, ReachSetting, list_items};
+use super::{Config, ConfigError, DiscoverSetting, OpenSettings, ReachSetting, list_items};
 use crate::compose::Founding;
 
 /// Ports that other services commonly hold: HTTP alternates and the default of a known game server.
@@ -247,6 +247,16 @@ impl Config {
             }
         }
         warnings
+    }
+}
+
+impl OpenSettings {
+    /// Checks the settings that [`Config::validate`] does not know.
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        match self.seeds.as_deref().is_none_or(are_hosts_with_ports) {
+            true => Ok(()),
+            false => Err(ConfigError::invalid("seeds", "must be host:port, separated by commas")),
+        }
     }
 }
 

@@ -62,7 +62,7 @@ impl Status {
 
 impl Response {
     /// An answer in words.
-    fn text(status: Status, body: &str) -> Self {
+    pub(super) fn text(status: Status, body: &str) -> Self {
         Self { status, content_type: "text/plain; charset=utf-8", body: format!("{body}\n") }
     }
 
@@ -179,6 +179,6 @@ fn parse(head: &[u8]) -> Result<(Method, String), Response> {
 
 async fn answer(path: String, route: &Route) -> Response {
     route(path).await.unwrap_or_else(|| {
-        Response::text(Status::NotFound, "there are /health, /ready and /metrics")
+        Response::text(Status::NotFound, "there are /health, /ready, /metrics and /peer")
     })
 }

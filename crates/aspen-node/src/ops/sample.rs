@@ -12,12 +12,11 @@ use aspen_storage::RedbLogStore;
 use futures_util::future::{join, join_all};
 
 use super::disk_checks::DiskChecks;
-use super::http::Response;
+use super::http::{Response, Status};
 use super::integrity_metrics;
 use super::{Family, GroupSample, Report, deprecated};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
-use crate::registry::GroupEra;
 use crate::upgrade;
 
 /// How long a healthy replica may take to apply committed entries. Under writes there is always
@@ -47,6 +46,9 @@ impl Monitor {
 
     /// Answers a path; `None` when there is nothing there.
     pub(crate) async fn answer(&self, path: &str) -> Option<Response> {
+        if path == "/peer" {
+            return Some(Response::text(Status::Ok, &self.core.record().to_string()));
+        }
         self.report(path).await.answer(path)
     }
 
@@ -60,7 +62,7 @@ impl Monitor {
         let registry = core.registry();
         let sample = |(group, is_behind): (&Arc<Group>, bool)| GroupSample {
             metrics: group.metrics(),
-            is_retired: matches!(registry.era_of(group.id()), GroupEra::Past | GroupEra::Forgotten),
+            is_retired: registry.is_retired(group.id()),
             is_behind,
             hears_majority: group.hears_majority(),
             log_conflicts: group.log_conflicts(),

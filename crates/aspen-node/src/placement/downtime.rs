@@ -1,6 +1,7 @@
 //! Downtime of nodes, as this node has observed it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use aspen_core::NodeId;
 use aspen_core::runtime::Instant;
@@ -24,6 +25,12 @@ impl Downtime {
         let silent = nodes.into_iter().filter(|node| !answers(*node));
         let since = |node| self.since.get(&node).copied().unwrap_or(now);
         self.since = silent.map(|node| (node, since(node))).collect();
+    }
+
+    /// Returns the nodes that have not answered for at least `duration`.
+    pub(crate) fn down_for(&self, duration: Duration, now: Instant) -> BTreeSet<NodeId> {
+        let is_long = |since: &Instant| now.saturating_duration_since(*since) >= duration;
+        self.since.iter().filter(|(_, since)| is_long(since)).map(|(node, _)| *node).collect()
     }
 
     /// Whether a node answered at the last update, and if not, for how long.

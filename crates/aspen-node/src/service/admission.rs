@@ -1,39 +1,64 @@
 //! Admission of joining nodes to the cluster.
 
-use aspen_core::capability::Capabilities;
-use aspen_core::{ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Operation, WriteFailure};
+use aspen_core::{
+    ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Operation, WriteFailure,
+};
 
+use super::replacement::{self, Observed};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
 use crate::upgrade;
 
+/// A decision to admit a node.
+pub(super) struct Admission {
+    /// The node, under the id that it is given.
+    pub(super) node: NodeRecord,
+    /// The lost node that it replaces.
+    pub(super) former: Option<NodeId>,
+    pub(super) operations: Vec<Operation>,
+}
+
+/// The reason why a node is not admitted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Denial {
+    #[error("{0}")]
+    Final(String),
+    #[error("{0}")]
+    NotYet(String),
+}
+
 /// Registers a node, redirects it to the leader, or refuses it.
-pub(super) async fn admit(
-    core: &Core,
-    request: JoinRequest,
-    supported: &Capabilities,
-) -> JoinReply {
+pub(super) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptions) -> JoinReply {
     if let Some(refusal) = refuse_foreign(core.cluster, &request) {
         return JoinReply::Refused(refusal);
     }
     if !core.leads_meta() {
         return redirect(core, core.meta_leader());
     }
-    let (node, meta) = (request.node, core.meta());
-    let decided = registry::change(&meta, |registry| {
-        let operations = decide(registry, &node)?;
-        upgrade::check_member(registry, supported).map(|()| operations)
-    });
-    let decided = decided.await;
-    match decided {
+    let observed = match options.replaces_lost() {
+        true => Some(Observed::now(core).await),
+        false => None,
+    };
+    let (asked, voters) = (request.node, core.meta().metrics().voters);
+    let decided =
+        |registry: &Registry| decide_entry(registry, &voters, &asked, options, observed.as_ref());
+    match registry::change(&core.meta(), |registry| Ok(decided(registry)?.operations)).await {
         Ok(mut registry) => {
+            let Ok(Admission { node, former, .. }) = decided(&registry) else {
+                return JoinReply::Retry("the registry has changed".to_owned());
+            };
+            if let Some(former) = former {
+                tracing::warn!(node = %node.id, %former, "a lost node is removed and replaced");
+                registry.nodes.remove(&former);
+            }
             tracing::info!(node = %node.id, endpoint = %node.endpoint, "node is registered");
             registry.nodes.insert(node.id, node);
             core.registry_changed.notify_one();
             JoinReply::Welcome { cluster: core.cluster, nodes: contacts(core, registry) }
         }
-        Err(ChangeError::Refused(refusal)) => {
-            tracing::warn!(node = %node.id, endpoint = %node.endpoint, refusal, "join is refused");
+        Err(ChangeError::Refused(Denial::NotYet(cause))) => JoinReply::Retry(cause),
+        Err(ChangeError::Refused(Denial::Final(refusal))) => {
+            tracing::warn!(node = %asked.id, endpoint = %asked.endpoint, refusal, "join is refused");
             JoinReply::Refused(refusal)
         }
         Err(ChangeError::Write(error)) => match error.failure {
@@ -71,6 +96,35 @@ fn refuse_foreign(cluster: ClusterId, request: &JoinRequest) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// Decides on a request to join. With `observed`, the node may replace a lost one.
+pub(super) fn decide_entry(
+    registry: &Registry,
+    meta_voters: &[NodeId],
+    asked: &NodeRecord,
+    options: &JoinOptions,
+    observed: Option<&Observed>,
+) -> Result<Admission, Denial> {
+    let (id, former) = match observed {
+        Some(_) => replacement::assign_id(registry, asked),
+        None => (asked.id, None),
+    };
+    let node = NodeRecord { id, ..asked.clone() };
+    let mut operations = decide(registry, &node).map_err(Denial::Final)?;
+    upgrade::check_member(registry, options.supported()).map_err(Denial::Final)?;
+    // Being registered is not enough: a join that was interrupted can be repeated.
+    let has_served = meta_voters.contains(&id) || registry.support.contains_key(&id);
+    if options.has_empty_log() && has_served {
+        return Err(Denial::Final(format!(
+            "this key belongs to node {id}, whose log is lost; delete `secret.key` with the rest \
+             of the data directory, and replace the node"
+        )));
+    }
+    if let Some((former, observed)) = former.zip(observed) {
+        operations.extend(observed.replace(registry, former, id).map_err(Denial::NotYet)?);
+    }
+    Ok(Admission { node, former, operations })
 }
 
 /// The operations that register a node; an error says why it is refused.

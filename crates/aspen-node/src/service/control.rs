@@ -273,7 +273,7 @@ fn decide_removal(registry: &Registry, node: NodeId) -> Result<Vec<Operation>, C
 }
 
 /// Refuses to remove a shard's only voter: nothing can be copied from a removed node.
-fn require_other_replicas(
+pub(super) fn require_other_replicas(
     registry: &Registry,
     leaders: &BTreeMap<GroupId, GroupMetrics>,
     node: NodeId,

@@ -93,7 +93,7 @@ fn a_denial_says_what_is_needed() {
     }
 }
 
-fn record(id: u64, key: u8) -> NodeRecord {
+pub(super) fn record(id: u64, key: u8) -> NodeRecord {
     let addresses = vec!["127.0.0.1:1".to_owned()];
     NodeRecord { id: NodeId::new(id), endpoint: EndpointKey::new([key; 32]), addresses }
 }

@@ -2,23 +2,28 @@
 
 use std::time::Duration;
 
-use aspen_core::{ClusterId, JoinRequest, runtime};
+use aspen_core::{ClusterId, JoinOptions, JoinRequest, runtime};
 use aspen_net::{PeerAddress, Ticket};
+use aspen_storage::RedbLogStore;
 use futures_util::future::join_all;
 
+use super::seeds;
 use super::ticket_file::{await_ticket, read_ticket};
 use crate::compose::{Entry, JoinFailure, Links};
+use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
 use crate::join::join_through;
-use crate::{Config, StartError};
+use crate::{Config, StartError, init};
 
 /// How long a node that is to bootstrap a cluster looks for an existing one.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
-/// Enters the cluster, durably.
+/// Enters the cluster, durably. With `replace_lost`, the directory may get another node id.
 pub(super) async fn enter(
     config: &Config,
+    open: &OpenSettings,
     dir: &mut DataDir,
+    log: &RedbLogStore,
     links: &dyn Links,
 ) -> Result<Entry, StartError> {
     let others = config.peer.0.iter().filter(|peer| peer.id.get() != config.id);
@@ -27,48 +32,97 @@ pub(super) async fn enter(
     if let Some(cluster) = dir.identity().cluster {
         return resume(config, dir, links, cluster).await;
     }
-    match ticket(config).await? {
-        Some(ticket) => join(config, dir, links, &ticket.peers, Some(ticket.cluster)).await,
-        None if config.bootstrap => {
-            if let Some((peers, cluster)) = existing_cluster(config, links, &peers).await {
-                tracing::warn!("the cluster exists already, so `bootstrap` is ignored");
-                return join(config, dir, links, &peers, cluster).await;
-            }
-            let cluster = ClusterId::new(runtime::random_bytes());
-            // Before any group exists: a crash from here on is continued by the next start.
-            dir.enter(cluster, Stage::Founding)?;
-            tracing::info!(%cluster, "starting a new cluster");
-            Ok(Entry { cluster, nodes: vec![links.record()] })
-        }
-        None if !peers.is_empty() => join(config, dir, links, &peers, None).await,
-        #[cfg(feature = "discovery")]
-        None if config.discover == crate::DiscoverSetting::Lan => {
-            let found = super::discovery::find_cluster(config, timeout(config)).await?;
-            join(config, dir, links, &found.peers, Some(found.cluster)).await
-        }
-        None => Err(StartError::NoCluster),
-    }
+    let Some(entry) = (Search { config, open, links, peers }).join(dir).await? else {
+        let cluster = ClusterId::new(runtime::random_bytes());
+        // Before any group exists: a crash from here on is continued by the next start.
+        dir.enter(cluster, Stage::Founding)?;
+        tracing::info!(%cluster, "starting a new cluster");
+        return Ok(Entry { cluster, nodes: vec![links.record()] });
+    };
+    let own = links.record();
+    let node = entry.nodes.iter().find(|it| it.endpoint == own.endpoint).map_or(own.id, |it| it.id);
+    // The identity last: a member does not join again, and must have its log and know its peers.
+    log.stamp(entry.cluster, node).await?;
+    DataDir::save_peers(&dir.peers_file(), &entry.nodes)?;
+    dir.join_as(node, entry.cluster)?;
+    tracing::info!(cluster = %entry.cluster, %node, nodes = entry.nodes.len(), "joined");
+    Ok(entry)
 }
 
-/// Returns nodes of a cluster that a configured peer or discovery finds. A first node that has lost
-/// its volume must not start a second cluster beside it.
-async fn existing_cluster(
-    #[cfg_attr(not(feature = "discovery"), expect(unused_variables))] config: &Config,
-    links: &dyn Links,
-    peers: &[PeerAddress],
-) -> Option<(Vec<PeerAddress>, Option<ClusterId>)> {
-    let request = JoinRequest { node: links.record(), cluster: None };
-    // Only members respond, whatever they say.
-    let asking = peers.iter().map(|peer| links.join(peer, request.clone(), SEARCH_TIME));
-    if join_all(asking).await.iter().any(Result::is_ok) {
-        return Some((peers.to_vec(), None));
+/// The search of an empty node for its cluster.
+struct Search<'a> {
+    config: &'a Config,
+    open: &'a OpenSettings,
+    links: &'a dyn Links,
+    peers: Vec<PeerAddress>,
+}
+
+impl Search<'_> {
+    /// Joins a cluster, or returns `None` if the node is to bootstrap one.
+    async fn join(&self, dir: &DataDir) -> Result<Option<Entry>, StartError> {
+        if let Some(ticket) = ticket(self.config).await? {
+            return self.ask(&ticket.peers, Some(ticket.cluster)).await.map(Some);
+        }
+        if !self.config.bootstrap {
+            tokio::select! {
+                biased;
+                joined = self.wait_and_join() => return joined.map(Some),
+                () = init::requested(dir.path()) => {}
+            }
+        }
+        let Some((peers, cluster)) = self.existing_cluster().await else { return Ok(None) };
+        tracing::warn!("the cluster exists already, so `bootstrap` is ignored");
+        self.ask(&peers, cluster).await.map(Some)
     }
-    #[cfg(feature = "discovery")]
-    if config.discover == crate::DiscoverSetting::Lan {
-        let found = super::discovery::find_cluster(config, SEARCH_TIME).await.ok()?;
-        return Some((found.peers, Some(found.cluster)));
+
+    async fn wait_and_join(&self) -> Result<Entry, StartError> {
+        if !self.peers.is_empty() || self.open.seeds.is_some() {
+            return self.ask(&self.peers, None).await;
+        }
+        #[cfg(feature = "discovery")]
+        if self.config.discover == crate::DiscoverSetting::Lan {
+            let found = super::discovery::find_cluster(self.config, timeout(self.config)).await?;
+            return self.ask(&found.peers, Some(found.cluster)).await;
+        }
+        Err(StartError::NoCluster)
     }
-    None
+
+    /// Returns nodes of a cluster that a seed, a configured peer or discovery finds. A first node
+    /// that has lost its volume must not start a second cluster beside it.
+    async fn existing_cluster(&self) -> Option<(Vec<PeerAddress>, Option<ClusterId>)> {
+        let request = JoinRequest { node: self.links.record(), cluster: None };
+        // Only members respond, whatever they say.
+        let ask = |peer| self.links.join(peer, request.clone(), SEARCH_TIME);
+        if !self.seed_members().await.is_empty()
+            || join_all(self.peers.iter().map(ask)).await.iter().any(Result::is_ok)
+        {
+            return Some((self.peers.clone(), None));
+        }
+        #[cfg(feature = "discovery")]
+        if self.config.discover == crate::DiscoverSetting::Lan {
+            let found = super::discovery::find_cluster(self.config, SEARCH_TIME).await.ok()?;
+            return Some((found.peers, Some(found.cluster)));
+        }
+        None
+    }
+
+    async fn seed_members(&self) -> Vec<PeerAddress> {
+        seeds::find_members(self.open.seeds.as_deref().unwrap_or_default()).await
+    }
+
+    /// Asks the seeds' members and `peers` for admission. Without a `cluster`, any is accepted.
+    async fn ask(
+        &self,
+        peers: &[PeerAddress],
+        cluster: Option<ClusterId>,
+    ) -> Result<Entry, StartError> {
+        tracing::info!(cluster = cluster.map(tracing::field::display), "joining");
+        let request = JoinRequest { node: self.links.record(), cluster };
+        let options = JoinOptions::current().with_empty_log();
+        let options = if self.open.replace_lost { options.replacing_lost() } else { options };
+        let find_peers = || async { [self.seed_members().await, peers.to_vec()].concat() };
+        Ok(join_through(self.links, find_peers, &request, &options, timeout(self.config)).await?)
+    }
 }
 
 /// A node that has a cluster stays in it; a ticket of another cluster is an error. A ticket of the
@@ -95,22 +149,6 @@ async fn resume(
     let own = links.record();
     let others = dir.peers().into_iter().filter(|node| node.id != own.id);
     Ok(Entry { cluster, nodes: others.chain([own.clone()]).collect() })
-}
-
-async fn join(
-    config: &Config,
-    dir: &mut DataDir,
-    links: &dyn Links,
-    peers: &[PeerAddress],
-    cluster: Option<ClusterId>,
-) -> Result<Entry, StartError> {
-    tracing::info!(cluster = cluster.map(tracing::field::display), "joining");
-    let Entry { cluster, nodes } = join_through(links, peers, cluster, timeout(config)).await?;
-    // The peers first: a node with an identity does not join again, and needs to know its peers.
-    DataDir::save_peers(&dir.peers_file(), &nodes)?;
-    dir.enter(cluster, Stage::Member)?;
-    tracing::info!(%cluster, nodes = nodes.len(), "joined");
-    Ok(Entry { cluster, nodes })
 }
 
 async fn ticket(config: &Config) -> Result<Option<Ticket>, StartError> {

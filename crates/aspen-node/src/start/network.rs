@@ -8,6 +8,7 @@ use aspen_core::{NodeId, runtime};
 use aspen_net::{Cookie, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
 
 use super::RestrictedNet;
+use crate::config::OpenSettings;
 use crate::data_dir::DataDir;
 use crate::{Config, ConfigError, ReachSetting, SecretText, StartError};
 
@@ -35,7 +36,10 @@ pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>,
 }
 
 /// Adapts the settings to a node without a socket.
-pub(super) fn prepare_offline(config: &mut Config) -> Result<(), ConfigError> {
+pub(super) fn prepare_offline(config: &mut Config, open: &OpenSettings) -> Result<(), ConfigError> {
+    if open.seeds.is_some() {
+        return Err(ConfigError::invalid("seeds", "cannot be used by an offline node"));
+    }
     if config.join.is_some() || config.join_file.is_some() || !config.peer.0.is_empty() {
         return Err(ConfigError::invalid("join", "cannot be used by an offline node"));
     }

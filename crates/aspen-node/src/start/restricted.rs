@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
-    ClientRequest, ClientResponse, EndpointKey, JoinReply, JoinRequest, Lane, NodeId, NodeRecord,
-    PeerRequest, Rights, Transport, TransportError,
+    ClientRequest, ClientResponse, EndpointKey, JoinOptions, JoinReply, JoinRequest, Lane, NodeId,
+    NodeRecord, PeerRequest, Rights, Transport, TransportError,
 };
 use aspen_net::{
     CallError, ClusterUnknown, Grant, JoinError, NetMetrics, NodeNet, PeerAddress, RateLimited,
@@ -131,8 +131,18 @@ impl Links for RestrictedNet {
         request: JoinRequest,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
+        self.join_with(peer, request, &JoinOptions::current(), timeout).await
+    }
+
+    async fn join_with(
+        &self,
+        peer: &PeerAddress,
+        request: JoinRequest,
+        options: &JoinOptions,
+        timeout: Duration,
+    ) -> Result<JoinReply, JoinError> {
         let net = self.to_address(peer).map_err(JoinError::Unreachable)?;
-        net.join(peer, request, timeout).await
+        net.join_with(peer, request, options, timeout).await
     }
 
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown> {

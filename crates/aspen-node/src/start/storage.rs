@@ -8,7 +8,7 @@ use aspen_core::capability::Capability;
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::state::{Checksums, SqliteStateMachine};
-use aspen_storage::{GroupLog, LogOptions, RedbLogStore, StateError, StateMachine};
+use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
@@ -36,7 +36,7 @@ impl Storage {
         let allows_damage = dir.peers().iter().any(|peer| peer.id != dir.identity().node);
         let path = dir.log_file();
         let open = move || RedbLogStore::open(&path, LogOptions::default());
-        let log = runtime::spawn_blocking(open).await??;
+        let log = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
         let (states, damaged, checksums) =
             (Mutex::default(), Mutex::default(), Mutex::new(Checksums::Off));
@@ -44,7 +44,7 @@ impl Storage {
         if dir.identity().capabilities.contains(Capability::INTEGRITY) {
             storage.enable_checksums();
         }
-        match storage.open_held(allows_damage).await {
+        match storage.open_held(dir, allows_damage).await {
             Ok(()) => Ok(storage),
             Err(error) => {
                 storage.close().await;
@@ -53,7 +53,8 @@ impl Storage {
         }
     }
 
-    async fn open_held(&self, allows_damage: bool) -> Result<(), StartError> {
+    async fn open_held(&self, dir: &DataDir, allows_damage: bool) -> Result<(), StartError> {
+        check::require_log(dir, &self.log)?;
         self.finish_removals().await?;
         let held = self.log.groups();
         let others = held.iter().copied().filter(|group| *group != GroupId::META);
@@ -196,6 +197,16 @@ impl GroupSource for Storage {
 
     fn checksums(&self) -> Checksums {
         *self.checksums.lock()
+    }
+}
+
+/// Adds what to do about a damaged log, unless the error says so already.
+fn with_advice(error: LogError) -> LogError {
+    match error {
+        LogError::Corrupt(what) if !what.contains("replace this node") => {
+            LogError::Corrupt(format!("{what}; {}", check::REPLACE_NODE))
+        }
+        other => other,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::capability::Capabilities;
-use aspen_core::{JoinRequest, runtime};
+use aspen_core::{JoinOptions, JoinRequest, runtime};
 use aspen_net::PeerAddress;
 
 use super::zone::register_zone;
@@ -97,7 +97,7 @@ async fn register(core: &Core) -> Result<(), String> {
     let others = core.directory.all().into_iter().filter(|record| record.id != own.id);
     let peers: Vec<PeerAddress> = others.map(|record| PeerAddress::from(&record)).collect();
     let request = JoinRequest { node: own, cluster: Some(core.cluster) };
-    match ask_any(&*core.links, &peers, &request).await {
+    match ask_any(&*core.links, &peers, &request, &JoinOptions::current()).await {
         JoinAnswer::Welcome { nodes, .. } => {
             if core.directory.introduce(nodes) {
                 core.links.set_peers(core.directory.all());

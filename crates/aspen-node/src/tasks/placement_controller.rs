@@ -36,7 +36,8 @@ pub(super) async fn run(core: Arc<Core>) {
             // A successor starts without what this leader has observed, and so does this node when
             // it leads again.
             false if controller.take().is_some() => {
-                *core.placement_result.lock() = PlacementResult::default()
+                *core.placement_result.lock() = PlacementResult::default();
+                *core.downtime.lock() = Downtime::default();
             }
             false => {}
         }
@@ -46,7 +47,6 @@ pub(super) async fn run(core: Arc<Core>) {
 /// The state of placement on the leader of the meta group.
 #[derive(Default)]
 struct PlacementController {
-    downtime: Downtime,
     journal: PlacementJournal,
     /// The input on which there was nothing to do, and the time of that.
     at_rest: Option<(Revision, NodeHealth, Instant)>,
@@ -62,11 +62,12 @@ impl PlacementController {
         let (registry, now, term) = (core.registry(), runtime::now(), core.meta().metrics().term);
         let nodes = registry.nodes.keys().copied();
         let answers = |node| node == core.node || core.links.peer_online(node);
-        self.downtime.observe(nodes, answers, now);
+        core.downtime.lock().observe(nodes, answers, now);
         let written = match &registry.topology {
             None => write_first_topology(core, &registry, term).await,
             Some(topology) => {
-                let input = PlacementInput::new(&registry, &self.downtime, now, core.placement);
+                let input =
+                    PlacementInput::new(&registry, &core.downtime.lock(), now, core.placement);
                 if self.is_at_rest(&registry, &input, now) {
                     return;
                 }

@@ -1,9 +1,10 @@
-//! Checks of a data directory and its disk. They open none of the node's databases.
+//! Checks of a data directory and its disk. `aspen-node check` reads the databases.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use aspen_core::runtime;
@@ -20,7 +21,7 @@ const ESSENTIAL: [&str; 3] = ["identity.json", "secret.key", "log.redb"];
 
 pub(super) fn examine(dir: &Path) -> io::Result<Vec<Finding>> {
     let name = dir.display().to_string();
-    let mut findings = vec![files(dir)?];
+    let mut findings = files(dir)?.map_or_else(|| contents(dir), |finding| vec![finding]);
     findings.extend(failed_sync(dir));
     findings.extend(children(dir.into()).filter_map(|group| quarantine(&group)));
     findings.extend(["secret.key", "ticket"].iter().filter_map(|it| exposed(&dir.join(it))));
@@ -36,12 +37,13 @@ pub(super) fn examine(dir: &Path) -> io::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-fn files(dir: &Path) -> io::Result<Finding> {
+/// Returns a finding unless all the files of a node are there.
+fn files(dir: &Path) -> io::Result<Option<Finding>> {
     fs::read_dir(dir)?;
     let missing: Vec<&str> = ESSENTIAL.into_iter().filter(|it| !dir.join(it).exists()).collect();
     let is_json = |text: Vec<u8>| serde_json::from_slice::<serde_json::Value>(&text).is_ok();
     let replace = "remove the node from the cluster, and join a new one with a new id";
-    Ok(if missing == ESSENTIAL {
+    Ok(Some(if missing == ESSENTIAL {
         Note.of("no_node", "no node has its data here", "only the disk was examined")
     } else if !missing.is_empty() {
         Critical.of("files", format!("files are missing: {}", missing.join(", ")), replace)
@@ -55,9 +57,31 @@ fn files(dir: &Path) -> io::Result<Finding> {
             "start the node: it rebuilds the state if its log or another node has the data";
         Critical.of("files", "the meta group has no state", action)
     } else {
-        let action = "`aspen-node check --dir` verifies them while the node is stopped";
-        Note.of("not_verified", "the contents of the log and the state were not read", action)
-    })
+        return Ok(None);
+    }))
+}
+
+fn contents(dir: &Path) -> Vec<Finding> {
+    let Some(report) = run_check(dir) else {
+        let action = "stop the node, and run this or `aspen-node check --dir` as the node's user";
+        let problem = "the contents of the log and the state were not read";
+        return vec![Note.of("not_verified", problem, action)];
+    };
+    let action = "a node rebuilds a damaged state from another replica when it reads the damage; \
+                  if the log is damaged, replace the node";
+    let problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
+    problems.map(|problem| Critical.of("damaged", problem, action)).collect()
+}
+
+/// Returns the report of the `aspen-node` next to this program, unless the node is running.
+fn run_check(dir: &Path) -> Option<String> {
+    // Another user would leave files behind that the node cannot open.
+    if fs::metadata(dir.join("identity.json")).ok()?.uid() != rustix::process::geteuid().as_raw() {
+        return None;
+    }
+    let program = std::env::current_exe().ok()?.with_file_name("aspen-node");
+    let output = Command::new(program).args(["check", "--dir"]).arg(dir).output().ok()?;
+    (!output.stdout.is_empty()).then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
