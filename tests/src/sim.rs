@@ -4,6 +4,7 @@ mod artifact;
 mod cluster;
 mod costs;
 pub mod disk;
+mod divergence;
 pub mod files;
 mod heal;
 mod machine;
@@ -30,6 +31,7 @@ mod world;
 
 pub use artifact::Artifact;
 pub use costs::Costs;
+pub use divergence::{Divergence, diverge};
 pub use minimize::minimize;
 pub use nemesis::Schedule;
 pub use run::{Plan, Report, run};

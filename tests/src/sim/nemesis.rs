@@ -32,7 +32,7 @@ pub(crate) use members::{AddNode, RemoveNode, SetVoters};
 pub(crate) use operator::{Snapshot, Transfer, is_last_voter, is_only_replica, is_unknown_node};
 pub(crate) use placing::{Balance, ChangeReplication, DrainNode, MoveReplica};
 pub(crate) use resize::{ChangeOfMind, LateCoordinator, Resize};
-pub(crate) use state_rot::{PageDamage, StateRot};
+pub(crate) use state_rot::{PAGE_BYTES, PageDamage, StateRot, database};
 pub(crate) use target::{Target, Which};
 
 use super::trace;

@@ -77,7 +77,7 @@ async fn play(seed: u64, whose: SetBack, directory: &Path) -> Result<(), Violati
 }
 
 /// Three nodes with one shard in SQLite files, otherwise as the seed has it.
-fn setup(seed: u64) -> Setup {
+pub(super) fn setup(seed: u64) -> Setup {
     let drawn = Setup::draw(seed, "register");
     let options = match drawn.state {
         StateKind::Memory => StateOptions { flush_interval_ms: 500, ..StateOptions::default() },

@@ -17,14 +17,14 @@ fn outcome(seed: u64, workload: &str) -> String {
 }
 
 #[test]
-fn a_seed_runs_the_same_in_every_process() {
+fn slow_a_seed_runs_the_same_in_every_process() {
     for (seed, workload) in [(1, "register"), (2, "bank"), (3, "mixed"), (4, "range")] {
         assert_eq!(outcome(seed, workload), outcome(seed, workload), "seed {seed}, {workload}");
     }
 }
 
 #[test]
-fn a_seed_runs_the_same_again_and_beside_others_in_one_process() {
+fn slow_a_seed_runs_the_same_again_and_beside_others_in_one_process() {
     for (seed, workload) in [(1, "register"), (2, "bank"), (3, "mixed"), (4, "serializability")] {
         let digest = |seed| run(Plan::draw(seed, workload, None), false).digest;
         let first = digest(seed);
@@ -37,7 +37,9 @@ fn a_seed_runs_the_same_again_and_beside_others_in_one_process() {
 }
 
 #[test]
-fn other_seeds_run_otherwise() {
-    let digest = |seed| run(Plan::draw(seed, "register", None), false).digest;
-    assert_ne!(digest(1), digest(2));
+fn only_the_same_seed_runs_the_same() {
+    let [first, again, other] =
+        [1, 1, 2].map(|seed| run(Plan::draw(seed, "register", None), false).digest);
+    assert_eq!(first, again);
+    assert_ne!(first, other);
 }

@@ -7,6 +7,7 @@
 mod costs;
 mod determinism;
 mod disk;
+mod divergence;
 mod draws;
 mod files;
 mod oracle;

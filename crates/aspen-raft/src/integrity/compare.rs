@@ -97,7 +97,10 @@ fn judge(results: &BTreeMap<NodeId, DigestProgress>, voters: &[NodeId]) -> Verif
     let votes =
         |it| voters.iter().filter(|node| results.get(node).and_then(done) == Some(it)).count();
     let is_unanimous = digests().min() == digests().max();
-    let right = digests().find(|digest| is_unanimous || 2 * votes(*digest) > voters.len());
+    let right = match runtime::planted("repair-from-minority") {
+        true => digests().min_by_key(|digest| votes(*digest)),
+        false => digests().find(|digest| is_unanimous || 2 * votes(*digest) > voters.len()),
+    };
     let check = |(node, progress): (&NodeId, &DigestProgress)| {
         let (verdict, detail) = match progress {
             DigestProgress::Done { digest, .. } => match right {

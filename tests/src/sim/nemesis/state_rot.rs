@@ -17,7 +17,7 @@ use crate::sim::oracle::Replica;
 use crate::sim::trace;
 use crate::sim::world::World;
 
-const PAGE_BYTES: u64 = 4096;
+pub(crate) const PAGE_BYTES: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum PageDamage {
@@ -102,7 +102,7 @@ impl StateRot {
 }
 
 /// Returns the newest generation of a group's database.
-fn database(machine: &Machine, group: GroupId) -> Option<PathBuf> {
+pub(crate) fn database(machine: &Machine, group: GroupId) -> Option<PathBuf> {
     let directory = machine.states.lock().directory_of(group)?;
     let paths = fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path());
     let databases = paths.filter(|path| path.extension().is_some_and(|it| it == "db"));

@@ -3,7 +3,7 @@
 use aspen_core::{
     ATOMIC_BYTES_MAX, AtomicEffect, AtomicOperation, Compare, Conflict, DELETE_RANGE_KEYS_MAX,
     InvalidRequest, Key, KeyRange, KeyValue, LeaseId, Operation, OperationResult, Rejection, Reply,
-    Transaction, TransactionOutcome, Value, Versionstamp,
+    Transaction, TransactionOutcome, Value, Versionstamp, runtime,
 };
 
 use super::conflicts;
@@ -182,6 +182,9 @@ impl<'a, T: Tables + ?Sized> Branch<'a, T> {
         let place = self.steps;
         self.steps += 1;
         match operation {
+            Operation::Put { key, lease, .. } if runtime::planted("applies-differently") => {
+                Ok(self.put(key, Value::default(), lease)?)
+            }
             Operation::Put { key, value, lease } => Ok(self.put(key, value, lease)?),
             Operation::Delete { key } => Ok(self.delete(key)?),
             Operation::DeleteRange { range } => self.delete_range(&range),

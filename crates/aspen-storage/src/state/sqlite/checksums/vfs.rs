@@ -10,6 +10,7 @@ use std::path::Path;
 use std::ptr;
 use std::sync::OnceLock;
 
+use aspen_core::runtime;
 use rusqlite::ffi::{self, sqlite3_file, sqlite3_io_methods, sqlite3_vfs};
 use rusqlite::{Connection, OpenFlags};
 
@@ -239,6 +240,7 @@ unsafe extern "C" fn read(
         let offset = offset as u64;
         match extent(kind, offset, len as usize) {
             Extent::Page if id.verify(&mut *buffer.cast::<Page>(), kind, offset) => code,
+            Extent::Page if runtime::planted("checksum-skipped") => code,
             Extent::Page | Extent::Other => ffi::SQLITE_IOERR_DATA,
             Extent::Frame => {
                 // A torn frame is no error. It keeps its trailer, so SQLite's checksum fails.
