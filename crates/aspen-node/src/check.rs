@@ -49,10 +49,32 @@ pub async fn check_dir(path: &Path) -> Result<Findings, StartError> {
         }
         Err(error) => findings.problems.push(error),
     }
+    #[cfg(not(madsim))]
+    {
+        let dir = dir.clone();
+        findings.problems.extend(runtime::spawn_blocking(move || check_key(&dir)).await?.err());
+    }
     let states = runtime::spawn_blocking(move || check_states(&dir, groups)).await?;
     findings.checked.extend(states.checked);
     findings.problems.extend(states.problems);
     Ok(findings)
+}
+
+/// Compares a member's key with the one that it last recorded among its peers.
+#[cfg(not(madsim))]
+fn check_key(dir: &DataDir) -> Result<(), String> {
+    let (path, peers) = (dir.secret_key_file(), dir.peers());
+    if !path.exists() {
+        let is_needed = peers.len() > 1;
+        return if is_needed { Err(format!("{} is missing", path.display())) } else { Ok(()) };
+    }
+    let key = aspen_net::SecretKey::load_or_create(&path).map_err(|error| error.to_string())?;
+    match peers.iter().find(|peer| peer.id == dir.identity().node) {
+        Some(own) if own.endpoint != key.public() => {
+            Err(format!("{} is not the key that peers.json has for this node", path.display()))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn check_log(dir: &DataDir) -> Result<(String, PurgedByGroup), String> {

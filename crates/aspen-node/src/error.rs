@@ -60,7 +60,7 @@ pub enum StartError {
     #[error(
         "the data directory is empty and nothing says which cluster it is for; start a new cluster \
          with --bootstrap, or join one with --join TICKET, --join-file FILE, --peer ID@KEY@ADDRESS \
-         or --discover lan"
+         or --discover lan, or with --seeds HOST:PORT"
     )]
     NoCluster,
     /// The cluster did not let the node in.

@@ -5,6 +5,7 @@ mod disk_checks;
 mod group_metrics;
 mod http;
 mod integrity_metrics;
+mod new_node;
 mod prometheus;
 mod recent_result;
 mod report;

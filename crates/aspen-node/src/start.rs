@@ -143,7 +143,7 @@ impl Started {
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
-        self.start_ops(&node, log).await?;
+        self.start_ops(&node, log, !is_back).await?;
         Ok(node)
     }
 
@@ -234,12 +234,13 @@ impl Started {
         &self,
         node: &ComposedNode,
         log: Arc<RedbLogStore>,
+        is_new: bool,
     ) -> Result<(), StartError> {
         let Some(address) = self.config.ops_listen else { return Ok(()) };
         let listener = TcpListener::bind(address).await;
         let listener =
             listener.map_err(|error| StartError::Ops { address, detail: error.to_string() })?;
-        let monitor = Arc::new(ops::Monitor::new(node.core().clone(), log));
+        let monitor = Arc::new(ops::Monitor::new(node.core().clone(), log, is_new));
         let route = move |path: String| -> BoxFuture<'static, _> {
             let monitor = monitor.clone();
             Box::pin(async move { monitor.answer(&path).await })

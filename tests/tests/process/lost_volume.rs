@@ -6,7 +6,7 @@ use std::process::Command;
 
 use aspen_tests::program;
 
-use crate::shell::{Daemon, aspen, eventually, output, read, wait_for_voters, with};
+use crate::shell::{Daemon, aspen, eventually, output, read, serve_http, wait_for_voters, with};
 
 fn node(dir: &Path, id: u64, flags: &str) -> Daemon {
     Daemon::node(Command::new(program("aspen-node")), dir, id, flags)
@@ -50,6 +50,9 @@ fn process_a_voter_never_returns_without_its_key_or_its_log() {
     let third = node(dir, 3, &flags);
     wait_for_log(dir, 3, "is not the key that the cluster knows for node 3");
     drop(third);
+    let mut check = Command::new(program("aspen-node"));
+    let report = output(check.args(["check", "--dir"]).arg(dir.join("3"))).unwrap_err();
+    with("secret.key is not the key", report).unwrap();
 
     // The second start finds the empty log that the first one has created.
     fs::remove_file(dir.join("3/log.redb")).unwrap();
@@ -66,4 +69,14 @@ fn process_a_voter_never_returns_without_its_key_or_its_log() {
     fs::write(dir.join("3/secret.key"), key).unwrap();
     let _third = node(dir, 3, &flags);
     wait_for_log(dir, 3, "this key belongs to node 3, whose log is lost");
+}
+
+#[test]
+fn process_bootstrap_yields_to_a_seed_of_an_older_version() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path();
+    let seed = serve_http(|_, _| Some(b"there are /health, /ready and /metrics\n".to_vec()));
+    let _node = node(dir, 1, &format!("--bootstrap --seeds {seed}"));
+    wait_for_log(dir, 1, "`bootstrap` is ignored");
+    wait_for_log(dir, 1, "this seed must be upgraded");
 }

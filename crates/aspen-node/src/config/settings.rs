@@ -224,8 +224,8 @@ frozen {
     /// BitTorrent DHT, which needs no server but is readable by anyone, or a comma-separated list
     /// of your own DHT nodes as `host:port`.
     lookup_dht: Option<String> = None, Text;
-    /// Bootstrap a new cluster if the data directory is empty, unless `peer` or `discover` finds an
-    /// existing one. Set this on exactly one node.
+    /// Bootstrap a new cluster if the data directory is empty, unless `peer`, `seeds` or
+    /// `discover` finds an existing one. Set this on one node only, or use `aspen-node init`.
     bootstrap: bool = false, Flag;
     /// The number of shards in a new cluster, from 1 to 256 (default: 1). Only used by the node
     /// that bootstraps the cluster; change it later with `aspen shard resize`. More shards spread

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use aspen_core::is_host_and_port;
 use aspen_sharding::ShardCount;
 
 use super::{Config, ConfigError, DiscoverSetting, OpenSettings, ReachSetting, list_items};
@@ -253,7 +254,11 @@ impl Config {
 impl OpenSettings {
     /// Checks the settings that [`Config::validate`] does not know.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        match self.seeds.as_deref().is_none_or(are_hosts_with_ports) {
+        let is_address = |seed: &str| {
+            is_host_and_port(seed) || seed.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0)
+        };
+        let is_list = |list| list_items(list).next().is_some() && list_items(list).all(is_address);
+        match self.seeds.as_deref().is_none_or(is_list) {
             true => Ok(()),
             false => Err(ConfigError::invalid("seeds", "must be host:port, separated by commas")),
         }

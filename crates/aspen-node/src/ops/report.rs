@@ -26,6 +26,8 @@ pub(crate) struct Report {
     pub(crate) write_problem: Option<String>,
     /// Why the cluster does not accept the node as a member, when it does not.
     pub(crate) refusal: Option<String>,
+    /// What a new node waits for before it is first ready.
+    pub(crate) joining: Option<String>,
     /// Descriptions of the replicas that are closed because they are damaged.
     pub(crate) quarantined: Vec<String>,
     /// Metrics of the parts that have no group.
@@ -105,6 +107,7 @@ impl Report {
     fn ready_problems(&self) -> Vec<String> {
         let mut problems = self.health_problems();
         problems.extend(self.refusal.clone());
+        problems.extend(self.joining.clone());
         problems.extend(self.quarantined.clone());
         if self.groups.is_empty() {
             problems.push("no groups are open".to_owned());

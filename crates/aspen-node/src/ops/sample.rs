@@ -1,7 +1,7 @@
 //! Collection of a report's values from the running node.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aspen_client::version::{COMMIT, VERSION};
@@ -13,8 +13,7 @@ use futures_util::future::{join, join_all};
 
 use super::disk_checks::DiskChecks;
 use super::http::{Response, Status};
-use super::integrity_metrics;
-use super::{Family, GroupSample, Report, deprecated};
+use super::{Family, GroupSample, Report, deprecated, integrity_metrics, new_node};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
 use crate::upgrade;
@@ -35,13 +34,15 @@ pub(crate) struct Monitor {
     core: Arc<Core>,
     log: Arc<RedbLogStore>,
     disk: DiskChecks,
+    /// Whether the node started empty and has not yet taken up its replicas.
+    is_new: AtomicBool,
 }
 
 impl Monitor {
     /// A monitor of a node with this log.
-    pub(crate) fn new(core: Arc<Core>, log: Arc<RedbLogStore>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, log: Arc<RedbLogStore>, is_new: bool) -> Self {
         let disk = DiskChecks::new(core.guard.probe());
-        Self { core, log, disk }
+        Self { core, log, disk, is_new: is_new.into() }
     }
 
     /// Answers a path; `None` when there is nothing there.
@@ -79,9 +80,22 @@ impl Monitor {
             disk_level: core.guard.level(),
             write_problem,
             refusal: core.refusal.lock().clone(),
+            joining: self.joining(),
             quarantined: core.host.quarantined().iter().map(ToString::to_string).collect(),
             node_metrics,
         }
+    }
+
+    fn joining(&self) -> Option<String> {
+        if !self.is_new.load(Ordering::Relaxed) {
+            return None;
+        }
+        let core = &self.core;
+        let votes =
+            |id| core.host.group(id).is_some_and(|it| it.metrics().voters.contains(&core.node));
+        let obstacle = new_node::obstacle(&core.registry(), core.node, votes);
+        self.is_new.fetch_and(obstacle.is_some(), Ordering::Relaxed);
+        obstacle
     }
 
     /// The problem of the disk and the metrics of the parts that have no group, as far as a path

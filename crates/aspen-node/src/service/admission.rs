@@ -58,7 +58,8 @@ pub(super) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
         }
         Err(ChangeError::Refused(Denial::NotYet(cause))) => JoinReply::Retry(cause),
         Err(ChangeError::Refused(Denial::Final(refusal))) => {
-            tracing::warn!(node = %asked.id, endpoint = %asked.endpoint, refusal, "join is refused");
+            let (node, endpoint) = (asked.id, asked.endpoint);
+            tracing::warn!(%node, %endpoint, refusal, "join is refused");
             JoinReply::Refused(refusal)
         }
         Err(ChangeError::Write(error)) => match error.failure {

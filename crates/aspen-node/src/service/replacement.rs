@@ -53,7 +53,7 @@ impl Observed {
         let record = record.ok_or_else(|| {
             format!(
                 "node {former} is replaced only after it has been unreachable for {} s; if it \
-                 still runs, give this node another id",
+                 still runs, give this node another id and an empty directory",
                 SILENCE_MIN.as_secs()
             )
         })?;
@@ -71,7 +71,11 @@ impl Observed {
         if let Some(voters) = voters.as_mut().filter(|voters| voters.contains(&former)) {
             voters.insert(successor);
         }
-        Ok(registry::removal(record, voters.as_ref()))
+        let mut operations = registry::removal(record, voters.as_ref());
+        if registry.draining.contains(&former) {
+            operations.push(registry::set_draining(successor, true));
+        }
+        Ok(operations)
     }
 }
 
@@ -123,6 +127,13 @@ mod tests {
         let registry = Registry { chosen_voters: Some(voters([1, 2])), ..registry() };
         let operations = ask(&registry, record(2, 9), &[2]).unwrap().operations;
         assert_eq!(operations.last(), registry::set_voters(Some(&voters([1, 1_000_002]))).last());
+    }
+
+    #[test]
+    fn the_successor_of_a_draining_node_is_drained() {
+        let registry = Registry { draining: [NodeId::new(2)].into(), ..registry() };
+        let operations = ask(&registry, record(2, 9), &[2]).unwrap().operations;
+        assert!(operations.contains(&registry::set_draining(NodeId::new(1_000_002), true)));
     }
 
     #[test]

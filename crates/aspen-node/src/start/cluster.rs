@@ -76,11 +76,15 @@ impl Search<'_> {
     }
 
     async fn wait_and_join(&self) -> Result<Entry, StartError> {
+        let hint =
+            || tracing::info!("if there is no cluster yet, run `aspen-node init` on one node");
         if !self.peers.is_empty() || self.open.seeds.is_some() {
+            hint();
             return self.ask(&self.peers, None).await;
         }
         #[cfg(feature = "discovery")]
         if self.config.discover == crate::DiscoverSetting::Lan {
+            hint();
             let found = super::discovery::find_cluster(self.config, timeout(self.config)).await?;
             return self.ask(&found.peers, Some(found.cluster)).await;
         }
@@ -106,7 +110,7 @@ impl Search<'_> {
         None
     }
 
-    async fn seed_members(&self) -> Vec<PeerAddress> {
+    async fn seed_members(&self) -> Vec<Option<PeerAddress>> {
         seeds::find_members(self.open.seeds.as_deref().unwrap_or_default()).await
     }
 
@@ -120,7 +124,9 @@ impl Search<'_> {
         let request = JoinRequest { node: self.links.record(), cluster };
         let options = JoinOptions::current().with_empty_log();
         let options = if self.open.replace_lost { options.replacing_lost() } else { options };
-        let find_peers = || async { [self.seed_members().await, peers.to_vec()].concat() };
+        let find_peers = || async {
+            self.seed_members().await.into_iter().flatten().chain(peers.to_vec()).collect()
+        };
         Ok(join_through(self.links, find_peers, &request, &options, timeout(self.config)).await?)
     }
 }

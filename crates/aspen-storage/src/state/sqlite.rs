@@ -8,8 +8,8 @@
 //!   transaction of its own: neighbouring keys share a page, and a key that changed often is
 //!   written once.
 //! * After a crash the body is at the position of its last flush, and the log is replayed from
-//!   there. The log may be purged up to [`flushed`](super::StateMachine::flushed), never further: a flush is on
-//!   stable storage when it is counted.
+//!   there. The log may be purged up to [`super::StateMachine::flushed`], never further: a flush is
+//!   on stable storage when it is counted.
 //!
 //! Every read is a read *at a revision*, even the newest: it fixes the revision and looks at the
 //! head first, then at the body. If a flush happens in between, the body is newer than the head

@@ -46,6 +46,7 @@ fn report() -> Report {
         disk_level: DiskLevel::Normal,
         write_problem: None,
         refusal: None,
+        joining: None,
         quarantined: Vec::new(),
         node_metrics: vec![Family::counter("aspen_net_calls", "Calls.", 8)],
     }
