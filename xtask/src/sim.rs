@@ -1,13 +1,13 @@
 //! `cargo xtask sim`: builds the simulator and runs it; CI runs its fixed seeds.
 
 use crate::check::{Check, Verdict};
-use crate::exec::{cargo, run as run_command};
-use crate::failure::Outcome;
+use crate::exec::{cargo, printable, run as run_command};
+use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
 use crate::workspace;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 /// Arguments of `cargo xtask sim`.
 #[derive(clap::Args)]
@@ -31,14 +31,10 @@ const PACKAGES: [&str; 6] = ["-p", "aspen-tests", "-p", "aspen-raft", "-p", "asp
 /// The cargo profile of the simulator's slow tests, and of the simulator by default.
 const PROFILE: &str = "sim";
 
-/// The unoptimized profile of [`SIMULATION`].
+/// The unoptimized profile of [`check_in_background`].
 const QUICK_PROFILE: &str = "sim-quick";
 
 const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
-
-/// The fixed seeds, and the simulator's tests that are not slow. No new seeds are tried here, so
-/// that only a change can make it fail.
-pub(crate) const SIMULATION: Check = Check { name: "simulation", run: simulation };
 
 /// The simulator's slow tests: planted bugs, replayed hazards, costs and determinism.
 pub(crate) const SLOW_SIMULATION: Check = Check { name: "slow simulations", run: slow_simulation };
@@ -46,29 +42,24 @@ pub(crate) const SLOW_SIMULATION: Check = Check { name: "slow simulations", run:
 /// Runs the simulator with these arguments.
 pub(crate) fn run(arguments: &SimArguments) -> Outcome {
     let profile = if arguments.optimized { "sim-optimized" } else { PROFILE };
-    build_simulator(profile)?;
-    run_simulator(profile, &arguments.passed_on)
+    run_command(simulating("build", profile).args(["--bin", "aspen-sim"]))?;
+    run_command(simulator(profile).args(&arguments.passed_on))
 }
 
-fn build_simulator(profile: &str) -> Outcome {
-    run_command(simulating("build", profile).args(["--bin", "aspen-sim"]))
+fn simulator(profile: &str) -> Command {
+    let mut command = Command::new(target().join(profile).join("aspen-sim"));
+    command.current_dir(workspace::root());
+    command
 }
 
-fn run_simulator(profile: &str, arguments: &[OsString]) -> Outcome {
-    let program = target().join(profile).join("aspen-sim");
-    run_command(Command::new(program).args(arguments).current_dir(workspace::root()))
-}
-
-fn simulation(scope: &Scope) -> Outcome<Verdict> {
-    if !scope.includes("aspen-tests") {
-        return Ok(Verdict::Skipped("nothing that it simulates has changed"));
-    }
-    run_command(simulating("test", QUICK_PROFILE).args(TESTS).args(["--", "--skip", "slow_"]))?;
-    build_simulator(QUICK_PROFILE)?;
-    for seed in FIXED_SEEDS {
-        run_simulator(QUICK_PROFILE, &["--seed".into(), seed.to_string().into()])?;
-    }
-    Ok(Verdict::Passed)
+/// Runs the fixed seeds and the simulator's tests that are not slow, at the lowest priority and
+/// silently unless they fail. No new seeds are tried, so that only a change can make this fail.
+pub(crate) fn check_in_background() -> Outcome {
+    run_nicely(simulating("test", QUICK_PROFILE).args(TESTS).args(["--", "--skip", "slow_"]))?;
+    run_nicely(simulating("build", QUICK_PROFILE).args(["--bin", "aspen-sim"]))?;
+    FIXED_SEEDS.iter().try_for_each(|seed| {
+        run_nicely(simulator(QUICK_PROFILE).args(["--seed", &seed.to_string()]))
+    })
 }
 
 fn slow_simulation(scope: &Scope) -> Outcome<Verdict> {
@@ -78,38 +69,22 @@ fn slow_simulation(scope: &Scope) -> Outcome<Verdict> {
     run_command(simulating("test", PROFILE).args(TESTS).arg("slow_")).map(|()| Verdict::Passed)
 }
 
-/// A build of the simulator's tests at the lowest priority. It stops when dropped. Its errors are
-/// left to the next build to report.
-pub(crate) struct BackgroundBuild(Option<Child>);
-
-impl BackgroundBuild {
-    pub(crate) fn start() -> Self {
-        let (build, mut nice) = (simulating("test", QUICK_PROFILE), Command::new("nice"));
-        for (name, value) in build.get_envs() {
-            match value {
-                Some(value) => nice.env(name, value),
-                None => nice.env_remove(name),
-            };
-        }
-        nice.args(["-n", "19"]).arg(build.get_program()).args(build.get_args());
-        nice.args(TESTS).arg("--no-run").current_dir(workspace::root());
-        Self(nice.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok())
+fn run_nicely(command: &Command) -> Outcome {
+    let (line, mut nice) = (printable(command), Command::new("nice"));
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
+        };
     }
-
-    /// Waits for the build, so that no compiler's work is lost.
-    pub(crate) fn finish(mut self) {
-        if let Some(mut child) = self.0.take() {
-            let _ = child.wait();
-        }
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+    let output = nice.current_dir(workspace::root()).output();
+    let output = output.map_err(|error| Failure::of(format!("`{line}`"), error))?;
+    if output.status.success() {
+        return Ok(());
     }
-}
-
-impl Drop for BackgroundBuild {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.0 {
-            let _ = (child.kill(), child.wait());
-        }
-    }
+    let text = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    Err(Failure::of(format!("`{line}` ended: {}", output.status), text))
 }
 
 /// `cargo build` or `cargo test` for a simulating build. It has a target directory of its own,

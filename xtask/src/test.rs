@@ -5,9 +5,9 @@ use crate::check::{
     CLIENT_ONLY, CLIPPY, Check, DENY, DOCS, FORMAT, PACKAGES, TIDY, Verdict, run_all, run_if_any,
 };
 use crate::exec::{self, cargo, is_installed};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
-use crate::sim::{self, SIMULATION, SLOW_SIMULATION};
+use crate::sim::{self, SLOW_SIMULATION};
 use crate::tools::TOOLS;
 
 /// Arguments of `cargo xtask test`.
@@ -29,13 +29,13 @@ pub(crate) struct TestArguments {
 
 const QUICK_TESTS: Check = Check { name: "quick tests", run: |scope| tests(scope, "quick", &[]) };
 const TESTS: Check = Check { name: "tests", run: crate_tests };
-const PROCESS_TESTS: Check = Check { name: "process tests", run: process_tests };
+const PROCESS_TESTS: Check = Check { name: "process tests and simulation", run: process_tests };
 const IGNORED_TESTS: Check = Check { name: "soak and benchmark tests", run: ignored_tests };
 const DOC_TESTS: Check = Check { name: "examples in the documentation", run: doc_tests };
 
 const QUICK: &[Check] = &[FORMAT, CLIPPY, TIDY, QUICK_TESTS];
 const DEFAULT: &[Check] = &[FORMAT, CLIPPY, TIDY, TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[PROCESS_TESTS, SIMULATION, DOCS, PACKAGES, DENY];
+const EXTENDED: &[Check] = &[PROCESS_TESTS, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 const WITH_TESTS: [&str; 3] = ["--lib", "--bins", "--tests"];
@@ -79,11 +79,12 @@ fn process_tests(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-tests") {
         return Ok(Verdict::Skipped("nothing that they test has changed"));
     }
-    // These tests run one at a time and mostly wait for timers, which leaves time for a build.
-    let build = sim::BackgroundBuild::start();
-    let verdict = tests(scope, profile(), &["--filterset", PROCESS_FILTER])?;
-    build.finish();
-    Ok(verdict)
+    // These tests run one at a time and mostly wait for timers, which leaves time to simulate.
+    let simulation = std::thread::spawn(sim::check_in_background);
+    let verdict = tests(scope, profile(), &["--filterset", PROCESS_FILTER]);
+    eprintln!("waiting for the simulation");
+    simulation.join().map_err(|_| Failure::new("the simulation's thread panicked"))??;
+    verdict
 }
 
 fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {

@@ -25,7 +25,8 @@ fn judge(path: &str, lines: usize) -> Option<Finding> {
 
 /// All lines less those of top-level items that only test builds see.
 fn non_test_lines(text: &str) -> usize {
-    let items = parse(text).map(|file| file.items).unwrap_or_default();
+    let file = parse(text);
+    let items = file.as_ref().map_or(&[][..], |file| &file.items);
     let test_items = items.iter().filter(|item| is_test_only(attributes(item)));
     let test_lines = test_items.map(lines).map(|(first, last)| last - first + 1).sum();
     text.lines().count().saturating_sub(test_lines)

@@ -1,12 +1,20 @@
 //! Rust source as a syntax tree with line numbers.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use syn::spanned::Spanned;
 use syn::{Attribute, File, Item};
 
 /// The parsed file. One that does not parse is left to the compiler, which says more about it.
-pub(super) fn parse(text: &str) -> Option<File> {
-    syn::parse_file(text).ok()
+pub(super) fn parse(text: &str) -> Option<Rc<File>> {
+    thread_local! {
+        /// Seven rules read every file, and parsing is most of their time.
+        static PARSED: RefCell<BTreeMap<String, Option<Rc<File>>>> = RefCell::default();
+    }
+    let parse = || syn::parse_file(text).ok().map(Rc::new);
+    PARSED.with_borrow_mut(|parsed| parsed.entry(text.to_owned()).or_insert_with(parse).clone())
 }
 
 /// First and last line of `node`, both 1-based and included.
