@@ -75,7 +75,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Flips a bit in every copy of some text in a group's state.
-fn flip(cluster: &ProcessCluster, id: u64, group: &str, text: &str) {
+pub(crate) fn flip(cluster: &ProcessCluster, id: u64, group: &str, text: &str) {
     let mut flipped = 0;
     for path in files(&cluster.node_directory(id).join(group)) {
         if path.file_name().unwrap().to_string_lossy().starts_with("state-") {
@@ -120,7 +120,7 @@ async fn process_damaged_states_are_never_served_and_are_rebuilt() {
     let client = fill(&cluster).await;
     wait_until_sound(&cluster);
 
-    // A read finds this damage.
+    // A read finds this damage, or the start does if the node has left a write-ahead log.
     cluster.terminate(1).await;
     flip(&cluster, 1, "shard-0", BALANCE);
     with("checksum", check(&cluster, 1).unwrap_err()).unwrap();

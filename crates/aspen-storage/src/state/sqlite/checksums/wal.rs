@@ -64,9 +64,9 @@ pub(crate) fn check(database: &Path, id: DatabaseId) -> Result<(), StateError> {
     let path = path_of(database);
     match first_damage(&path, id) {
         Ok(None) => Ok(()),
-        Ok(Some(offset)) => {
-            Err(StateError::Corrupt(format!("the write-ahead log is damaged at byte {offset}")))
-        }
+        Ok(Some(offset)) => Err(StateError::Corrupt(format!(
+            "the write-ahead log does not match its checksum at byte {offset}"
+        ))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(from_io(&path, &error)),
     }
