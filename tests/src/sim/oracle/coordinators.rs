@@ -17,7 +17,8 @@ impl ObeyedCoordinator {
         if !replies.iter().any(is_obeyed) {
             return Ok(());
         }
-        let batch: ProposalBatch = codec::decode(batch).expect("it was applied");
+        // Extended proposals may follow; their replies come last.
+        let (batch, _): (ProposalBatch, _) = codec::decode_prefix(batch).expect("it was applied");
         let mut obeyed = self.0.lock();
         for (proposal, reply) in batch.proposals.iter().zip(replies) {
             let Reply::Loaded { revision, .. } = *reply else { continue };
