@@ -278,12 +278,15 @@ pub(super) fn require_other_replicas(
     leaders: &BTreeMap<GroupId, GroupMetrics>,
     node: NodeId,
 ) -> Result<(), ControlError> {
+    // Nodes that were removed a moment ago are still listed.
+    let is_last = |members: &[NodeId]| {
+        members.iter().filter(|member| !registry.removed.contains_key(member)).eq([&node])
+    };
     let needs_node = |shard: &&ShardPlacement| {
         // With a factor of 1, a second replica is only joining or leaving.
-        let is_single =
-            registry.replication == Some(ReplicationFactor::ONE) || shard.replicas.len() == 1;
-        (is_single && shard.replicas.contains(&node))
-            || leaders.get(&shard.group).is_some_and(|metrics| metrics.voters == [node])
+        (registry.replication == Some(ReplicationFactor::ONE) && shard.replicas.contains(&node))
+            || is_last(&shard.replicas)
+            || leaders.get(&shard.group).is_some_and(|metrics| is_last(&metrics.voters))
     };
     let present = registry.topology.iter().flat_map(|topology| topology.shards());
     let shards: Vec<_> =

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use aspen_core::{Caller, ControlError, EndpointKey, NodeId, NodeRecord, Rights, runtime};
+use aspen_sharding::{ShardCount, Topology};
 
-use super::{decide_removal, decide_voters, limit_grant};
+use super::{decide_removal, decide_voters, limit_grant, require_other_replicas};
 use crate::registry::{Registry, removal, set_voters};
 
 fn record(id: u64) -> NodeRecord {
@@ -43,6 +44,18 @@ fn the_last_voter_stays() {
     two.chosen_voters = Some(ids([2]));
     assert!(decide_removal(&two, NodeId::new(2)).unwrap_err().to_string().contains("last voter"));
     assert!(decide_removal(&registry([1]), NodeId::new(1)).is_err());
+}
+
+#[test]
+fn replicas_on_removed_nodes_do_not_allow_another_removal() {
+    let topology = Topology::founding(ShardCount::ONE, &ids([1, 2, 3])).unwrap();
+    let mut registry = Registry { topology: Some(topology.into()), ..registry([1, 2, 3, 4]) };
+    for node in ids([2, 3]) {
+        require_other_replicas(&registry, &[].into(), node).unwrap();
+        registry.removed.extend(registry.nodes.remove_entry(&node));
+    }
+    let refusal = require_other_replicas(&registry, &[].into(), NodeId::new(1)).unwrap_err();
+    assert!(refusal.to_string().contains("holds the only replica of shard 0"), "{refusal}");
 }
 
 #[test]
