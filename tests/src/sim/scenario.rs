@@ -5,11 +5,12 @@
 
 use aspen_client::ClientOptions;
 use aspen_raft::RaftOptions;
+use aspen_storage::{LogOptions, StateOptions};
 
 use super::cluster::Crash;
 use super::nemesis::{
     ChangeOfMind, CrashOne, Direction, DiskSlow, Event, Fault, Isolate, LateCoordinator, Resize,
-    Schedule, Split, SyncFailure, Target, Which,
+    Schedule, Snapshot, Split, SyncFailure, Target, Which,
 };
 use super::network::Latency;
 use super::run::Plan;
@@ -38,11 +39,13 @@ pub enum Scenario {
     RetryAfterMove,
     /// The steps of a resize's coordinator arrive after those of its successor.
     LateCoordinator,
+    /// A restart sets the registry back to when it listed groups whose files have been deleted.
+    StaleRegistry,
 }
 
 impl Scenario {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::LeaderRestore,
         Self::ApplyAheadOfLog,
         Self::AnswerAheadOfLog,
@@ -50,6 +53,7 @@ impl Scenario {
         Self::FailedSync,
         Self::RetryAfterMove,
         Self::LateCoordinator,
+        Self::StaleRegistry,
     ];
 
     /// The planted bug that it finds: the protection is switched off.
@@ -62,6 +66,7 @@ impl Scenario {
             Self::FailedSync => "trust-what-is-read-back",
             Self::RetryAfterMove => "retry-sent-on",
             Self::LateCoordinator => "old-coordinator-obeyed",
+            Self::StaleRegistry => "stale-registry-opens-replica",
         }
     }
 
@@ -79,7 +84,7 @@ impl Scenario {
     fn round_ms(self) -> u64 {
         match self {
             Self::LeaderRestore | Self::ApplyAheadOfLog | Self::FailedSync => 3_000,
-            Self::AnswerAheadOfLog => 5_000,
+            Self::AnswerAheadOfLog | Self::StaleRegistry => 5_000,
             Self::ForgottenLease | Self::RetryAfterMove | Self::LateCoordinator => 6_000,
         }
     }
@@ -92,6 +97,7 @@ impl Scenario {
             }
             // Long entries fill pages of the log, which later ones do not write again.
             Self::FailedSync => Setup { clients: 12, ..Self::calm(seed, "counter") },
+            Self::StaleRegistry => with_rare_flushes(Self::calm(seed, "counter")),
             _ => Self::calm(seed, "register"),
         }
     }
@@ -150,6 +156,7 @@ impl Scenario {
             Self::LateCoordinator => {
                 vec![resize, event(0, 3_500, Fault::LateCoordinator(LateCoordinator))]
             }
+            Self::StaleRegistry => restart_with_stale_registry(event),
             Self::LeaderRestore => {
                 vec![event(0, 700, slow(50, 200)), event(650, 1, crash(leader, Crash::PowerFailed))]
             }
@@ -183,4 +190,26 @@ fn with_long_leases(setup: Setup) -> Setup {
         ..ClientOptions::default()
     };
     Setup { clients: 6, run_ms: 30_000, think_ms_max: 5, raft, client, ..setup }
+}
+
+/// Only a snapshot flushes a state, and the log syncs every write on its own.
+fn with_rare_flushes(setup: Setup) -> Setup {
+    let options = StateOptions { flush_interval_ms: 60_000, ..StateOptions::default() };
+    let log = LogOptions { batch_max: 1, ..setup.log.clone() };
+    Setup { state: StateKind::Sqlite(options), log, run_ms: 10_000, clients: 1, ..setup }
+}
+
+/// The meta group is flushed during a resize that is then cancelled. Its leader crashes with a
+/// commit index beyond its own log, and so restarts from that flush.
+fn restart_with_stale_registry(event: impl Fn(u64, u64, Fault) -> Event) -> Vec<Event> {
+    let target = Target::Leader(Which::Meta);
+    let resize = |shards, then| Fault::Resize(Resize { shards, then });
+    vec![
+        event(0, 400, resize(2, ChangeOfMind::Cancel)),
+        event(200, 1, Fault::Snapshot(Snapshot { which: Which::Meta })),
+        event(1_500, 1_500, Fault::DiskSlow(DiskSlow { target, ms_min: 50, ms_max: 50 })),
+        event(1_850, 1, Fault::Snapshot(Snapshot { which: Which::Shard(0) })),
+        event(1_850, 1, resize(3, ChangeOfMind::None)),
+        event(2_200, 50, Fault::CrashOne(CrashOne { target, how: Crash::PowerFailed })),
+    ]
 }

@@ -49,3 +49,8 @@ fn slow_a_retry_is_not_applied_again_by_the_next_owner() {
 fn slow_a_replaced_coordinator_is_not_obeyed() {
     judge(Scenario::LateCoordinator);
 }
+
+#[test]
+fn slow_a_deleted_replica_does_not_come_back_empty() {
+    judge(Scenario::StaleRegistry);
+}

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{GroupId, NodeId};
-use aspen_sharding::ShardPlacement;
 
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
@@ -49,27 +48,42 @@ pub(super) async fn host(core: Arc<Core>) {
 }
 
 async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<GroupId, Instant>) {
-    let placed = || registry.placements().filter(|it| it.replicas.contains(&core.node));
-    let shards = placed().count();
-    for ShardPlacement { group, .. } in placed() {
-        // In this order: a replica is quarantined before it closes.
-        let is_here =
-            core.host.group(*group).is_some() || core.host.quarantine_of(*group).is_some();
-        if is_here || later.contains_key(group) {
-            continue;
-        }
-        integrity::enable_for_new_states(core, registry).await;
-        match open_group(&core.host, &*core.source, *group, shards).await {
+    // In this order: a replica is quarantined before it closes.
+    let is_here =
+        |group| core.host.group(group).is_some() || core.host.quarantine_of(group).is_some();
+    let mut missing = placed_here(core, registry);
+    missing.retain(|group| !is_here(*group) && !later.contains_key(group));
+    if missing.is_empty() {
+        return;
+    }
+    // After a restart, the local registry may again list groups whose files were deleted. Such a
+    // replica would come back without its vote and log.
+    let latest = match runtime::planted("stale-registry-opens-replica") {
+        true => Ok(core.registry()),
+        false => core.latest_registry().await,
+    };
+    let Ok(latest) = latest else {
+        return later.extend(missing.into_iter().map(|it| (it, runtime::now() + COMPARE_EVERY)));
+    };
+    let placed = placed_here(core, &latest);
+    for group in missing.into_iter().filter(|group| placed.contains(group)) {
+        integrity::enable_for_new_states(core, &latest).await;
+        match open_group(&core.host, &*core.source, group, placed.len()).await {
             Ok(_) => {
-                core.proposals.begin(*group);
+                core.proposals.begin(group);
                 tracing::info!(%group, "a replica is opened");
             }
             Err(error) => {
                 tracing::warn!(%group, %error, "a replica cannot be opened");
-                later.insert(*group, runtime::now() + OPEN_AGAIN_AFTER);
+                later.insert(group, runtime::now() + OPEN_AGAIN_AFTER);
             }
         }
     }
+}
+
+fn placed_here(core: &Core, registry: &Registry) -> Vec<GroupId> {
+    let placed = registry.placements().filter(|it| it.replicas.contains(&core.node));
+    placed.map(|placement| placement.group).collect()
 }
 
 /// Closes replicas that have left their groups. A replica does not learn of that itself; until
