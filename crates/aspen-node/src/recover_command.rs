@@ -6,8 +6,11 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-use aspen_core::{NodeId, Revision, runtime};
-use aspen_node::{FillReport, GroupReport, Recovery, RecoveryOutcome, RecoveryReport};
+use aspen_core::{GroupId, NodeId, Revision, runtime};
+use aspen_node::{
+    FillReport, GroupReport, Recovery, RecoveryError, RecoveryOutcome, RecoveryReport, StartError,
+};
+use aspen_storage::StateError;
 
 use crate::program::Failure;
 
@@ -23,7 +26,7 @@ pub(crate) async fn recover(
     above: Option<u64>,
     is_confirmed: bool,
 ) -> Result<ExitCode, Failure> {
-    let mut recovery = Recovery::prepare(dir).await?;
+    let mut recovery = Recovery::prepare(dir).await.map_err(|error| explain(dir, error))?;
     if let Some(Err(error)) = above.map(|above| recovery.set_above(Revision::new(above))) {
         recovery.close().await;
         return Err(format!("--above: {error}").into());
@@ -41,8 +44,23 @@ pub(crate) async fn recover(
         say("Nothing was changed.");
         return Ok(ExitCode::from(NOT_CONFIRMED));
     }
-    say(&describe_outcome(&recovery.run().await?));
+    say(&describe_outcome(&recovery.run().await.map_err(|error| explain(dir, error))?));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Adds what to do about a damaged shard.
+fn explain(dir: &Path, error: RecoveryError) -> Failure {
+    match &error {
+        RecoveryError::Files(StartError::State { group, error: StateError::Corrupt(_) })
+            if *group != GroupId::META =>
+        {
+            let state = dir.join(group.to_string());
+            let state = state.display();
+            format!("{error}; recover another node, or move {state} away to go on without it")
+                .into()
+        }
+        _ => error.into(),
+    }
 }
 
 fn describe_outcome(outcome: &RecoveryOutcome) -> String {

@@ -5,7 +5,7 @@
 //!
 //! 1. `identity.json` names the new cluster and the stage `recovering`, in which no node starts.
 //! 2. In the log of each shard follows a membership with this node as the only voter. A shard of
-//!    which this node has no replica gets an empty one.
+//!    which this node has no replica, or only the end of the log, gets an empty one.
 //! 3. Incomplete shards are filled from older generations, and the revisions of all shards jump.
 //! 4. The meta group gets the same membership, and a transaction that removes the other nodes,
 //!    places every shard here and forgets the older generations.
@@ -63,6 +63,8 @@ pub struct Recovery {
     own: NodeRecord,
     /// One for each group of the new cluster.
     replicas: BTreeMap<GroupId, ClosedReplica>,
+    /// The shards whose log is useless without their state.
+    lost: Vec<GroupId>,
     /// The change of the registry.
     change: Transaction,
     generations: Generations,
@@ -76,6 +78,7 @@ pub struct Recovery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Begin,
+    Discard(GroupId),
     Separate(GroupId),
     ReadRevisions,
     Fill,
@@ -102,7 +105,7 @@ impl Recovery {
         };
         let log = open_log(&dir).await?;
         match survey::survey(&dir, &log, left).await {
-            Ok(Survey { own, replicas, change, generations, report }) => {
+            Ok(Survey { own, replicas, lost, change, generations, report }) => {
                 let (above, revisions) = (dir.identity().above, BTreeMap::new());
                 Ok(Self {
                     dir,
@@ -110,6 +113,7 @@ impl Recovery {
                     outcome: RecoveryOutcome::new(next),
                     own,
                     replicas,
+                    lost,
                     change,
                     generations,
                     above,
@@ -174,8 +178,9 @@ impl Recovery {
 
     fn steps(&self) -> Vec<Step> {
         let shards = self.replicas.keys().copied().filter(|group| *group != GroupId::META);
-        let mut steps: Vec<Step> =
-            [Step::Begin].into_iter().chain(shards.map(Step::Separate)).collect();
+        let mut steps = vec![Step::Begin];
+        steps.extend(self.lost.iter().copied().map(Step::Discard));
+        steps.extend(shards.map(Step::Separate));
         steps.extend([Step::ReadRevisions, Step::Fill]);
         steps.extend(groups(&self.generations.present).map(Step::Jump));
         steps.extend([
@@ -190,6 +195,12 @@ impl Recovery {
     async fn take(&mut self, step: Step) -> Result<(), StartError> {
         match step {
             Step::Begin => self.dir.begin_recovery(self.outcome.cluster, self.above)?,
+            Step::Discard(group) => {
+                self.log.forget(group).await?;
+                if let Some(replica) = self.replicas.get_mut(&group) {
+                    *replica = ClosedReplica::new(group, self.log.group(group), Default::default());
+                }
+            }
             Step::Separate(group) => self.separate(group).await?,
             Step::ReadRevisions => self.read_revisions().await?,
             Step::Fill => {

@@ -23,7 +23,7 @@ use crate::adapter::wire::{self, Malformed};
 use crate::error::OpenError;
 
 /// How a replica was left.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaStatus {
     /// Term and index of the last entry that it has; `None` when it never had any.
     pub last_log: Option<(Term, LogIndex)>,

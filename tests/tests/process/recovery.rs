@@ -18,7 +18,9 @@ use aspen_tests::{ProcessCluster, program};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
+use crate::damage::flip;
 use crate::operator::snapshot;
+use crate::shell::{aspen, output};
 use crate::upgrade::released;
 
 /// How many clients write at the same time.
@@ -274,6 +276,35 @@ async fn process_a_recovered_node_serves_the_shards_that_it_had_and_empty_ones()
     cluster.wait_converged().await;
     for number in 0..60 {
         assert!(client.get(key(number)).await.unwrap().is_some());
+    }
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_damaged_shard_is_left_out_once_it_is_moved_away() {
+    let mut old = ProcessCluster::start_with(1, |_| vec!["--shards".into(), "2".into()]).await;
+    let client = old.client().await;
+    for number in 0..20 {
+        client.set(key(number), Value::default()).await.unwrap();
+    }
+    let router = client.sharded().await.unwrap().router();
+    client.close().await;
+    output(&mut aspen(&old.ticket(), "cluster snapshot --group shard-1")).unwrap();
+    old.terminate(1).await;
+    flip(&old, 1, "shard-1", "aspen_version");
+    let (dir, state) = (old.node_directory(1), old.node_directory(1).join("shard-1"));
+    let (code, text) = recover(&dir, &["--yes"]);
+    assert!(code == Some(1) && text.contains(&format!("move {}", state.display())), "{text}");
+
+    std::fs::rename(state, old.directory().join("damaged")).unwrap();
+    let (code, text) = recover(&dir, &[]);
+    assert!(code == Some(3) && text.contains("shard-1    nothing: its keys are lost"), "{text}");
+    let cluster = recovered(&old, 1).await;
+    let client = cluster.client().await;
+    for key in (0..20).map(key) {
+        let is_kept = router.shard_for_key(key.as_bytes()) == ShardId::new(0);
+        assert_eq!(client.get(key.clone()).await.unwrap().is_some(), is_kept, "{key:?}");
+        client.set(key, Value::default()).await.unwrap();
     }
     client.close().await;
 }

@@ -59,6 +59,10 @@ fn copy_state(from: &Path, to: &Path) -> Result<(), DataDirError> {
     remove_copy(to)?;
     let copy = || -> std::io::Result<()> {
         std::fs::create_dir(to)?;
+        // An interrupted recovery may have created only the log of a missing shard.
+        if !from.try_exists()? {
+            return Ok(());
+        }
         for entry in std::fs::read_dir(from)? {
             let entry = entry?;
             if entry.file_name().to_string_lossy().starts_with("state-") {

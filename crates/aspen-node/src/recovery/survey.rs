@@ -21,6 +21,8 @@ use crate::registry::Registry;
 pub(super) struct Survey {
     pub(super) own: NodeRecord,
     pub(super) replicas: BTreeMap<GroupId, ClosedReplica>,
+    /// The shards whose state is gone and cannot be rebuilt from the log.
+    pub(super) lost: Vec<GroupId>,
     pub(super) change: Transaction,
     pub(super) generations: Generations,
     pub(super) report: RecoveryReport,
@@ -33,7 +35,12 @@ pub(super) async fn survey(
     cluster: ClusterId,
 ) -> Result<Survey, RecoveryError> {
     let node = dir.identity().node;
-    let held = held_groups(dir, log);
+    let is_lost = |group: &GroupId| {
+        *group != GroupId::META
+            && log.group(*group).state().purged.is_some()
+            && matches!(dir.group_dir(*group).try_exists(), Ok(false))
+    };
+    let (lost, held): (Vec<_>, Vec<_>) = held_groups(dir, log).into_iter().partition(is_lost);
     let mut registry =
         with_copy(dir, log, GroupId::META, |it| Registry::of_state(it).boxed()).await?;
     catch_up_with_switch((dir, log), &mut registry, &held).await?;
@@ -47,7 +54,10 @@ pub(super) async fn survey(
     let (mut replicas, mut groups, mut is_alone) = (BTreeMap::new(), Vec::new(), true);
     for group in wanted {
         let (replica, stored) = closed_replica(dir, log, group).await?;
-        let status = replica.status().await.map_err(StartError::from)?;
+        let status = match lost.contains(&group) {
+            true => ReplicaStatus::default(),
+            false => replica.status().await.map_err(StartError::from)?,
+        };
         is_alone &= status.voters == [node].into();
         let was_moved = was_moved(&registry, group, node);
         groups.push(report_on(group, &status, &stored, was_moved));
@@ -62,7 +72,7 @@ pub(super) async fn survey(
     let held = groups.iter().filter(|it| it.last_log.is_some()).map(|it| it.group).collect();
     let generations = Generations::find((dir, log), &registry, topology.into(), &held).await?;
     let report = RecoveryReport { node, cluster, is_begun, other_nodes, groups };
-    Ok(Survey { own, replicas, change, generations, report })
+    Ok(Survey { own, replicas, lost, change, generations, report })
 }
 
 async fn closed_replica(

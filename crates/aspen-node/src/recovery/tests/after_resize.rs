@@ -71,8 +71,8 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
     std::fs::remove_dir_all(recovery.dir.group_dir(lost)).unwrap();
     recovery.close().await;
 
-    // It is interrupted after the fill, before the shard is opened.
-    for is_last in [false, true] {
+    // It is interrupted when the shard has only a log, and when it is filled but not opened.
+    for next in [Some(Step::ReadRevisions), Some(Step::Jump(lost)), None] {
         let mut recovery = prepare(&dir).await;
         let (sources, has_all_keys) = (vec![GroupId::shard(ShardId::new(0))], true);
         assert_eq!(
@@ -82,7 +82,7 @@ async fn process_a_missing_shard_is_filled_from_the_older_generation() {
         assert!(recovery.set_above(Revision::new(u64::MAX)).is_err());
         recovery.set_above(Revision::new(highest.get() + 5_000)).unwrap();
         let steps = recovery.steps().into_iter();
-        for step in steps.take_while(|step| is_last || !matches!(step, Step::Jump(_))) {
+        for step in steps.take_while(|step| Some(*step) != next) {
             recovery.take(step).await.unwrap();
         }
         recovery.close().await;
