@@ -20,7 +20,7 @@ use super::history::History;
 use super::power::capture_files;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::SqliteStateMachine;
-use crate::state::sqlite::tests::support::open;
+use crate::state::sqlite::tests::support::{open, open_without_checksums};
 use crate::state::{AppliedState, StateMachine};
 
 /// The environment variable that names the workspace of a child process.
@@ -40,6 +40,8 @@ pub(super) struct ChildPlan {
     pub(super) calls_per_snapshot: u64,
     /// Install this snapshot when half of the entries that it covers are applied.
     pub(super) install: Option<(PathBuf, u64)>,
+    /// Start without checksums, and add them after this many calls; 0 to start with them.
+    pub(super) calls_without_checksums: u64,
     pub(super) end: Termination,
 }
 
@@ -61,8 +63,15 @@ pub(super) enum Termination {
 impl ChildPlan {
     /// Writes and flushes a history.
     pub(super) fn write(seed: u64, end: Termination) -> Self {
-        let (calls_per_flush, calls_per_snapshot) = (5, 0);
-        Self { seed, entries: 120, calls_per_flush, calls_per_snapshot, install: None, end }
+        Self {
+            seed,
+            entries: 120,
+            calls_per_flush: 5,
+            calls_per_snapshot: 0,
+            install: None,
+            calls_without_checksums: 0,
+            end,
+        }
     }
 }
 
@@ -171,7 +180,10 @@ async fn work_until_killed() {
 }
 
 async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: ProgressFile) {
-    let machine = open(dir);
+    let machine = match plan.calls_without_checksums {
+        0 => open(dir),
+        _ => open_without_checksums(dir),
+    };
     let mut next = index(&machine.applied());
     let mut calls = 0;
     while next < history.end() {
@@ -185,6 +197,9 @@ async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: Pro
         progress.report("submitted", upto);
         machine.apply(history.between(next, upto).to_vec()).await.unwrap();
         (next, calls) = (upto, calls + 1);
+        if calls == plan.calls_without_checksums {
+            machine.add_checksums().await.unwrap();
+        }
         if is_due(calls, plan.calls_per_flush) {
             progress.report("durable", index(&machine.flush().await.unwrap()));
         }

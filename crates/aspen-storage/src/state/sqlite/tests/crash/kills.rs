@@ -117,6 +117,16 @@ async fn killed_while_it_goes_over_to_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn killed_while_it_adds_checksums() {
+    use FaultPoint::{FlushCommitted, InstallNamed, InstallSynced, ReplacedRemoved};
+    // Two calls after the last flush are only in memory during the copy.
+    let plan = |end| ChildPlan { calls_without_checksums: 12, ..write(end) };
+    kill_at(&[InstallSynced, InstallNamed], &[1], plan).await;
+    kill_at(&[ReplacedRemoved], &[4, 5, 6], plan).await;
+    kill_at(&[FlushCommitted], &[4], plan).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn killed_while_it_creates_its_database() {
     use FaultPoint::{CreateNamed, CreateSynced, ReplacedRemoved};
     kill_at(&[ReplacedRemoved], &[1, 3], write).await;
