@@ -136,6 +136,11 @@ pub(crate) fn gap(purged: Option<LogIndex>, applied: Option<LogIndex>) -> Option
     Some(format!("the state {state}, but the log is purged up to index {purged}"))
 }
 
+/// Strips the storage crate's advice from a state's damage: a node rebuilds its states itself.
+pub(crate) fn without_advice(reason: &str) -> &str {
+    reason.split_once("; replace this node").map_or(reason, |it| it.0)
+}
+
 fn check_state(
     dir: &DataDir,
     group: GroupId,
@@ -153,13 +158,10 @@ fn check_state(
 fn check_states(dir: &DataDir, groups: PurgedByGroup) -> Findings {
     let mut findings = Findings::default();
     for (group, purged) in groups {
-        match check_state(dir, group, purged) {
-            Ok(problems) if problems.is_empty() => findings.checked.push(format!("{group}: state")),
-            Ok(problems) => {
-                findings.problems.extend(problems.iter().map(|text| format!("{group}: {text}")));
-            }
-            Err(error) => findings.problems.push(format!("{group}: {error}")),
-        }
+        let problems = check_state(dir, group, purged).unwrap_or_else(|it| vec![it.to_string()]);
+        findings.checked.extend(problems.is_empty().then(|| format!("{group}: state")));
+        let describe = |text: &String| format!("{group}: {}", without_advice(text));
+        findings.problems.extend(problems.iter().map(describe));
     }
     findings
 }

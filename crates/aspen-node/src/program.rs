@@ -22,6 +22,8 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type Failure = Box<dyn std::error::Error>;
 
+const SEE_DAMAGE: &str = "see \"Damaged files\" in docs/recovery.md";
+
 /// Runs the program.
 pub(crate) fn run_program() -> ExitCode {
     let outcome = Flags::parse(std::env::args_os()).and_then(run);
@@ -101,5 +103,9 @@ async fn check(dir: &Path) -> Result<ExitCode, Failure> {
     for line in &findings.problems {
         println!("problem: {line}");
     }
-    Ok(ExitCode::from(if findings.problems.is_empty() { 0 } else { FAILED }))
+    if findings.problems.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    eprintln!("A running node rebuilds a damaged state from another replica; {SEE_DAMAGE}.");
+    Ok(ExitCode::from(FAILED))
 }

@@ -160,7 +160,7 @@ fn consequences(report: &RecoveryReport) -> String {
          lacks, or more of a group: that with the later term has more, then the later entry.\n\
          - Revisions jump forward, the history is compacted, and a running resize is cancelled.\n\
          - Old tickets stop working.\n",
-        others.join(", ")
+        if others.is_empty() { "none".to_owned() } else { others.join(", ") }
     )
 }
 

@@ -28,7 +28,7 @@ pub use lease_feed::{LeaseFeed, LeaseNews};
 pub use leases::{Lease, LeaseChange, LeaseTable, LeaseTerms};
 pub use locks::{LockTable, Prepared};
 pub use machine::{
-    AppliedState, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateMachine,
+    AppliedState, CopyId, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateMachine,
 };
 pub use memory_machine::{MemoryDisk, MemoryStateMachine};
 pub use memory_tables::MemoryTables;
@@ -43,7 +43,7 @@ pub use snapshot::{
 pub use sqlite::{
     Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards,
     READERS_MAX, STATE_FORMAT, ShardedSql, SqliteStateMachine, StateDigest, StateOptions,
-    StateRebuild, StoredPosition, check_dir, stored_position, stored_revision,
+    StateRebuild, StoredPosition, check_dir, check_state, stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -9,7 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
-use aspen_storage::state::{Checksums, DigestScan};
+use aspen_storage::state::{Checksums, CopyId, DigestScan};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -243,6 +243,14 @@ impl StateMachine for ObservedState {
 
     fn mark_damaged(&self, reason: &str) {
         self.inner.mark_damaged(reason);
+    }
+
+    fn unconfirmed_copy(&self) -> Option<CopyId> {
+        self.inner.unconfirmed_copy()
+    }
+
+    async fn confirm_copy(&self, copy: CopyId) -> Result<(), StateError> {
+        self.inner.confirm_copy(copy).await
     }
 
     fn checksums(&self) -> Option<Checksums> {

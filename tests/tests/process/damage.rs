@@ -156,7 +156,14 @@ async fn process_a_replica_without_a_sound_peer_keeps_its_files_and_waits() {
     let (mut cluster, metrics) = start_with_metrics(3).await;
     let client = fill(&cluster).await;
     wait_until_sound(&cluster);
+    eventually(|| run(&cluster, "cluster transfer --to 2"));
+    eventually(|| run(&cluster, "cluster snapshot"));
     cluster.terminate_all().await;
+    // Node 2 has to replace this file before it can help.
+    let snapshot = files(&cluster.node_directory(2).join("shard-0/snapshots")).remove(0);
+    let mut bytes = fs::read(&snapshot).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(snapshot, bytes).unwrap();
     flip(&cluster, 1, "shard-0", "aspen_version");
     let database = cluster.node_directory(1).join("shard-0/state-1.db");
     let damaged = fs::read(&database).unwrap();
@@ -197,10 +204,13 @@ async fn diverge(cluster: &ProcessCluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_a_replica_that_differs_is_repaired_only_once_a_majority_agrees() {
+async fn process_a_dispute_is_not_settled_by_a_copy_of_one_side() {
     let (mut cluster, metrics) = start_with_metrics(2).await;
     let client = fill(&cluster).await;
     wait_until_sound(&cluster);
+    // A new node gets a snapshot, whichever of the two leads.
+    eventually(|| run(&cluster, "cluster transfer --to 2"));
+    eventually(|| run(&cluster, "cluster snapshot"));
     cluster.terminate(2).await;
     diverge(&cluster, 2).await;
     cluster.restart(2);
@@ -213,7 +223,18 @@ async fn process_a_replica_that_differs_is_repaired_only_once_a_majority_agrees(
 
     cluster.add(3);
     cluster.wait_converged().await;
-    eventually(|| with("node 2 differs", run(&cluster, "cluster verify").unwrap_err()));
+    eventually(|| with("node 3 has digest", run(&cluster, "cluster verify").unwrap_err()));
+
+    for id in [2, 3] {
+        cluster.terminate(id).await;
+        fs::remove_dir_all(cluster.node_directory(id).join("shard-0")).unwrap();
+    }
+    cluster.restart(2);
+    cluster.restart(3);
+    // The copies ask for the comparison that confirms them.
+    wait_for_metric(&metrics, "aspen_groups_disputed 0");
+    let mark = cluster.node_directory(3).join("shard-0/copied");
+    eventually(|| (!mark.exists()).then_some(()).ok_or("node 3 is not confirmed".to_owned()));
     wait_until_sound(&cluster);
     eventually(|| run(&cluster, "cluster transfer --to 2"));
     assert_balances(&client).await;

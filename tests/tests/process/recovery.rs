@@ -285,13 +285,13 @@ async fn process_a_damaged_shard_is_left_out_once_it_is_moved_away() {
     let mut old = ProcessCluster::start_with(1, |_| vec!["--shards".into(), "2".into()]).await;
     let client = old.client().await;
     for number in 0..20 {
-        client.set(key(number), Value::default()).await.unwrap();
+        client.set(key(number), Value::try_from("a value").unwrap()).await.unwrap();
     }
     let router = client.sharded().await.unwrap().router();
     client.close().await;
     output(&mut aspen(&old.ticket(), "cluster snapshot --group shard-1")).unwrap();
     old.terminate(1).await;
-    flip(&old, 1, "shard-1", "aspen_version");
+    flip(&old, 1, "shard-1", "a value");
     let (dir, state) = (old.node_directory(1), old.node_directory(1).join("shard-1"));
     let (code, text) = recover(&dir, &["--yes"]);
     assert!(code == Some(1) && text.contains(&format!("move {}", state.display())), "{text}");

@@ -75,7 +75,9 @@ fn lines((group, result): &GroupResult) -> Vec<String> {
             Verdict::NotCompared => format!("was not compared: {detail}"),
             Verdict::Damaged => format!("is damaged and quarantined: {detail}"),
             Verdict::Differs => "differs from the majority and is quarantined".to_owned(),
-            Verdict::Disputed => format!("has digest {detail}, and no digest has a majority"),
+            Verdict::Disputed => {
+                format!("has digest {detail}, and no digest has a majority without recent copies")
+            }
         };
         Some(format!("  node {node} {what}"))
     };

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::capability::Capability;
-use aspen_core::request::integrity::{NodeIntegrity, Pace, Verdict, VerifyGroup};
+use aspen_core::request::integrity::{NodeIntegrity, Verdict};
 use aspen_core::{ClusterController, GroupMetrics, NodeId, runtime};
 use aspen_raft::Group;
 
+use super::verification::request_comparison;
 use super::{collect, needs_checksums};
 use crate::core::Core;
 use crate::registry::Registry;
@@ -98,16 +99,7 @@ fn is_next(own: NodeId, group: &GroupMetrics, nodes: &[NodeIntegrity]) -> bool {
 /// Returns `false` if the replicas could not be compared, or another one differed.
 async fn migrate_group(core: &Core, client: &Client, group: &Group) -> Result<bool, String> {
     require_room(core, group).await?;
-    let request =
-        VerifyGroup { group: group.id(), id: runtime::random_u64(), pace: Pace::Background };
-    let verification = loop {
-        match client.request(&request).await {
-            Ok(Some(verification)) => break verification,
-            Ok(None) => {}
-            Err(_) => return Ok(false),
-        }
-    };
-    if verification.verdict() != Verdict::Agrees {
+    if request_comparison(client, group.id()).await != Some(Verdict::Agrees) {
         return Ok(false);
     }
     // The copy holds up flushes, and a leader whose memtable is full would hold up all writes.

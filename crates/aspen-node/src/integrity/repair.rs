@@ -123,7 +123,8 @@ pub async fn rebuild_state(
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "no replica provides a snapshot ({}); start or reconnect a node that has a sound one",
+        "no replica provides a snapshot ({}); start or reconnect a node that has a sound one, or \
+         restore a backup into a new cluster if all are damaged",
         failures.join("; ")
     )))
 }

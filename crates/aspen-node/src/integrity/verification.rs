@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_client::Client;
 use aspen_core::capability::Capability;
 use aspen_core::request::RequestError;
 use aspen_core::request::integrity::{Pace, Verdict, Verification, VerifyGroup};
@@ -21,6 +22,12 @@ const RESULT_WAIT: Duration = Duration::from_millis(500);
 
 /// How often to look for a group that is due, at most.
 const SCHEDULE_TICK: Duration = Duration::from_secs(60);
+
+/// How often to look for a replica that was copied.
+const COPY_TICK: Duration = Duration::from_secs(10);
+
+/// The pause after a comparison that did not confirm a copy, because each reads the whole group.
+const COPY_RETRY_AFTER: Duration = Duration::from_secs(600);
 
 type PendingResult = watch::Receiver<Option<Result<Verification, RequestError>>>;
 
@@ -111,6 +118,38 @@ pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
                     VerifyGroup { group: id, id: runtime::random_u64(), pace: Pace::Background };
                 while let Ok(None) = poll(&core, request).await {}
             }
+        }
+    }
+}
+
+/// Asks for a comparison of each replica here that was copied from another, until it is dropped.
+pub(crate) async fn verify_copies(core: Arc<Core>, client: Client) {
+    let mut asked = BTreeMap::new();
+    while core.integrity.verify_every.is_some() {
+        runtime::sleep(COPY_TICK).await;
+        asked.retain(|_, (_, until)| *until > runtime::now());
+        for replica in core.host.groups() {
+            let (group, registry) = (replica.id(), core.registry());
+            let Some(copy) = replica.state().unconfirmed_copy() else { continue };
+            if asked.get(&group).is_some_and(|(known, _)| *known == copy)
+                || registry.era_of(group) != GroupEra::Present
+                || !registry.enabled.contains(Capability::INTEGRITY)
+            {
+                continue;
+            }
+            if request_comparison(&client, group).await.is_some() {
+                asked.insert(group, (copy, runtime::now() + COPY_RETRY_AFTER));
+            }
+        }
+    }
+}
+
+/// Has a group's leader compare the replicas in the background; `None` if it could not.
+pub(super) async fn request_comparison(client: &Client, group: GroupId) -> Option<Verdict> {
+    let request = VerifyGroup { group, id: runtime::random_u64(), pace: Pace::Background };
+    loop {
+        if let Some(verification) = client.request(&request).await.ok()? {
+            return Some(verification.verdict());
         }
     }
 }

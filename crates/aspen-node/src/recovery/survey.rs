@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Transaction, runtime};
 use aspen_raft::{ClosedReplica, ReplicaStatus};
-use aspen_storage::RedbLogStore;
-use aspen_storage::state::{StoredPosition, stored_position};
+use aspen_storage::state::{StoredPosition, check_state, stored_position};
+use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::FutureExt;
 
 use super::generations::{Generations, catch_up_with_switch};
@@ -13,7 +13,7 @@ use super::new_registry::{new_topology, registry_change};
 use super::state_copy::with_copy;
 use super::{GroupReport, RecoveryError, RecoveryReport};
 use crate::StartError;
-use crate::check::held_groups;
+use crate::check::{held_groups, without_advice};
 use crate::data_dir::{DataDir, Stage};
 use crate::registry::Registry;
 
@@ -41,6 +41,9 @@ pub(super) async fn survey(
             && matches!(dir.group_dir(*group).try_exists(), Ok(false))
     };
     let (lost, held): (Vec<_>, Vec<_>) = held_groups(dir, log).into_iter().partition(is_lost);
+    for group in held.iter().copied() {
+        require_sound(dir, group).await?;
+    }
     let mut registry =
         with_copy(dir, log, GroupId::META, |it| Registry::of_state(it).boxed()).await?;
     catch_up_with_switch((dir, log), &mut registry, &held).await?;
@@ -73,6 +76,22 @@ pub(super) async fn survey(
     let generations = Generations::find((dir, log), &registry, topology.into(), &held).await?;
     let report = RecoveryReport { node, cluster, is_begun, other_nodes, groups };
     Ok(Survey { own, replicas, lost, change, generations, report })
+}
+
+/// Reads every page: after the recovery, no other replica could repair the state.
+async fn require_sound(dir: &DataDir, group: GroupId) -> Result<(), StartError> {
+    let path = dir.group_dir(group);
+    let check = move || {
+        let faults = stored_position(&path, group)?.map(|_| check_state(&path)).transpose()?;
+        faults.into_iter().flatten().next().map_or(Ok(()), |fault| Err(StateError::Corrupt(fault)))
+    };
+    runtime::spawn_blocking(check).await?.map_err(|error| {
+        let error = match error {
+            StateError::Corrupt(what) => StateError::Corrupt(without_advice(&what).to_owned()),
+            other => other,
+        };
+        StartError::State { group, error }
+    })
 }
 
 async fn closed_replica(

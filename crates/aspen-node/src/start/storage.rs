@@ -123,9 +123,7 @@ impl Storage {
         let mut damaged = self.damaged.lock();
         match &opened {
             Err(StateError::Corrupt(reason)) => {
-                // The advice to replace the node does not apply to a state that is rebuilt.
-                let reason = reason.split_once("; replace this node").map_or(&**reason, |it| it.0);
-                damaged.insert(group, reason.to_owned())
+                damaged.insert(group, check::without_advice(reason).to_owned())
             }
             _ => damaged.remove(&group),
         };

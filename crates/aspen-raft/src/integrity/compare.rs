@@ -38,13 +38,21 @@ pub(crate) async fn compare(
         let first = first.unwrap_or_else(DigestProgress::Failed);
         (node, wait(replica, node, round, first).await)
     });
-    let verification = judge(&join_all(waiting).await.into_iter().collect(), &metrics.voters);
+    let results: BTreeMap<_, _> = join_all(waiting).await.into_iter().collect();
+    let verification = judge(&results, &metrics.voters);
     for check in verification.replicas.iter().filter(|check| check.verdict == Verdict::Differs) {
         // If this is lost, the next comparison finds the replica again.
         let _ = ask(replica, check.node, &DigestMessage::Differs { round }).await;
     }
-    if verification.verdict() == Verdict::Disputed {
-        replica.digests.set_disputed(round);
+    match verification.verdict() {
+        Verdict::Disputed => replica.digests.set_disputed(round),
+        Verdict::Agrees => {
+            for (node, _) in results.iter().filter(|(_, progress)| is_copy(progress)) {
+                // If this is lost, the replica asks for another comparison.
+                let _ = ask(replica, *node, &DigestMessage::Confirmed { round }).await;
+            }
+        }
+        Verdict::NotCompared | Verdict::Damaged | Verdict::Differs => {}
     }
     Ok(verification)
 }
@@ -55,7 +63,7 @@ async fn ask(
     message: &DigestMessage,
 ) -> Result<DigestProgress, String> {
     match node == replica.node {
-        true => Ok(replica.digests.handle(&*replica.state, message)),
+        true => Ok(replica.digests.handle(&replica.state, message)),
         false => {
             call(&*replica.transport, (node, replica.group), MessageKind::Digest, message).await
         }
@@ -88,18 +96,28 @@ async fn wait(
     progress
 }
 
+fn is_copy(progress: &DigestProgress) -> bool {
+    matches!(progress, DigestProgress::Done { is_copy: true, .. })
+}
+
 fn judge(results: &BTreeMap<NodeId, DigestProgress>, voters: &[NodeId]) -> Verification {
     let done = |progress: &DigestProgress| match progress {
-        DigestProgress::Done { index, digest } => Some((*index, *digest)),
+        DigestProgress::Done { index, digest, .. } => Some((*index, *digest)),
         _ => None,
     };
     let digests = || results.values().filter_map(done);
-    let votes =
-        |it| voters.iter().filter(|node| results.get(node).and_then(done) == Some(it)).count();
+    let of_voters = || voters.iter().filter_map(|node| results.get(node));
+    let votes = |it| of_voters().filter(|voter| done(voter) == Some(it)).count();
+    // A copy repeats the faults of its source, so it must not help to overrule another voter.
+    let overrules = |it| {
+        let originals = of_voters().filter(|voter| done(voter) == Some(it) && !is_copy(voter));
+        let dissenters = of_voters().filter_map(done).filter(|other| *other != it);
+        2 * votes(it) > voters.len() && originals.count().max(1) > dissenters.count()
+    };
     let is_unanimous = digests().min() == digests().max();
     let right = match runtime::planted("repair-from-minority") {
         true => digests().min_by_key(|digest| votes(*digest)),
-        false => digests().find(|digest| is_unanimous || 2 * votes(*digest) > voters.len()),
+        false => digests().find(|digest| is_unanimous || overrules(*digest)),
     };
     let check = |(node, progress): (&NodeId, &DigestProgress)| {
         let (verdict, detail) = match progress {
@@ -128,13 +146,15 @@ mod tests {
 
     use super::*;
 
-    /// Judges nodes with these digests, of which the first are voters. 0 stands for no digest.
+    /// Judges nodes with these digests, of which the first are voters. 0 stands for no digest,
+    /// and 10 more for a copy.
     fn verdicts(digests: &[u8], voters: usize) -> Vec<Verdict> {
         let progress = |byte: &u8| match byte {
             0 => DigestProgress::Failed("silent".to_owned()),
             _ => DigestProgress::Done {
                 index: LogIndex::new(7),
-                digest: codec::decode(&[*byte; 16]).unwrap(),
+                digest: codec::decode(&[*byte % 10; 16]).unwrap(),
+                is_copy: *byte > 10,
             },
         };
         let nodes = || (1..).map(NodeId::new);
@@ -151,5 +171,14 @@ mod tests {
         assert_eq!(verdicts(&[1, 2, 0], 3), [Disputed, Disputed, NotCompared]);
         assert_eq!(verdicts(&[1, 2], 2), [Disputed; 2]);
         assert_eq!(verdicts(&[1, 2, 2], 1), [Agrees, Differs, Differs], "learners have no vote");
+    }
+
+    #[test]
+    fn a_copy_does_not_help_to_overrule_a_voter() {
+        assert_eq!(verdicts(&[1, 2, 11], 3), [Disputed; 3]);
+        assert_eq!(verdicts(&[1, 12, 11], 3), [Disputed; 3]);
+        assert_eq!(verdicts(&[1, 12, 1], 3), [Agrees, Differs, Agrees]);
+        assert_eq!(verdicts(&[11, 11, 11], 3), [Agrees; 3]);
+        assert_eq!(verdicts(&[11, 2], 1), [Agrees, Differs]);
     }
 }

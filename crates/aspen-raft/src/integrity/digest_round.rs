@@ -10,7 +10,7 @@ use aspen_core::LogIndex;
 use aspen_core::request::integrity::Pace;
 use aspen_core::runtime::{self, Instant};
 use aspen_storage::state::apply::{ExtendedCommand, LogBatch};
-use aspen_storage::state::{DigestScan, StateDigest};
+use aspen_storage::state::{CopyId, DigestScan, StateDigest};
 use aspen_storage::{StateError, StateMachine};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,10 @@ pub(crate) enum DigestMessage {
     Differs {
         round: u64,
     },
+    /// Every replica has the same digest.
+    Confirmed {
+        round: u64,
+    },
 }
 
 /// The response to every [`DigestMessage`].
@@ -48,7 +52,7 @@ pub(crate) enum DigestMessage {
 pub(crate) enum DigestProgress {
     Expected,
     Running,
-    Done { index: LogIndex, digest: StateDigest },
+    Done { index: LogIndex, digest: StateDigest, is_copy: bool },
     Damaged(String),
     Failed(String),
 }
@@ -67,6 +71,8 @@ struct Round {
     pace: Pace,
     progress: DigestProgress,
     abandoned_at: Instant,
+    /// The unconfirmed copy that the digest is of.
+    copy: Option<CopyId>,
     /// Set only on the replica that ran the round.
     is_disputed: bool,
 }
@@ -80,7 +86,7 @@ impl Default for DigestRounds {
 impl DigestRounds {
     pub(crate) fn handle(
         &self,
-        state: &dyn StateMachine,
+        state: &Arc<dyn StateMachine>,
         message: &DigestMessage,
     ) -> DigestProgress {
         if let Some(reason) = state.damage() {
@@ -89,7 +95,8 @@ impl DigestRounds {
         let abandoned_at = runtime::now() + ABANDONED_AFTER;
         let (DigestMessage::Expect { round: id, .. }
         | DigestMessage::Poll { round: id }
-        | DigestMessage::Differs { round: id }) = *message;
+        | DigestMessage::Differs { round: id }
+        | DigestMessage::Confirmed { round: id }) = *message;
         if let DigestMessage::Expect { pace, version, .. } = *message {
             if version != StateDigest::VERSION {
                 return DigestProgress::Failed(
@@ -98,7 +105,14 @@ impl DigestRounds {
             }
             let (progress, current) = (DigestProgress::Expected, &mut self.0.lock().current);
             if current.as_ref().is_none_or(|round| round.id != id) {
-                *current = Some(Round { id, pace, progress, abandoned_at, is_disputed: false });
+                *current = Some(Round {
+                    id,
+                    pace,
+                    progress,
+                    abandoned_at,
+                    copy: None,
+                    is_disputed: false,
+                });
             }
         }
         let progress = self.with_round(id, |round| {
@@ -109,6 +123,13 @@ impl DigestRounds {
             (message, &progress)
         {
             state.mark_damaged(&format!("it differs from the other replicas at index {index}"));
+        }
+        if let DigestMessage::Confirmed { .. } = message
+            && let Some(copy) = self.with_round(id, |round| round.copy).flatten()
+        {
+            let state = state.clone();
+            // After a failure the state remains a copy, and is compared again.
+            runtime::spawn(async move { drop(state.confirm_copy(copy).await) });
         }
         let lost = "it was reopened, or another comparison has started";
         progress.unwrap_or_else(|| DigestProgress::Failed(lost.to_owned()))
@@ -152,11 +173,12 @@ impl DigestRounds {
     pub(crate) async fn start(self: &Arc<Self>, id: u64, state: &dyn StateMachine) {
         let index = state.applied().position.map_or(LogIndex::new(0), |position| position.index);
         let scan = state.begin_digest().await;
-        self.with_round(id, |round| round.progress = DigestProgress::Running);
+        let copy = state.unconfirmed_copy();
+        self.with_round(id, |round| (round.progress, round.copy) = (DigestProgress::Running, copy));
         let rounds = Arc::downgrade(self);
         runtime::spawn(async move {
             let progress = match async { run(scan?, &rounds, id).await }.await {
-                Ok(digest) => DigestProgress::Done { index, digest },
+                Ok(digest) => DigestProgress::Done { index, digest, is_copy: copy.is_some() },
                 Err(error) => DigestProgress::Failed(error.to_string()),
             };
             let Some(rounds) = rounds.upgrade() else { return };

@@ -49,7 +49,14 @@ impl SnapshotFetch {
             let least = self.log.state().purged.map_or(LogIndex::new(0), |(index, _)| index);
             self.download(node, least).await?;
             let path = self.path.clone();
-            let header = runtime::spawn_blocking(move || SnapshotReader::verify(&path)).await??;
+            let header =
+                match runtime::spawn_blocking(move || SnapshotReader::verify(&path)).await? {
+                    Ok(header) => header,
+                    Err(error) => {
+                        let discarded = self.ask(node, RepairMessage::Discard).await;
+                        return Err(discarded.err().unwrap_or(error.into()));
+                    }
+                };
             let position = header.applied.position.filter(|position| position.index >= least);
             let position =
                 position.filter(|_| header.group == self.group).ok_or_else(unexpected)?;

@@ -25,6 +25,8 @@ pub(crate) enum RepairMessage {
     Prepare { least: LogIndex },
     /// Asks for a part of the snapshot that ends with this index.
     Read { index: LogIndex, offset: u64 },
+    /// Reports that the download has failed its verification.
+    Discard,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,10 +76,21 @@ pub(crate) async fn serve(
                 File::open(file.path)?.read_exact_at(&mut chunk, offset)?;
                 Ok(RepairReply::Chunk(chunk.into()))
             };
-            runtime::spawn_blocking(read).await.flatten().map_err(|error| error.to_string())
+            match runtime::spawn_blocking(read).await.flatten() {
+                Ok(chunk) => Ok(chunk),
+                Err(error) => discard(replica, &error.to_string()).await,
+            }
         }
+        (RepairMessage::Discard, _) => discard(replica, "its checksums do not match").await,
         (RepairMessage::Read { .. }, _) => Err("its snapshot was replaced".to_owned()),
     }
+}
+
+/// Removes a damaged file, so that the next request builds another.
+async fn discard(replica: &Replica, reason: &str) -> Result<RepairReply, String> {
+    tracing::warn!(group = %replica.group, reason, "a snapshot file is discarded");
+    replica.state.remove_snapshots().await.map_err(|error| error.to_string())?;
+    Err(format!("its snapshot file was damaged: {reason}"))
 }
 
 /// Builds on a task of its own, because that can take longer than any call.

@@ -59,7 +59,7 @@ async fn answer(group: &Group, from: NodeId, request: PeerRequest) -> HandlerRes
         MessageKind::SnapshotBegin => reply(&begin_snapshot(group, from, decode(payload)?).await?),
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
         MessageKind::SnapshotFinish => reply(&install(group, decode(payload)?).await?),
-        MessageKind::Digest => reply(&replica.digests.handle(&*replica.state, &decode(payload)?)),
+        MessageKind::Digest => reply(&replica.digests.handle(&replica.state, &decode(payload)?)),
         MessageKind::Repair => {
             let served = snapshot_files::serve(replica, decode(payload)?).await;
             reply(&served.map_err(PeerRejection::Unavailable)?)

@@ -94,6 +94,9 @@ impl Journal {
         if rest.chunks(BLOCK_BYTES).any(is_later) {
             return Err(damaged("a record of its journal cannot be read, and later ones can"));
         }
+        if layout::id_of(rest) == Some(expected) {
+            tracing::warn!("the last write to the log is incomplete or damaged, and is dropped");
+        }
         self.begin(if bodies.is_empty() { pass } else { pass.wrapping_add(1) });
         Ok(bodies)
     }

@@ -72,6 +72,10 @@ pub struct LeasedKeys {
     pub keys: Vec<Key>,
 }
 
+/// Tells one installed snapshot of a state from the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyId(pub(crate) u64);
+
 /// One group's replicated state. Shared behind an `Arc`; reads run beside everything.
 #[async_trait]
 pub trait StateMachine: Send + Sync + 'static {
@@ -225,6 +229,17 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Reports damage that was found elsewhere, such as a digest that differs from the others.
     fn mark_damaged(&self, _reason: &str) {}
+
+    /// Returns an id if the state was installed from a snapshot and not confirmed since. Until then
+    /// it may share a fault with its source.
+    fn unconfirmed_copy(&self) -> Option<CopyId> {
+        None
+    }
+
+    /// Records that all replicas agree with this copy, unless another has replaced it.
+    async fn confirm_copy(&self, _copy: CopyId) -> Result<(), StateError> {
+        Ok(())
+    }
 
     /// Returns whether the state's files have checksums; `None` if it has no such files.
     fn checksums(&self) -> Option<Checksums> {

@@ -93,7 +93,12 @@ fn groups_where(
 fn majorities(sample: &ClusterSample) -> Option<Finding> {
     let answers = |group: &GroupMetrics| has_majority(group, |id| is_online(&sample.status, id));
     let groups = groups_where(sample, |group| !group.is_some_and(answers))?;
-    let action = "start the nodes that are down; if they are lost, see `aspen-node recover --help`";
+    let action = match sample.status.nodes.iter().all(|it| is_online(&sample.status, it.record.id))
+        && sample.quarantined().next().is_some()
+    {
+        true => "all nodes are up; see their damaged replicas",
+        false => "start the nodes that are down; if they are lost, see `aspen-node recover --help`",
+    };
     Some(Critical.of("no_majority", format!("no majority of {groups} answers"), action))
 }
 

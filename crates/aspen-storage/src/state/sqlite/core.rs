@@ -43,6 +43,8 @@ pub(super) struct StateCore {
     pub(super) lock: Mutex<Option<File>>,
     /// Whether the body has checksums. The next generation inherits them.
     pub(super) checksums: Mutex<Checksums>,
+    /// Whether the body comes from a snapshot, and no comparison has confirmed it.
+    pub(super) is_copy: AtomicBool,
     /// The first damage that was found. From then on nothing is served, applied or flushed.
     pub(super) damage: OnceLock<String>,
 }

@@ -118,6 +118,25 @@ impl Files {
         sync_parent(&self.damage_mark())
     }
 
+    fn copy_mark(&self) -> PathBuf {
+        self.dir.join("copied")
+    }
+
+    /// Records that the state comes from another replica, before it does.
+    pub(super) fn mark_copy(&self) -> Result<(), StateError> {
+        let path = self.copy_mark();
+        File::create(&path).map_err(|error| from_io(&path, &error))?;
+        sync_parent(&path)
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.copy_mark().exists()
+    }
+
+    pub(super) fn clear_copy(&self) -> Result<(), StateError> {
+        remove(&self.copy_mark())
+    }
+
     /// Makes sure that a generation is on the disk as it is read.
     pub(super) fn ensure_synced(&self, generation: u64) -> Result<(), StateError> {
         let database = self.database(generation);

@@ -18,8 +18,8 @@ use super::{
     Checksums, DigestScan, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
 };
 use crate::state::{
-    AppliedState, Changes, ChangesRequest, Entry, LeaseFeed, LeaseTerms, LeasedKeys, SnapshotFile,
-    SnapshotReader, StateError, StateMachine,
+    AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
+    SnapshotFile, SnapshotReader, StateError, StateMachine,
 };
 
 /// How many times a read of the newest state is tried when compaction overtakes it.
@@ -209,6 +209,22 @@ impl StateMachine for SqliteStateMachine {
 
     fn mark_damaged(&self, reason: &str) {
         self.core.note_damage(reason);
+    }
+
+    fn unconfirmed_copy(&self) -> Option<CopyId> {
+        let generation = self.core.head.read().generation;
+        self.core.is_copy.load(Ordering::Acquire).then_some(CopyId(generation))
+    }
+
+    async fn confirm_copy(&self, copy: CopyId) -> Result<(), StateError> {
+        let _one = self.snapshots.lock().await;
+        self.core.check_sound()?;
+        if self.unconfirmed_copy() != Some(copy) {
+            return Ok(());
+        }
+        self.core.is_copy.store(false, Ordering::Release);
+        let files = self.core.files.clone();
+        runtime::spawn_blocking(move || files.clear_copy()).await.unwrap_or_else(broken_task)
     }
 
     fn checksums(&self) -> Option<Checksums> {

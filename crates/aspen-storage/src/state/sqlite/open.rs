@@ -68,6 +68,7 @@ pub(super) fn open(
     let core = Arc::new(StateCore {
         group,
         options,
+        is_copy: AtomicBool::new(files.is_copy()),
         files,
         head: RwLock::new(head),
         applier: Mutex::new(applier),

@@ -47,6 +47,7 @@ impl StateRebuild {
         self.files.remove_database(new)?;
         let loaded = load(&building, &self.snapshot_path(), self.group, checksums);
         let applied = loaded.inspect_err(|_| drop(remove(&building)))?;
+        self.files.mark_copy()?;
         std::fs::rename(&building, &path).map_err(|error| from_io(&path, &error))?;
         FaultPoint::InstallNamed.reach();
         sync_parent(&path)?;

@@ -24,21 +24,29 @@ const FAULTS_MAX: u32 = 20;
 /// # Errors
 /// When there is no state, or it cannot be read at all.
 pub fn check_dir(dir: &Path) -> Result<Vec<String>, StateError> {
-    let files = Files::new(dir);
-    let missing = || StateError::Io(format!("{} holds no state", dir.display()));
-    let generation = files.generation()?.ok_or_else(missing)?;
-    let path = files.database(generation);
-    let checked = files.check_damage().and_then(|()| check_log(&path));
-    let mut faults = match checked.and_then(|()| check_database(&path)) {
-        Err(StateError::Corrupt(fault)) => vec![fault],
-        checked => checked?,
-    };
+    let (files, mut faults) = (Files::new(dir), check_state(dir)?);
     for name in files.snapshot_names()? {
         if let Err(error) = SnapshotReader::verify(&files.snapshots().join(&name)) {
             faults.push(error.to_string());
         }
     }
     Ok(faults)
+}
+
+/// Like [`check_dir`], but skips the snapshots, which can be built again.
+///
+/// # Errors
+/// As [`check_dir`].
+pub fn check_state(dir: &Path) -> Result<Vec<String>, StateError> {
+    let files = Files::new(dir);
+    let missing = || StateError::Io(format!("{} holds no state", dir.display()));
+    let generation = files.generation()?.ok_or_else(missing)?;
+    let path = files.database(generation);
+    let checked = files.check_damage().and_then(|()| check_log(&path));
+    match checked.and_then(|()| check_database(&path)) {
+        Err(StateError::Corrupt(fault)) => Ok(vec![fault]),
+        checked => checked,
+    }
 }
 
 /// Checks one database file.
@@ -148,7 +156,7 @@ fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
     for row in rows {
         match row {
             Ok(line) if line == "ok" => {}
-            Ok(line) => faults.push(format!("database: {line}")),
+            Ok(line) => faults.push(format!("database: {}", line.replace('\n', "; "))),
             Err(error) => {
                 faults.push(format!("database: {}", from_sql(error)));
                 break;

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use aspen_core::{ClientId, GroupId, Key, LeaseId, Revision};
 use bytes::Bytes;
@@ -47,12 +48,14 @@ pub(crate) fn install(
     let old = core.body().0;
     let new = old + 1;
     let building = core.files.building(new);
-    let loaded = load(&building, snapshot, core.group, core.checksums());
+    let loaded = load(&building, snapshot, core.group, core.checksums())
+        .and_then(|applied| core.files.mark_copy().map(|()| applied));
     if loaded.is_err() {
         // What was built so far is of no use; the next open removes what this cannot.
         let _ = remove(&building);
     }
     let applied = loaded?;
+    core.is_copy.store(true, Ordering::Release);
     switch(core, writer, new)?;
     FaultPoint::InstallSwitched.reach();
     // From here on the new state is in force; the next open cleans up after a failure.
