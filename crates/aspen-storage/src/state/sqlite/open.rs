@@ -58,6 +58,7 @@ pub(super) fn open(
     let (writer, registers) = open_database(&path, group, &options)?;
     let reader = schema::open(&path, Role::Reader, &options)?;
     let group_state = group_state(&writer, &registers)?;
+    schema::checkpoint_on_close(&writer)?;
     let locks = group_state.transactions.locks().clone();
     let resize_number = RwLock::new(group_state.leases.resize_number());
     let is_restoring_whole = AtomicBool::new(group_state.leases.is_restoring_whole());
@@ -114,6 +115,8 @@ fn open_database(
     };
     schema::check_log(path).map_err(explain)?;
     let writer = schema::open(path, Role::Writer, options).map_err(explain)?;
+    // A state that turns out to be damaged keeps its files as they are.
+    schema::keep_log_on_close(&writer);
     let format = schema::check_identity(&writer, path, Some(group))?;
     upgrade(&writer, format)?;
     ended_leases::ensure_table(&writer).map_err(explain)?;

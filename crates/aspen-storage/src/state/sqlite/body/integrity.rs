@@ -157,10 +157,8 @@ fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
         match row {
             Ok(line) if line == "ok" => {}
             Ok(line) => faults.push(format!("database: {}", line.replace('\n', "; "))),
-            Err(error) => {
-                faults.push(format!("database: {}", from_sql(error)));
-                break;
-            }
+            // The lines before an unreadable page only list what follows from it.
+            Err(error) => return Ok(vec![format!("database: {}", from_sql(error))]),
         }
     }
     Ok(faults)

@@ -205,6 +205,12 @@ pub(crate) fn keep_log_on_close(connection: &Connection) {
     }
 }
 
+/// Undoes [`keep_log_on_close`].
+pub(crate) fn checkpoint_on_close(connection: &Connection) -> Result<(), StateError> {
+    let config = DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
+    connection.set_db_config(config, false).map(drop).map_err(from_sql)
+}
+
 /// The length that the write-ahead log file may keep after a checkpoint, in bytes: space to
 /// overwrite. More spares growing the file; less gives the space back.
 const WAL_BYTES_KEPT: usize = 64 * 1024 * 1024;

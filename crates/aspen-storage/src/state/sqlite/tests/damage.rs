@@ -131,6 +131,18 @@ async fn a_damaged_log_gives_no_wrong_answer_before_or_after_a_checkpoint() {
     }
 }
 
+#[tokio::test]
+async fn a_state_that_fails_to_open_keeps_its_files() {
+    let (dir, mut image) = (tempfile::tempdir().unwrap(), Image::new(false).await);
+    let at = image.database.windows(13).position(|it| it == b"aspen_version").unwrap();
+    image.database[at] ^= 1;
+    image.write(dir.path());
+    let opened = SqliteStateMachine::open(dir.path(), GROUP, options());
+    assert!(matches!(opened, Err(StateError::Corrupt(_))));
+    let read = |name| fs::read(dir.path().join(name)).unwrap();
+    assert!(read(DATABASE) == image.database && read(WAL) == image.wal);
+}
+
 /// Opens a state in which one bit of a value has flipped.
 async fn with_flipped_bit(dir: &Path) -> Arc<SqliteStateMachine> {
     let mut image = Image { wal: Vec::new(), ..Image::new(true).await };
