@@ -267,7 +267,7 @@ async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_che
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_scheduled_comparison_finds_damage_and_a_single_node_refuses_to_serve() {
     let flags = |_| ["--verify-every-ms", "500"].map(str::to_owned).to_vec();
-    let cluster = ProcessCluster::start_with(1, flags).await;
+    let mut cluster = ProcessCluster::start_with(1, flags).await;
     fill(&cluster).await.close().await;
     let snapshots = cluster.node_directory(1).join("meta/snapshots");
     assert_eq!(files(&snapshots).len(), 1);
@@ -277,6 +277,12 @@ async fn process_a_scheduled_comparison_finds_damage_and_a_single_node_refuses_t
 
     // Nobody has needed the other group's snapshot file.
     eventually(|| files(&snapshots).is_empty().then_some(()).ok_or("it is still there".to_owned()));
+
+    cluster.terminate(1).await;
+    let log = cluster.node_directory(1).join("log");
+    let start = read(&log).unwrap().len();
+    cluster.restart(1);
+    eventually(|| with("restore a backup", read(&log)?.split_off(start)));
 }
 
 /// Returns a random file of node 1. The log and each state are as likely as all small files.

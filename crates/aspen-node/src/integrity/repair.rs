@@ -20,8 +20,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The pause after a rebuild has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-const NO_OTHER_REPLICA: &str = "there is no other replica; its files are kept, so restore a backup \
-                                into a new cluster (see \"Damaged files\" in docs/recovery.md)";
+pub(crate) const NO_OTHER_REPLICA: &str = "there is no other replica; its files are kept, so \
+    restore a backup into a new cluster (see \"Damaged files\" in docs/recovery.md)";
 
 /// With a rebuilt state, a replica that has forgotten its vote could vote twice in a term.
 const LOST_LOG: &str = "its log has no vote either; replace this node: remove it from the cluster \

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use crate::compose::{GroupParts, GroupSource};
 use crate::data_dir::{DataDir, RemovedGroups, state_options};
+use crate::integrity::NO_OTHER_REPLICA;
 use crate::{StartError, check};
 
 /// The log and the state machines, open.
@@ -62,6 +63,10 @@ impl Storage {
             match self.open_state(group, held.len()).await? {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
+                Err(StateError::Corrupt(reason)) => {
+                    let reason = format!("{}; {NO_OTHER_REPLICA}", check::without_advice(&reason));
+                    return Err(StartError::State { group, error: StateError::Corrupt(reason) });
+                }
                 Err(error) => return Err(StartError::State { group, error }),
             }
         }
