@@ -18,8 +18,10 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 pub(crate) use self::checksums::{enable_for_new_states, migrate};
+#[cfg(not(madsim))]
+pub(crate) use self::repair::NO_OTHER_REPLICA;
 pub use self::repair::rebuild_state;
-pub(crate) use self::repair::{NO_OTHER_REPLICA, quarantine_damaged, repair_quarantined};
+pub(crate) use self::repair::{quarantine_damaged, repair_quarantined};
 pub(crate) use self::verification::{verify_copies, verify_group, verify_on_schedule};
 use crate::core::Core;
 use crate::registry::Registry;
