@@ -39,7 +39,7 @@ impl ObservedLog {
     }
 }
 
-async fn found(log: &dyn GroupLog) -> Result<Found, LogError> {
+pub(super) async fn found(log: &dyn GroupLog) -> Result<Found, LogError> {
     let state = log.state();
     let first = state.purged.as_ref().map_or(0, |(index, _)| index.get() + 1);
     let end = state.last.map_or(first, |last| last.get() + 1);

@@ -115,6 +115,11 @@ impl Oracle {
         }
     }
 
+    /// Whether any replica has applied this entry.
+    pub fn is_committed(&self, group: GroupId, id: LogId) -> bool {
+        self.known.lock().committed.contains(group, id)
+    }
+
     /// A log answered what was never written.
     pub fn altered_log(&self, node: NodeId, what: &str) {
         let detail = format!("node {node}, after a bit flipped: {what}");

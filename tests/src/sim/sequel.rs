@@ -27,15 +27,15 @@ pub(super) async fn play_lifecycle(
     let capturing = async {
         // `recover` works on files.
         let has_files = matches!(first.setup.state, StateKind::Sqlite(_));
-        Ok(if has_files { Survivor::capture(world).await } else { None })
+        Ok(if has_files { Survivor::capture(world, &lifecycle).await } else { None })
     };
     let playing = play(world, schedule, lifecycle.clone(), recorder);
-    let ((), survivor) = futures_util::try_join!(playing, capturing)?;
+    let ((), mut survivor) = futures_util::try_join!(playing, capturing)?;
     first.end();
     let seed = first.setup.seed ^ 0x5e9e;
     let setup = Setup { seed, nodes: 3, clients: 1, run_ms: SEQUEL_MS, ..(*first.setup).clone() };
     let (setup, directory) = (Arc::new(setup), first.directory().join("sequel"));
-    let recovered = match &survivor {
+    let recovered = match &mut survivor {
         Some(survivor) => survivor.recover(first).await?.map(|it| (survivor, it)),
         None => None,
     };
@@ -46,7 +46,7 @@ pub(super) async fn play_lifecycle(
             let survivor_id = (survivor.node, world.unused_node());
             let cluster =
                 SimCluster::recovered(setup, &directory, outcome.cluster, survivor_id, &disks);
-            (cluster, lifecycle.recovered(survivor.floors.clone(), outcome.is_being_restored))
+            (cluster, lifecycle.recovered(survivor.fork.clone(), outcome.is_being_restored))
         }
         None => {
             let sequel = lifecycle.restored(seed.is_multiple_of(2)).await?;

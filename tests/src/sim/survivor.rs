@@ -16,11 +16,12 @@ use madsim::runtime::Handle;
 use super::cluster::{Crash, SimCluster};
 use super::disk::Platter;
 use super::machine::{DiskCopy, Machine, Running};
+use super::observed_log::found;
 use super::trace;
 use super::world::World;
 use crate::check::Violation;
 use crate::workload::SeededRandom;
-use crate::workload::lifecycle::Floor;
+use crate::workload::lifecycle::{Floor, Fork, Lifecycle};
 
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -29,7 +30,7 @@ const KILLED_WITHIN_MS: u64 = 300;
 
 pub(super) struct Survivor {
     pub(super) node: NodeId,
-    pub(super) floors: Vec<Floor>,
+    pub(super) fork: Fork,
     disks: DiskCopy,
 }
 
@@ -39,7 +40,7 @@ type Complete = BTreeMap<(NodeId, GroupId), Floor>;
 impl Survivor {
     /// Crashes a node at a random moment, copies its disks and restarts it. Half of the time that
     /// is the moment at which a node is in the middle of a cutover.
-    pub(super) async fn capture(world: &World) -> Option<Self> {
+    pub(super) async fn capture(world: &World, lifecycle: &Lifecycle) -> Option<Self> {
         let (cluster, setup) = (&world.cluster, &world.cluster.setup);
         let random = SeededRandom::new(setup.seed ^ 0x5a7e);
         let due = now() + Duration::from_millis(random.below(setup.run_ms));
@@ -52,13 +53,18 @@ impl Survivor {
             machines.retain(|it| !awaits_cutover || is_switching(it, &complete));
             let is_due = awaits_cutover || now() >= due;
             if let Some(machine) = random.pick(&machines).filter(|_| is_due) {
-                return Some(Self::of(cluster, machine, &complete));
+                return Some(Self::of(cluster, machine, &complete, lifecycle));
             }
         }
         None
     }
 
-    fn of(cluster: &SimCluster, machine: &Machine, complete: &Complete) -> Self {
+    fn of(
+        cluster: &SimCluster,
+        machine: &Machine,
+        complete: &Complete,
+        lifecycle: &Lifecycle,
+    ) -> Self {
         let node = machine.node;
         let groups = machine.composed().map(|it| it.groups()).unwrap_or_default();
         let floors = groups.iter().filter_map(|group| {
@@ -70,13 +76,13 @@ impl Survivor {
         cluster.crash(node, Crash::PowerFailed);
         let disks = machine.copy_disks();
         cluster.restart(node);
-        Self { node, floors, disks }
+        Self { node, fork: lifecycle.fork(floors), disks }
     }
 
     /// Recovers the copy as a data directory; `None` if the node needs no recovery or has only
     /// just joined. The first attempt is killed at a random moment.
     pub(super) async fn recover(
-        &self,
+        &mut self,
         cluster: &SimCluster,
     ) -> Result<Option<(RecoveryOutcome, DiskCopy)>, Violation> {
         let dir = self.disks.states.clone();
@@ -101,7 +107,7 @@ impl Survivor {
         }
     }
 
-    async fn write_data_dir(&self, cluster: &SimCluster) {
+    async fn write_data_dir(&mut self, cluster: &SimCluster) {
         let (dir, disk) = (&self.disks.states, self.disks.log.open());
         let mut bytes = vec![0; disk.len_bytes().expect("the copy works") as usize];
         disk.read(0, &mut bytes).expect("the copy works");
@@ -112,6 +118,11 @@ impl Survivor {
         let Ok(log) = RedbLogStore::open_on(disk, cluster.setup.log.clone()) else { return };
         let held = log.groups().into_iter().chain([GroupId::META]);
         let held: Vec<PathBuf> = held.map(|group| dir.join(group.to_string())).collect();
+        for group in log.groups().into_iter().filter(|group| *group != GroupId::META) {
+            let entries = found(&*log.group(group)).await.unwrap_or_default().entries;
+            self.fork.has_abandoned_entries |=
+                entries.last().is_some_and(|(id, _)| !cluster.oracle.is_committed(group, *id));
+        }
         let _ = log.close().await;
         let paths = fs::read_dir(dir).expect("the directory exists").flatten().map(|it| it.path());
         for removed in paths.filter(|path| path.is_dir() && !held.contains(path)) {

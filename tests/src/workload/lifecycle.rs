@@ -19,8 +19,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-pub(crate) use self::model::Floor;
 use self::model::Model;
+pub(crate) use self::model::{Floor, Fork};
 use self::restores::Source;
 pub(crate) use self::sequel::Sequel;
 use super::append_once::AppendOnce;
@@ -70,10 +70,15 @@ impl Lifecycle {
         Ok(Sequel::Restored { expected: source.contents().await?, source })
     }
 
-    /// Returns the workload of a cluster that was recovered from a node with these replicas.
-    pub(crate) fn recovered(&self, floors: Vec<Floor>, is_being_restored: bool) -> Sequel {
+    /// Returns the fork of a node that has these replicas now.
+    pub(crate) fn fork(&self, floors: Vec<Floor>) -> Fork {
+        Fork { floors, sent: self.model.sent(), has_abandoned_entries: false }
+    }
+
+    /// Returns the workload of a cluster that was recovered from a node.
+    pub(crate) fn recovered(&self, fork: Fork, is_being_restored: bool) -> Sequel {
         let (model, found) = (self.model.clone(), Mutex::default());
-        Sequel::Recovered { model, floors, is_being_restored, found }
+        Sequel::Recovered { model, fork, is_being_restored, found }
     }
 
     fn latest_state(&self) -> Result<Source, Violation> {

@@ -126,6 +126,10 @@ impl Committed {
         self.entries.get(&group)?.last_key_value().map(|(index, _)| *index)
     }
 
+    pub(super) fn contains(&self, group: GroupId, id: LogId) -> bool {
+        self.entries.get(&group).and_then(|it| it.get(&id.index)).is_some_and(|it| it.id == id)
+    }
+
     /// A leader writes its first entry: all that had been applied anywhere when it stood, up to
     /// `applied`, must be before it. What later leaders have committed since does not concern one
     /// that writes late, not even when it is older than this one's leadership.

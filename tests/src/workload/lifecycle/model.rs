@@ -32,6 +32,17 @@ pub(crate) struct Floor {
     pub(crate) revision: Revision,
 }
 
+/// The moment at which a node's disks were copied for a recovery. The cluster went on without them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Fork {
+    pub(crate) floors: Vec<Floor>,
+    /// How many writes had been sent to each key.
+    pub(crate) sent: BTreeMap<Key, usize>,
+    /// Whether the node's log ends with entries that the cluster never committed. A recovery
+    /// applies them, although the cluster may have rejected their retries.
+    pub(crate) has_abandoned_entries: bool,
+}
+
 /// The writes to each key, in the order in which they were sent.
 #[derive(Default)]
 pub(crate) struct Model(Mutex<BTreeMap<Key, Vec<(State, WriteOutcome)>>>);
@@ -87,15 +98,25 @@ impl Model {
         })
     }
 
-    /// Checks that no key of a recovered node is older than its newest complete copy.
-    pub(super) fn judge_recovery(
-        &self,
-        contents: &Contents,
-        floors: &[Floor],
-    ) -> Result<(), Violation> {
-        self.judge("a recovery keeps what the node held", contents, |key| {
+    pub(super) fn sent(&self) -> BTreeMap<Key, usize> {
+        self.0.lock().iter().map(|(key, writes)| (key.clone(), writes.len())).collect()
+    }
+
+    /// Checks that no key of a recovered node is older than its newest complete copy, or newer
+    /// than the fork.
+    pub(super) fn judge_recovery(&self, contents: &Contents, fork: &Fork) -> Result<(), Violation> {
+        let mut forked = self.0.lock().clone();
+        for (key, writes) in &mut forked {
+            writes.truncate(fork.sent.get(key).copied().unwrap_or_default());
+            for (_, outcome) in writes {
+                if fork.has_abandoned_entries && *outcome == WriteOutcome::NotApplied {
+                    *outcome = WriteOutcome::Unknown;
+                }
+            }
+        }
+        Self(Mutex::new(forked)).judge("a recovery keeps what the node held", contents, |key| {
             let owners =
-                floors.iter().filter(|it| it.router.shard_for_key(key.as_bytes()) == it.shard);
+                fork.floors.iter().filter(|it| it.router.shard_for_key(key.as_bytes()) == it.shard);
             (owners.map(|it| it.revision).max().unwrap_or_default(), Revision::new(u64::MAX))
         })
     }

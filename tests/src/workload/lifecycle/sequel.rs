@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::backups::{Contents, cluster_contents};
-use super::model::{Floor, Model};
+use super::model::{Fork, Model};
 use super::restores::{Source, compare};
 use crate::check::Violation;
 use crate::workload::key_space::{KeySpace, text};
@@ -22,12 +22,7 @@ pub(crate) enum Sequel {
     /// The cluster is new, and gets a whole backup.
     Restored { source: Source, expected: Contents },
     /// The cluster has begun as a recovered node. What was `found` then must stay.
-    Recovered {
-        model: Arc<Model>,
-        floors: Vec<Floor>,
-        is_being_restored: bool,
-        found: Mutex<Contents>,
-    },
+    Recovered { model: Arc<Model>, fork: Fork, is_being_restored: bool, found: Mutex<Contents> },
 }
 
 fn probe(number: u64) -> Key {
@@ -54,14 +49,14 @@ impl Workload for Sequel {
     }
 
     async fn prepare(&self, context: &Context) -> Result<(), Violation> {
-        let Self::Recovered { model, floors, is_being_restored, found } = self else {
+        let Self::Recovered { model, fork, is_being_restored, found } = self else {
             return Ok(());
         };
         if *is_being_restored {
             give_up(context).await?;
         }
         let contents = cluster_contents(context).await?;
-        model.judge_recovery(&contents, floors)?;
+        model.judge_recovery(&contents, fork)?;
         *found.lock() = contents;
         for key in (0..PROBES).map(probe) {
             let revision = context.retry_write(WriteCommand::Set { key, value: text(0) }).await?;
