@@ -68,7 +68,7 @@ impl Participant for ShardClient {
 
     async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
         step.validate()?;
-        match self.propose_once(Command::Load(step)).await? {
+        match self.propose_load(step).await? {
             Reply::Loaded { is_repeated, .. } => Ok(is_repeated),
             other => Err(WriteError::maybe_applied(wrong_reply("Load", &other))),
         }

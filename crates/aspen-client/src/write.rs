@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    ClientId, Command, Rejection, Reply, TransactionOutcome, WriteCommand, WriteError,
+    ClientId, Command, LoadStep, Rejection, Reply, TransactionOutcome, WriteCommand, WriteError,
     WriteFailure, runtime,
 };
 
@@ -35,6 +35,17 @@ impl ShardClient {
         self.propose_in_session(command, deadline).await
     }
 
+    /// Runs a step of a load. Steps are idempotent, so one that has lost its session is repeated.
+    pub(crate) async fn propose_load(&self, step: LoadStep) -> Result<Reply, WriteError> {
+        match self.propose_once(Command::Load(step.clone())).await {
+            Err(lost) if lost.failure == WriteFailure::Rejected(Rejection::SessionExpired) => {
+                let repeated = self.propose_once(Command::Load(step)).await;
+                repeated.map_err(|error| WriteError { applied: lost.applied, ..error })
+            }
+            reply => reply,
+        }
+    }
+
     /// Sends the command in the group's session; in a new one when the group has dropped the
     /// session before it can have seen this one.
     async fn propose_in_session(
@@ -50,19 +61,12 @@ impl ShardClient {
             let stamp = Some(write.stamp);
             let proposing = ProposeCall::new(self, stamp, command.clone(), deadline);
             let answer = proposing.run().await?;
-            match answer {
-                ProposalAnswer {
-                    reply: Reply::Rejected(Rejection::SessionExpired),
-                    sent_before: false,
-                } => {
-                    self.group.session.discard(&session);
-                }
-                answer => {
-                    if answer.reply == Reply::Rejected(Rejection::SessionExpired) {
-                        self.group.session.discard(&session);
-                    }
-                    return outcome(answer);
-                }
+            if answer.reply != Reply::Rejected(Rejection::SessionExpired) {
+                return outcome(answer);
+            }
+            self.group.session.discard(&session);
+            if answer.sent_before {
+                return outcome(answer);
             }
         }
     }

@@ -207,3 +207,9 @@ impl From<ValueTooLarge> for TransactionError {
         Self::Invalid(error.into())
     }
 }
+
+/// Whether the session ended between two attempts to reach the shard.
+pub(crate) fn has_lost_session(error: &WriteError) -> bool {
+    use Rejection::{OutsideWindow, SessionExpired};
+    matches!(error.failure, WriteFailure::Rejected(SessionExpired | OutsideWindow { .. }))
+}

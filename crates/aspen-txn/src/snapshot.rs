@@ -9,6 +9,7 @@ use aspen_core::{
 use futures_util::stream::{self, BoxStream};
 
 use crate::TransactionError;
+use crate::error::has_lost_session;
 use crate::moved::{has_moved, retry_moved};
 use crate::pin::Pin;
 use crate::range_query::{RangePage, RangeQuery};
@@ -106,7 +107,12 @@ impl Snapshot {
         pins: Arc<dyn Pins>,
         revision: Option<Position>,
     ) -> Result<Self, TransactionError> {
-        let pin = Pin::new(pins, revision).await.map_err(TransactionError::of_pin)?;
+        let pin = match Pin::new(pins.clone(), revision.clone()).await {
+            // Whatever the first attempt has left behind ends with its lease.
+            Err(error) if has_lost_session(&error) => Pin::new(pins, revision).await,
+            pinned => pinned,
+        };
+        let pin = pin.map_err(TransactionError::of_pin)?;
         let snapshot = Self::new(store, pin.revision.clone());
         Ok(Self { pin: Some(Arc::new(pin)), ..snapshot })
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, ClusterId, ClusterStatus, Command, CommitReply,
     CommitStep, ControlRequest, ControlResponse, EndpointKey, GroupId, GroupMetrics, GroupRole,
-    GroupStatus, Key, KeyValue, NodeId, NodeRecord, NodeState, NodeStatus, NotLeader, Operation,
-    OperationResult, Projection, ReadError, ReadReply, ReadRequest, Rejection, Reply, Revision,
-    ScanPage, SessionStamp, ShardId, ShardMap, ShardStatus, SqlError, SqlReply, Term, Transaction,
-    TransactionId, TransactionOutcome, Validation, Value, WriteError, WriteFailure,
+    GroupStatus, Key, KeyValue, LeaseId, NodeId, NodeRecord, NodeState, NodeStatus, NotLeader,
+    Operation, OperationResult, Projection, ReadError, ReadReply, ReadRequest, Rejection, Reply,
+    Revision, ScanPage, SessionStamp, ShardId, ShardMap, ShardStatus, SqlError, SqlReply, Term,
+    Transaction, TransactionId, TransactionOutcome, Validation, Value, WriteError, WriteFailure,
 };
 use aspen_net::{CallError, PeerAddress, Ticket};
 use async_trait::async_trait;
@@ -42,6 +42,8 @@ pub(super) struct Script {
     pub(super) refuse_reads: Option<ReadError>,
     /// The group ends every session once the next proposal is applied.
     pub(super) evict_after_next: bool,
+    /// The next command that matches is applied; then its answer and every session are lost.
+    pub(super) lose_session_at: Option<fn(&Command) -> bool>,
     /// The leader after the next proposal has arrived.
     pub(super) leader_after_next: Option<u8>,
     /// Followers do not say who leads.
@@ -283,7 +285,12 @@ impl Script {
             return Ok(ClientResponse::Propose(Err(WriteError::not_applied(moved))));
         }
         let is_write = counts || matches!(&command, Command::Commit(CommitStep::Prepare { .. }));
+        let loses_session = self.lose_session_at.take_if(|matches| matches(&command)).is_some();
         let reply = self.apply(group, session, command);
+        if loses_session {
+            self.sessions.clear();
+            return Err(CallError::Lost("connection lost".to_owned()));
+        }
         if let Some(shards) = self.resize_after_next.take_if(|_| is_write) {
             self.resize(shards);
         }
@@ -330,8 +337,15 @@ impl Script {
         if let Some(reply) = session.replies.get(&stamp.sequence) {
             return reply.clone();
         }
+        let revision = Revision::new(self.revision);
         let reply = match command {
             Command::Transaction(transaction) => Reply::Transaction(self.run(&transaction)),
+            Command::GrantLease { ttl_ms, .. } => {
+                Reply::LeaseGranted { lease: LeaseId::draw_until(|_| true), ttl_ms }
+            }
+            Command::RevokeLease { .. } => Reply::LeaseRevoked { revision, keys: 0 },
+            Command::PinRevision { .. } => Reply::RevisionPinned { revision },
+            Command::Load(_) => Reply::Loaded { revision, is_repeated: false },
             Command::Commit(step) => Reply::Commit(self.commit(group, step)),
             other => panic!("unexpected {other:?}"),
         };

@@ -1,9 +1,12 @@
 //! Writes: applied once despite lost answers, with errors that say what is known.
 
+use std::sync::Arc;
+
 use aspen_core::{
-    Applied, ErrorKind, InvalidRequest, KeyValueStore, Rejection, Reply, Revision, WriteCommand,
-    WriteError, WriteFailure, runtime,
+    Applied, Command, ErrorKind, InvalidRequest, KeyValueStore, LoadId, LoadStep, Participant,
+    Rejection, Reply, Revision, WriteCommand, WriteError, WriteFailure, runtime,
 };
+use aspen_txn::Database;
 
 use super::fake::{FakeCluster, key, maybe, value};
 use crate::ClientOptions;
@@ -99,6 +102,32 @@ async fn an_expired_session_after_a_lost_answer_leaves_the_outcome_open() {
     assert_eq!(error.applied, Applied::Maybe);
     assert_eq!(error.failure, WriteFailure::Rejected(Rejection::SessionExpired));
     client.set(key("b"), value("3")).await.unwrap();
+}
+
+/// A jump of the leader's clock ends all sessions, which made backups fail as invalid.
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_is_pinned_although_its_session_is_lost() {
+    let steps: [fn(&Command) -> bool; 2] = [
+        |command| matches!(command, Command::GrantLease { .. }),
+        |command| matches!(command, Command::PinRevision { .. }),
+    ];
+    for step in steps {
+        let cluster = FakeCluster::three();
+        let client = Arc::new(cluster.client(&[1]));
+        cluster.script.lock().lose_session_at = Some(step);
+        let snapshot = Database::new(client.clone()).pinned_snapshot(client).await.unwrap();
+        assert!(snapshot.is_pinned() && cluster.script.lock().lose_session_at.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_step_is_repeated_if_its_session_is_lost() {
+    let cluster = FakeCluster::three();
+    let client = cluster.client(&[1]);
+    cluster.script.lock().lose_session_at = Some(|command| matches!(command, Command::Load(_)));
+    let shard = client.sharded().await.unwrap().only().unwrap();
+    shard.load(LoadStep::End { load: Some(LoadId::new(1)) }).await.unwrap();
+    assert_eq!(cluster.opened().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

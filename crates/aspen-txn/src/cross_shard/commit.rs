@@ -18,6 +18,7 @@ use super::finisher::Finisher;
 use super::lock_wait::{LockWait, lock_of};
 use super::resolver::{Resolver, unexpected_reply};
 use super::shards::write_error_in;
+use crate::error::has_lost_session;
 
 /// A transaction's part in each shard, and the deciding shard.
 pub(super) struct Parts {
@@ -271,12 +272,6 @@ fn maybe_prepared<T>(shard: ShardId, answer: &Result<T, WriteError>) -> Option<S
 /// Whether the write was applied and only its results were too large to keep for a retry.
 pub(super) fn is_dropped_result(error: &WriteError) -> bool {
     matches!(error.failure, WriteFailure::Rejected(Rejection::ResultDropped { .. }))
-}
-
-/// Whether the session ended between two attempts to reach the shard.
-fn has_lost_session(error: &WriteError) -> bool {
-    use Rejection::{OutsideWindow, SessionExpired};
-    matches!(error.failure, WriteFailure::Rejected(SessionExpired | OutsideWindow { .. }))
 }
 
 /// The error of a committed transaction whose results are lost.
