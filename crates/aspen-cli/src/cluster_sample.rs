@@ -3,6 +3,7 @@
 #[cfg(test)]
 pub(crate) mod example;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_client::sharding::placement::GrowthAdvice;
@@ -92,7 +93,8 @@ impl ClusterSample {
 
     /// Returns the groups whose replicas differ without a majority.
     pub(crate) fn disputed(&self) -> impl Iterator<Item = GroupId> {
-        self.integrity.iter().flat_map(|it| &it.disputed).copied()
+        let groups = self.integrity.iter().flat_map(|it| &it.disputed).copied();
+        groups.collect::<BTreeSet<_>>().into_iter()
     }
 
     pub(crate) fn replicas_without_checksums(&self) -> usize {

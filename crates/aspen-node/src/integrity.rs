@@ -22,7 +22,9 @@ pub(crate) use self::checksums::{enable_for_new_states, migrate};
 pub(crate) use self::repair::NO_OTHER_REPLICA;
 pub use self::repair::rebuild_state;
 pub(crate) use self::repair::{quarantine_damaged, repair_quarantined};
-pub(crate) use self::verification::{verify_copies, verify_group, verify_on_schedule};
+pub(crate) use self::verification::{
+    request_comparison, verify_doubtful, verify_group, verify_on_schedule,
+};
 use crate::core::Core;
 use crate::registry::Registry;
 use crate::remote;
@@ -77,7 +79,7 @@ pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
         node: core.node,
         quarantined: core.host.quarantined(),
         without_checksums: ids(&|group| needs_checksums(&registry, group)),
-        disputed: ids(&Group::is_disputed),
+        disputed: ids(&|group| group.is_disputed() && !registry.is_retired(group.id())),
     }
 }
 

@@ -59,6 +59,9 @@ fn explain(dir: &Path, error: RecoveryError) -> Failure {
             format!("{error}; recover another node, or move {state} away to go on without it")
                 .into()
         }
+        RecoveryError::Files(StartError::State { error: StateError::Corrupt(_), .. }) => {
+            format!("{error}; recover another node, or restore a backup into a new cluster").into()
+        }
         _ => error.into(),
     }
 }

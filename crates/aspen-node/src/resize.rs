@@ -12,6 +12,7 @@ mod open_shards;
 mod past;
 mod record;
 mod requests;
+mod sources;
 mod status;
 mod switch;
 

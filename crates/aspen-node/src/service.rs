@@ -64,6 +64,7 @@ impl Service {
         let restore = closed_shard::RestoreGuard::new(&group);
         let reply = group.read_now(request)?;
         let counts = closed_shard::refuse_read(core, &group).is_none()
+            && !group.is_disputed()
             && restore.check(request.consistency).is_ok()
             && owners::owns_keys(&core.registry.read(), id, &request.keys)
             && core.refusal.lock().is_none();
@@ -95,6 +96,7 @@ impl RequestHandler for Service {
             let checked = rights::check(caller.rights, request);
             let checked = checked.and_then(|it| refusal::check(no_member.as_deref(), it));
             let checked = checked.and_then(|request| owners::check(&registry, request));
+            let checked = checked.and_then(|request| damage::check_dispute(&self.core, request));
             let request = match checked {
                 Ok(request) => request,
                 Err(refusal) => {

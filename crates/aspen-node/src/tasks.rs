@@ -76,7 +76,7 @@ impl Tasks {
         self.start(integrity::quarantine_damaged(core.clone()));
         self.start(integrity::repair_quarantined(core.clone()));
         self.start(integrity::verify_on_schedule(core.clone()));
-        self.start(integrity::verify_copies(core.clone(), client.clone()));
+        self.start(integrity::verify_doubtful(core.clone(), client.clone()));
         self.start(integrity::migrate(core.clone(), client));
     }
 

@@ -288,9 +288,9 @@ impl Group {
         self.replica.digests.digested_ms()
     }
 
-    /// Returns whether this replica ran the last comparison, and no digest had a majority.
+    /// Returns whether the replicas differ and none could be overruled, until a comparison settles it.
     pub fn is_disputed(&self) -> bool {
-        self.replica.digests.is_disputed()
+        self.replica.state.is_disputed()
     }
 
     /// Waits until `what` holds for the metrics.

@@ -253,6 +253,14 @@ impl StateMachine for ObservedState {
         self.inner.confirm_copy(copy).await
     }
 
+    fn is_disputed(&self) -> bool {
+        self.inner.is_disputed()
+    }
+
+    async fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
+        self.inner.set_disputed(is_disputed).await
+    }
+
     fn checksums(&self) -> Option<Checksums> {
         self.inner.checksums()
     }

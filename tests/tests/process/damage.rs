@@ -171,6 +171,7 @@ async fn process_a_replica_without_a_sound_peer_keeps_its_files_and_waits() {
     eventually(|| with("no replica provides a snapshot", run(&cluster, "doctor").unwrap_err()));
     assert!(fs::read(&database).unwrap() == damaged);
     wait_for_metric(&metrics, "aspen_replicas_quarantined 1");
+    eventually(|| with("is damaged", run(&cluster, "--timeout 2 kv get other").unwrap_err()));
 
     // Two of three nodes have no leader until the damaged one is rebuilt.
     cluster.restart(2);
@@ -204,39 +205,61 @@ async fn diverge(cluster: &ProcessCluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn process_a_dispute_is_not_settled_by_a_copy_of_one_side() {
+async fn process_a_disputed_shard_serves_nothing_and_loses_no_replica() {
     let (mut cluster, metrics) = start_with_metrics(2).await;
     let client = fill(&cluster).await;
     wait_until_sound(&cluster);
-    // A new node gets a snapshot, whichever of the two leads.
-    eventually(|| run(&cluster, "cluster transfer --to 2"));
-    eventually(|| run(&cluster, "cluster snapshot"));
     cluster.terminate(2).await;
     diverge(&cluster, 2).await;
     cluster.restart(2);
     eventually(|| {
-        run(&cluster, "cluster transfer --to 1")?;
         with("no digest has a majority", run(&cluster, "cluster verify").unwrap_err())?;
         with("\naspen_groups_disputed 1", scrape(&metrics)?)
     });
     with("no majority agrees", run(&cluster, "doctor").unwrap_err()).unwrap();
-
-    cluster.add(3);
-    cluster.wait_converged().await;
-    eventually(|| with("node 3 has digest", run(&cluster, "cluster verify").unwrap_err()));
-
-    for id in [2, 3] {
-        cluster.terminate(id).await;
-        fs::remove_dir_all(cluster.node_directory(id).join("shard-0")).unwrap();
+    for command in ["kv get account/0007", "kv set account/0007 new", "kv scan"] {
+        let refusal = || run(&cluster, &format!("--timeout 2 {command}")).unwrap_err();
+        eventually(|| with("is disputed", refusal()));
     }
-    cluster.restart(2);
-    cluster.restart(3);
-    // The copies ask for the comparison that confirms them.
+    with(BALANCE, run(&cluster, "kv get account/0008 --stale").unwrap()).unwrap();
+
+    // The dispute outlasts a restart, and the only correct replica is not rebuilt from the other.
+    cluster.add(3);
+    cluster.terminate(1).await;
+    let mark = cluster.node_directory(1).join("shard-0/damaged");
+    fs::write(&mark, "a page does not match its checksum").unwrap();
+    cluster.restart(1);
+    eventually(|| with("may be the only correct replica", run(&cluster, "doctor").unwrap_err()));
+    assert!(!cluster.node_directory(3).join("shard-0/copied").exists());
+
+    cluster.terminate_all().await;
+    fs::remove_file(mark).unwrap();
+    fs::remove_dir_all(cluster.node_directory(2).join("shard-0")).unwrap();
+    (1..=3).for_each(|id| cluster.restart(id));
+    // The replicas ask for the comparisons that end the dispute and confirm the copies.
     wait_for_metric(&metrics, "aspen_groups_disputed 0");
+    cluster.wait_converged().await;
     let mark = cluster.node_directory(3).join("shard-0/copied");
     eventually(|| (!mark.exists()).then_some(()).ok_or("node 3 is not confirmed".to_owned()));
     wait_until_sound(&cluster);
     eventually(|| run(&cluster, "cluster transfer --to 2"));
+    assert_balances(&client).await;
+    client.close().await;
+}
+
+/// After the resize, all replicas would agree on the wrong data.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_resize_does_not_copy_from_a_replica_that_differs() {
+    let mut cluster = ProcessCluster::start(3).await;
+    let client = fill(&cluster).await;
+    wait_until_sound(&cluster);
+    cluster.terminate(1).await;
+    diverge(&cluster, 1).await;
+    cluster.restart(1);
+    for group in ["meta", "shard-0"] {
+        eventually(|| run(&cluster, &format!("cluster transfer --to 1 --group {group}")));
+    }
+    run(&cluster, "shard resize 2").unwrap();
     assert_balances(&client).await;
     client.close().await;
 }

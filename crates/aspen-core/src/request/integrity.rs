@@ -127,7 +127,7 @@ pub struct NodeIntegrity {
     pub quarantined: Vec<Quarantine>,
     /// Its replicas whose files have no checksums yet.
     pub without_checksums: Vec<GroupId>,
-    /// The groups whose last comparison this node ran, with the verdict [`Verdict::Disputed`].
+    /// Its replicas that were found [`Verdict::Disputed`], until a comparison settles that.
     pub disputed: Vec<GroupId>,
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::capability::Capability;
-use aspen_core::request::integrity::{NodeIntegrity, Verdict};
+use aspen_core::request::integrity::{NodeIntegrity, Pace, Verdict};
 use aspen_core::{ClusterController, GroupMetrics, NodeId, runtime};
 use aspen_raft::Group;
 
@@ -22,6 +22,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(3);
 
 /// The pause after a failure, because every attempt reads the whole group.
 const RETRY_AFTER: Duration = Duration::from_secs(600);
+
+/// The pause while the disk has no room for a copy, which is cheap to check.
+const ROOM_RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// Gives checksums to states that are created from now on, if older versions are shut out already.
 /// Returns whether they are.
@@ -40,32 +43,36 @@ pub(crate) async fn migrate(core: Arc<Core>, client: Client) {
         migrate_new_meta(&core).await;
     }
     loop {
-        let has_failed = migrate_next(&core, &client).await;
-        runtime::sleep(if has_failed { RETRY_AFTER } else { CHECK_EVERY }).await;
+        let pause = migrate_next(&core, &client).await;
+        runtime::sleep(pause).await;
     }
 }
 
-/// Migrates the replicas whose turn it is. Returns whether one has failed.
-async fn migrate_next(core: &Core, client: &Client) -> bool {
+/// Migrates the replicas whose turn it is. Returns the pause before the next attempt.
+async fn migrate_next(core: &Core, client: &Client) -> Duration {
     let (registry, mut groups) = (core.registry(), core.host.groups());
     groups.retain(|group| needs_checksums(&registry, group));
     if !enable_for_new_states(core, &registry).await || groups.is_empty() {
-        return false;
+        return CHECK_EVERY;
     }
     let others = registry.nodes.keys().copied().filter(|node| *node != core.node);
-    let (nodes, mut has_failed) = (collect(core, others.collect()).await, false);
+    let (nodes, mut pause) = (collect(core, others.collect()).await, CHECK_EVERY);
     for replica in groups.iter().filter(|it| is_next(core.node, &it.metrics(), &nodes)) {
         let group = replica.id();
-        match migrate_group(core, client, replica).await {
+        let (migrated, retry_after) = match require_room(core, replica).await {
+            Ok(()) => (migrate_group(core, client, replica).await, RETRY_AFTER),
+            Err(error) => (Err(error), ROOM_RETRY_AFTER),
+        };
+        match migrated {
             Ok(true) => tracing::info!(%group, "a replica has checksums now"),
             Ok(false) => {}
             Err(error) => {
                 tracing::warn!(%group, error, "a replica gets no checksums yet");
-                has_failed = true;
+                pause = pause.max(retry_after);
             }
         }
     }
-    has_failed
+    pause
 }
 
 /// A new node creates this state before it knows what the cluster has enabled. Its data has only
@@ -98,8 +105,7 @@ fn is_next(own: NodeId, group: &GroupMetrics, nodes: &[NodeIntegrity]) -> bool {
 
 /// Returns `false` if the replicas could not be compared, or another one differed.
 async fn migrate_group(core: &Core, client: &Client, group: &Group) -> Result<bool, String> {
-    require_room(core, group).await?;
-    if request_comparison(client, group.id()).await != Some(Verdict::Agrees) {
+    if request_comparison(client, group.id(), Pace::Background).await != Some(Verdict::Agrees) {
         return Ok(false);
     }
     // The copy holds up flushes, and a leader whose memtable is full would hold up all writes.

@@ -27,6 +27,11 @@ pub(crate) const NO_OTHER_REPLICA: &str = "there is no other replica; its files 
 const LOST_LOG: &str = "its log has no vote either; replace this node: remove it from the cluster \
                         and join a new one with a new id";
 
+/// A rebuild would replace one side of the dispute with the other, and so end it unnoticed.
+const DISPUTED: &str = "its group is disputed, so it may be the only correct replica and its files \
+    are kept; to rebuild it anyway, stop the node and move the group's directory away (see \
+    \"Disputed groups\" in docs/recovery.md)";
+
 /// Closes replicas whose state is damaged, until it is dropped.
 pub(crate) async fn quarantine_damaged(core: Arc<Core>) {
     loop {
@@ -110,6 +115,9 @@ pub async fn rebuild_state(
         return Err(io::Error::other(LOST_LOG));
     }
     let rebuild = runtime::spawn_blocking(move || StateRebuild::begin(&dir, group)).await??;
+    if rebuild.is_disputed() {
+        return Err(io::Error::other(DISPUTED));
+    }
     let fetch = SnapshotFetch::new(transport.clone(), group, log, rebuild.snapshot_path());
     let mut failures = Vec::new();
     for node in nodes {

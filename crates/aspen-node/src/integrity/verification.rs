@@ -23,11 +23,14 @@ const RESULT_WAIT: Duration = Duration::from_millis(500);
 /// How often to look for a group that is due, at most.
 const SCHEDULE_TICK: Duration = Duration::from_secs(60);
 
-/// How often to look for a replica that was copied.
-const COPY_TICK: Duration = Duration::from_secs(10);
+/// How often to look for a replica that is disputed or was copied.
+const DOUBT_TICK: Duration = Duration::from_secs(10);
 
 /// The pause after a comparison that did not confirm a copy, because each reads the whole group.
 const COPY_RETRY_AFTER: Duration = Duration::from_secs(600);
+
+/// The pause after a comparison that did not settle a dispute. The shard serves nothing meanwhile.
+const DISPUTE_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 type PendingResult = watch::Receiver<Option<Result<Verification, RequestError>>>;
 
@@ -122,31 +125,41 @@ pub(crate) async fn verify_on_schedule(core: Arc<Core>) {
     }
 }
 
-/// Asks for a comparison of each replica here that was copied from another, until it is dropped.
-pub(crate) async fn verify_copies(core: Arc<Core>, client: Client) {
+/// Asks for a comparison of each replica here that is disputed or was copied from another, until
+/// it is dropped.
+pub(crate) async fn verify_doubtful(core: Arc<Core>, client: Client) {
     let mut asked = BTreeMap::new();
     while core.integrity.verify_every.is_some() {
-        runtime::sleep(COPY_TICK).await;
+        runtime::sleep(DOUBT_TICK).await;
         asked.retain(|_, (_, until)| *until > runtime::now());
         for replica in core.host.groups() {
             let (group, registry) = (replica.id(), core.registry());
-            let Some(copy) = replica.state().unconfirmed_copy() else { continue };
-            if asked.get(&group).is_some_and(|(known, _)| *known == copy)
+            let doubt = (replica.is_disputed(), replica.state().unconfirmed_copy());
+            let (pace, retry_after) = match doubt {
+                (true, _) => (Pace::Full, DISPUTE_RETRY_AFTER),
+                (false, Some(_)) => (Pace::Background, COPY_RETRY_AFTER),
+                (false, None) => continue,
+            };
+            if asked.get(&group).is_some_and(|(known, _)| *known == doubt)
                 || registry.era_of(group) != GroupEra::Present
                 || !registry.enabled.contains(Capability::INTEGRITY)
             {
                 continue;
             }
-            if request_comparison(&client, group).await.is_some() {
-                asked.insert(group, (copy, runtime::now() + COPY_RETRY_AFTER));
+            if request_comparison(&client, group, pace).await.is_some() {
+                asked.insert(group, (doubt, runtime::now() + retry_after));
             }
         }
     }
 }
 
-/// Has a group's leader compare the replicas in the background; `None` if it could not.
-pub(super) async fn request_comparison(client: &Client, group: GroupId) -> Option<Verdict> {
-    let request = VerifyGroup { group, id: runtime::random_u64(), pace: Pace::Background };
+/// Has a group's leader compare the replicas; `None` if it could not.
+pub(crate) async fn request_comparison(
+    client: &Client,
+    group: GroupId,
+    pace: Pace,
+) -> Option<Verdict> {
+    let request = VerifyGroup { group, id: runtime::random_u64(), pace };
     loop {
         if let Some(verification) = client.request(&request).await.ok()? {
             return Some(verification.verdict());

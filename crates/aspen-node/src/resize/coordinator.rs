@@ -16,6 +16,7 @@ use futures_util::future::try_join_all;
 
 use super::past::PastShardsAge;
 use super::requests::{cancellation, next_shards};
+use super::sources::compare_sources;
 use super::{ResizeRecord, catch_up, founding, next_groups, switch};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
@@ -278,6 +279,7 @@ impl<'a> Coordinator<'a> {
             return Ok(());
         }
         founding::found_all(self).await?;
+        compare_sources(self, &registry, &resize).await?;
         self.core.resize.set_problem(None);
         let after = newest_revisions(&self.store_of(&registry.topology)?).await?;
         self.update(|_, resize| {

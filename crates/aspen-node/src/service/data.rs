@@ -292,14 +292,14 @@ async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlRep
 
 /// The error that names a node with a group that is not here.
 pub(super) fn not_here(core: &Core, id: GroupId) -> ReadError {
-    if let Some(damage) = damage::of_sole_replica(core, id) {
+    if let Some(damage) = damage::without_source(core, id) {
         return ReadError::Corrupt(damage);
     }
     core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader)
 }
 
 fn not_here_to_write(core: &Core, id: GroupId) -> WriteFailure {
-    if let Some(damage) = damage::of_sole_replica(core, id) {
+    if let Some(damage) = damage::without_source(core, id) {
         return WriteFailure::Unavailable(damage);
     }
     core.locate_group(id).map_or(WriteFailure::NoSuchGroup(id), WriteFailure::NotLeader)

@@ -154,6 +154,10 @@ async fn decide(
         avoid.extend(removed_elsewhere(core, registry, &metrics.voters).await);
         avoid.extend(removed_elsewhere(core, registry, &metrics.learners).await);
     }
+    if group.is_disputed() {
+        // Only removed nodes leave, because any other may hold the only correct replica.
+        avoid.extend(registry.nodes.keys());
+    }
     let view = MembershipView {
         nodes: &registry.nodes,
         removed: &registry.removed.keys().copied().collect(),

@@ -40,21 +40,26 @@ pub(crate) async fn compare(
     });
     let results: BTreeMap<_, _> = join_all(waiting).await.into_iter().collect();
     let verification = judge(&results, &metrics.voters);
-    for check in verification.replicas.iter().filter(|check| check.verdict == Verdict::Differs) {
-        // If this is lost, the next comparison finds the replica again.
-        let _ = ask(replica, check.node, &DigestMessage::Differs { round }).await;
-    }
-    match verification.verdict() {
-        Verdict::Disputed => replica.digests.set_disputed(round),
-        Verdict::Agrees => {
-            for (node, _) in results.iter().filter(|(_, progress)| is_copy(progress)) {
-                // If this is lost, the replica asks for another comparison.
-                let _ = ask(replica, *node, &DigestMessage::Confirmed { round }).await;
-            }
+    let telling = verification.replicas.iter().map(async |check| {
+        if let Some(message) = verdict_message(check.verdict, verification.verdict(), round) {
+            // If this is lost, the next comparison repeats it.
+            let _ = ask(replica, check.node, &message).await;
         }
-        Verdict::NotCompared | Verdict::Damaged | Verdict::Differs => {}
-    }
+    });
+    join_all(telling).await;
     Ok(verification)
+}
+
+/// Returns what to tell a replica. Agreement without all replicas settles nothing, because the
+/// missing one may be the other side of a dispute.
+fn verdict_message(own: Verdict, of_group: Verdict, round: u64) -> Option<DigestMessage> {
+    match (own, of_group) {
+        (Verdict::Differs, _) => Some(DigestMessage::Differs { round }),
+        (Verdict::Disputed, _) => Some(DigestMessage::Disputed { round }),
+        (Verdict::Agrees, Verdict::Agrees) => Some(DigestMessage::Confirmed { round }),
+        (Verdict::Agrees, Verdict::Differs) => Some(DigestMessage::Upheld { round }),
+        _ => None,
+    }
 }
 
 async fn ask(

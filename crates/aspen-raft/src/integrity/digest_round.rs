@@ -45,6 +45,14 @@ pub(crate) enum DigestMessage {
     Confirmed {
         round: u64,
     },
+    /// This replica has the digest of a majority that has overruled another.
+    Upheld {
+        round: u64,
+    },
+    /// The digests differ, and none has such a majority.
+    Disputed {
+        round: u64,
+    },
 }
 
 /// The response to every [`DigestMessage`].
@@ -73,8 +81,6 @@ struct Round {
     abandoned_at: Instant,
     /// The unconfirmed copy that the digest is of.
     copy: Option<CopyId>,
-    /// Set only on the replica that ran the round.
-    is_disputed: bool,
 }
 
 impl Default for DigestRounds {
@@ -96,7 +102,9 @@ impl DigestRounds {
         let (DigestMessage::Expect { round: id, .. }
         | DigestMessage::Poll { round: id }
         | DigestMessage::Differs { round: id }
-        | DigestMessage::Confirmed { round: id }) = *message;
+        | DigestMessage::Confirmed { round: id }
+        | DigestMessage::Upheld { round: id }
+        | DigestMessage::Disputed { round: id }) = *message;
         if let DigestMessage::Expect { pace, version, .. } = *message {
             if version != StateDigest::VERSION {
                 return DigestProgress::Failed(
@@ -105,31 +113,16 @@ impl DigestRounds {
             }
             let (progress, current) = (DigestProgress::Expected, &mut self.0.lock().current);
             if current.as_ref().is_none_or(|round| round.id != id) {
-                *current = Some(Round {
-                    id,
-                    pace,
-                    progress,
-                    abandoned_at,
-                    copy: None,
-                    is_disputed: false,
-                });
+                *current = Some(Round { id, pace, progress, abandoned_at, copy: None });
             }
         }
         let progress = self.with_round(id, |round| {
             round.abandoned_at = abandoned_at;
             round.progress.clone()
         });
-        if let (DigestMessage::Differs { .. }, Some(DigestProgress::Done { index, .. })) =
-            (message, &progress)
-        {
-            state.mark_damaged(&format!("it differs from the other replicas at index {index}"));
-        }
-        if let DigestMessage::Confirmed { .. } = message
-            && let Some(copy) = self.with_round(id, |round| round.copy).flatten()
-        {
-            let state = state.clone();
-            // After a failure the state remains a copy, and is compared again.
-            runtime::spawn(async move { drop(state.confirm_copy(copy).await) });
+        if let Some(DigestProgress::Done { index, .. }) = progress {
+            let copy = self.with_round(id, |round| round.copy).flatten();
+            accept_verdict(state, message, index, copy);
         }
         let lost = "it was reopened, or another comparison has started";
         progress.unwrap_or_else(|| DigestProgress::Failed(lost.to_owned()))
@@ -137,14 +130,6 @@ impl DigestRounds {
 
     pub(crate) fn digested_ms(&self) -> u64 {
         self.0.lock().digested_ms
-    }
-
-    pub(crate) fn is_disputed(&self) -> bool {
-        self.0.lock().current.as_ref().is_some_and(|round| round.is_disputed)
-    }
-
-    pub(super) fn set_disputed(&self, id: u64) {
-        self.with_round(id, |round| round.is_disputed = true);
     }
 
     fn with_round<T>(&self, id: u64, look: impl FnOnce(&mut Round) -> T) -> Option<T> {
@@ -188,6 +173,35 @@ impl DigestRounds {
             rounds.with_round(id, |round| round.progress = progress);
         });
     }
+}
+
+/// Acts on the leader's verdict about the digest that a state had at `index`.
+fn accept_verdict(
+    state: &Arc<dyn StateMachine>,
+    message: &DigestMessage,
+    index: LogIndex,
+    copy: Option<CopyId>,
+) {
+    let (is_disputed, confirmed) = match message {
+        DigestMessage::Expect { .. } | DigestMessage::Poll { .. } => return,
+        DigestMessage::Differs { .. } => {
+            state.mark_damaged(&format!("it differs from the other replicas at index {index}"));
+            (false, None)
+        }
+        DigestMessage::Confirmed { .. } => (false, copy),
+        DigestMessage::Upheld { .. } => (false, None),
+        DigestMessage::Disputed { .. } => (true, None),
+    };
+    let state = state.clone();
+    runtime::spawn(async move {
+        if let Err(error) = state.set_disputed(is_disputed).await {
+            tracing::warn!(%error, "failed to record the result of a comparison");
+        }
+        if let Some(copy) = confirmed {
+            // After a failure the state remains a copy, and is compared again.
+            let _ = state.confirm_copy(copy).await;
+        }
+    });
 }
 
 async fn run(

@@ -241,6 +241,17 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Returns whether a comparison found that the replicas differ and none could be overruled.
+    /// This state may then be wrong, or the only correct one.
+    fn is_disputed(&self) -> bool {
+        false
+    }
+
+    /// Durably records the start or the end of a dispute.
+    async fn set_disputed(&self, _is_disputed: bool) -> Result<(), StateError> {
+        Ok(())
+    }
+
     /// Returns whether the state's files have checksums; `None` if it has no such files.
     fn checksums(&self) -> Option<Checksums> {
         None

@@ -64,7 +64,8 @@ fn damage(sample: &ClusterSample) -> impl Iterator<Item = Finding> {
     });
     let disputed = sample.disputed().map(|group| {
         let problem = format!("the replicas of {group} differ, and no majority agrees");
-        let action = "start all of its nodes and run `aspen cluster verify`; see docs/recovery.md";
+        let action = "start any of its nodes that are down; if it stays disputed, choose a side as \
+                      \"Disputed groups\" in docs/recovery.md describes";
         Critical.of("disputed", problem, action)
     });
     quarantined.chain(disputed)

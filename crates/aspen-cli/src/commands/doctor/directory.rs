@@ -98,7 +98,8 @@ fn failed_sync(dir: &Path) -> Option<Finding> {
 fn quarantine(group_dir: &Path) -> Option<Finding> {
     let reason = fs::read_to_string(group_dir.join("damaged")).ok()?;
     let problem = format!("{} is damaged: {reason}", group_dir.display());
-    Some(Critical.of("quarantine", problem, "a running node rebuilds it from another replica"))
+    let action = "a running node rebuilds it from another replica; without one, restore a backup";
+    Some(Critical.of("quarantine", problem, action))
 }
 
 fn exposed(secret: &Path) -> Option<Finding> {

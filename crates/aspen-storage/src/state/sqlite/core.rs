@@ -45,6 +45,7 @@ pub(super) struct StateCore {
     pub(super) checksums: Mutex<Checksums>,
     /// Whether the body comes from a snapshot, and no comparison has confirmed it.
     pub(super) is_copy: AtomicBool,
+    pub(super) is_disputed: AtomicBool,
     /// The first damage that was found. From then on nothing is served, applied or flushed.
     pub(super) damage: OnceLock<String>,
 }

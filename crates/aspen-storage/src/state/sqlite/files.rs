@@ -124,9 +124,7 @@ impl Files {
 
     /// Records that the state comes from another replica, before it does.
     pub(super) fn mark_copy(&self) -> Result<(), StateError> {
-        let path = self.copy_mark();
-        File::create(&path).map_err(|error| from_io(&path, &error))?;
-        sync_parent(&path)
+        create_mark(&self.copy_mark())
     }
 
     pub(super) fn is_copy(&self) -> bool {
@@ -135,6 +133,22 @@ impl Files {
 
     pub(super) fn clear_copy(&self) -> Result<(), StateError> {
         remove(&self.copy_mark())
+    }
+
+    fn dispute_mark(&self) -> PathBuf {
+        self.dir.join("disputed")
+    }
+
+    pub(super) fn is_disputed(&self) -> bool {
+        self.dispute_mark().exists()
+    }
+
+    pub(super) fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
+        let path = self.dispute_mark();
+        match is_disputed {
+            true => create_mark(&path),
+            false => remove(&path).and_then(|()| sync_parent(&path)),
+        }
     }
 
     /// Makes sure that a generation is on the disk as it is read.
@@ -252,4 +266,9 @@ fn pause() {
     let nothing = parking_lot::Mutex::new(());
     let wait = std::time::Duration::from_millis(LOCK_WAIT_MS);
     let _ = parking_lot::Condvar::new().wait_for(&mut nothing.lock(), wait);
+}
+
+fn create_mark(path: &Path) -> Result<(), StateError> {
+    File::create(path).map_err(|error| from_io(path, &error))?;
+    sync_parent(path)
 }

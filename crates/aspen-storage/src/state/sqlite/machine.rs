@@ -227,6 +227,20 @@ impl StateMachine for SqliteStateMachine {
         runtime::spawn_blocking(move || files.clear_copy()).await.unwrap_or_else(broken_task)
     }
 
+    fn is_disputed(&self) -> bool {
+        self.core.is_disputed.load(Ordering::Acquire)
+    }
+
+    async fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
+        let was_disputed = self.core.is_disputed.swap(is_disputed, Ordering::AcqRel);
+        if !was_disputed && !is_disputed {
+            return Ok(());
+        }
+        let (_one, files) = (self.snapshots.lock().await, self.core.files.clone());
+        let write = move || files.set_disputed(is_disputed);
+        runtime::spawn_blocking(write).await.unwrap_or_else(broken_task)
+    }
+
     fn checksums(&self) -> Option<Checksums> {
         Some(self.core.checksums())
     }

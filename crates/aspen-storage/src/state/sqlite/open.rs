@@ -70,6 +70,7 @@ pub(super) fn open(
         group,
         options,
         is_copy: AtomicBool::new(files.is_copy()),
+        is_disputed: AtomicBool::new(files.is_disputed()),
         files,
         head: RwLock::new(head),
         applier: Mutex::new(applier),

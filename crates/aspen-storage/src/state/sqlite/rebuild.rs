@@ -17,6 +17,7 @@ use crate::state::{AppliedState, StateError};
 pub struct StateRebuild {
     files: Files,
     group: GroupId,
+    is_disputed: bool,
     _lock: File,
 }
 
@@ -28,7 +29,12 @@ impl StateRebuild {
     pub fn begin(dir: &Path, group: GroupId) -> Result<Self, StateError> {
         let files = Files::new(dir);
         files.create()?;
-        Ok(Self { _lock: files.lock(LOCK_TRIES)?, files, group })
+        Ok(Self { _lock: files.lock(LOCK_TRIES)?, is_disputed: files.is_disputed(), files, group })
+    }
+
+    /// Returns whether the state [is disputed](crate::StateMachine::is_disputed).
+    pub fn is_disputed(&self) -> bool {
+        self.is_disputed
     }
 
     /// Returns the path at which the caller writes the snapshot.

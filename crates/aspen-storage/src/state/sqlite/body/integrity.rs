@@ -158,7 +158,12 @@ fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
             Ok(line) if line == "ok" => {}
             Ok(line) => faults.push(format!("database: {}", line.replace('\n', "; "))),
             // The lines before an unreadable page only list what follows from it.
-            Err(error) => return Ok(vec![format!("database: {}", from_sql(error))]),
+            Err(error) => {
+                return Ok(vec![match from_sql(error) {
+                    StateError::Corrupt(fault) => format!("database: {fault}"),
+                    other => format!("database: {other}"),
+                }]);
+            }
         }
     }
     Ok(faults)
