@@ -288,7 +288,7 @@ impl Group {
         self.replica.digests.digested_ms()
     }
 
-    /// Returns whether the replicas differ and none could be overruled, until a comparison settles it.
+    /// Returns whether a comparison found that the replicas differ and none can be overruled.
     pub fn is_disputed(&self) -> bool {
         self.replica.state.is_disputed()
     }

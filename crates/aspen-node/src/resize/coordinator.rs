@@ -279,7 +279,6 @@ impl<'a> Coordinator<'a> {
             return Ok(());
         }
         founding::found_all(self).await?;
-        compare_sources(self, &registry, &resize).await?;
         self.core.resize.set_problem(None);
         let after = newest_revisions(&self.store_of(&registry.topology)?).await?;
         self.update(|_, resize| {
@@ -302,6 +301,10 @@ impl<'a> Coordinator<'a> {
     /// Copies everything, and lets the new shards take over.
     async fn hand_over(&self, switches: &mut u32) -> Result<(), Interrupted> {
         let (registry, resize) = self.registry().await?;
+        if !resize.is_copied() {
+            // Not while preparing: that phase holds up changes of nodes, so it must not pause.
+            compare_sources(self, &registry, &resize).await?;
+        }
         let old = self.store_of(&registry.topology)?;
         let new = self.store_of(&registry.next_topology)?;
         let (source, target) = (StoreShards::new(&old), StoreShards::new(&new));
