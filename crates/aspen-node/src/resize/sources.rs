@@ -12,8 +12,8 @@ use super::coordinator::{Coordinator, Interrupted};
 use crate::integrity::request_comparison;
 use crate::registry::Registry;
 
-/// Quarantines the replicas that differ, and fails if a shard is disputed. A replica that cannot
-/// be compared does not hold up the resize.
+/// Restarts the resize if a replica differs, which quarantines it, and cancels the resize if a
+/// shard is disputed. A replica that cannot be compared does not hold it up.
 pub(super) async fn compare_sources(
     coordinator: &Coordinator<'_>,
     registry: &Registry,
@@ -31,10 +31,14 @@ pub(super) async fn compare_sources(
         .collect();
     let verdicts = stream::iter(comparisons).buffered(SHARDS_ASKED_MAX).collect::<Vec<_>>();
     let verdicts = coordinator.unless_paused(async { Ok(verdicts.await) }).await?;
-    match verdicts.iter().find(|(_, verdict)| *verdict == Some(Verdict::Disputed)) {
-        Some((group, _)) => {
+    match verdicts.into_iter().max_by_key(|(_, verdict)| *verdict) {
+        Some((group, Some(Verdict::Disputed))) => {
             Err(Interrupted::Impossible(format!("{group} is disputed; run `aspen doctor`")))
         }
-        None => Ok(()),
+        // The revision at which the copy starts may have come from that replica.
+        Some((group, Some(Verdict::Differs))) => {
+            Err(Interrupted::NeedsNewGroups(format!("a replica of {group} differed")))
+        }
+        _ => Ok(()),
     }
 }
