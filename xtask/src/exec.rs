@@ -87,6 +87,14 @@ fn wait_within(child: &mut Child, limit: Duration) -> Option<ExitStatus> {
     None
 }
 
+/// Fails unless `program` is installed; `source` says where to get it.
+pub(crate) fn require(program: &str, source: &str) -> Outcome {
+    if is_installed(program) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("`{program}` is not on the PATH; {source}")))
+}
+
 /// Whether `program` can be started at all.
 pub(crate) fn is_installed(program: &str) -> bool {
     Command::new(program)

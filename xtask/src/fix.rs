@@ -8,5 +8,6 @@ pub(crate) fn run() -> Outcome {
     let clippy = ["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"];
     run_command(cargo(clippy).arg("--allow-staged"))?;
     run_command(&mut cargo(["fmt", "--all"]))?;
+    run_command(&mut cargo(["fmt", "--manifest-path", "bench/testbed/Cargo.toml"]))?;
     run_command(&mut cargo(["fmt", "--manifest-path", "bench/peer-etcd/Cargo.toml"]))
 }

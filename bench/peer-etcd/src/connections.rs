@@ -14,3 +14,14 @@ pub async fn open(endpoints: &[String], clients: usize) -> Result<Vec<Client>, E
     }
     Ok(connections.iter().cycle().take(clients).cloned().collect())
 }
+
+/// Returns the address of the member that leads.
+pub async fn leader(endpoints: &[String]) -> Result<String, Error> {
+    for endpoint in endpoints {
+        let status = Client::connect([endpoint], None).await?.status().await?;
+        if status.header().is_some_and(|header| header.member_id() == status.leader()) {
+            return Ok(endpoint.clone());
+        }
+    }
+    Err(Error::InvalidArgs("none of the endpoints leads".to_owned()))
+}

@@ -2,7 +2,7 @@
 //!
 //! Closed loop: each client sends its next request when the last one is answered. Every choice
 //! that is open is made in etcd's favour: exact range bounds in scans, no TLS, connections spread
-//! over all members.
+//! over all members on loopback and to the leader on a slow network.
 #![allow(clippy::disallowed_methods, reason = "a load generator reads the clock")]
 
 mod connections;
@@ -26,6 +26,9 @@ struct Arguments {
     /// The members' client addresses, separated by commas.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
+    /// Measure through the leader alone, which saves a round trip.
+    #[arg(long)]
+    leader_only: bool,
     /// What to do: `load` writes every key once, `probe` waits for one linearizable answer.
     #[arg(long)]
     workload: Task,
@@ -77,7 +80,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
             load::load(&clients, &keys).await?;
         }
         Task::Measure(workload) => {
-            let clients = connections::open(&arguments.endpoints, arguments.clients).await?;
+            let endpoints = match arguments.leader_only {
+                true => vec![connections::leader(&arguments.endpoints).await?],
+                false => arguments.endpoints,
+            };
+            let clients = connections::open(&endpoints, arguments.clients).await?;
             let seconds = Duration::from_secs(arguments.seconds);
             let measured = drive::drive(&clients, workload, &keys, seconds).await?;
             println!("{}", row::row(&measured, workload, arguments.clients, arguments.nodes));

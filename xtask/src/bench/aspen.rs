@@ -5,7 +5,7 @@ use super::rows::measure_row;
 use super::scratch::Scratch;
 use super::workload::Workload;
 use super::{Load, measuring};
-use crate::cluster::{Binaries, Client, Interrupt, Layout, Running};
+use crate::cluster::{Binaries, Client, Hosts, Interrupt, Layout, Running};
 use crate::exec::output_within;
 use crate::failure::Outcome;
 use std::path::Path;
@@ -34,10 +34,11 @@ impl MeasuredAspen {
         binaries: &Binaries,
         scratch: &Path,
         load: Load,
+        hosts: &Hosts,
         interrupt: &Interrupt,
     ) -> Outcome<Self> {
         let scratch = Scratch::create(scratch, "aspen")?;
-        let layout = Layout::at(scratch.path())?;
+        let layout = Layout::at(scratch.path())?.on(hosts);
         let mut running = Running::start(&layout, binaries, load.nodes, load.shards)?;
         let client = running.wait_until_serving(interrupt)?;
         let pids = layout.running().into_iter().map(|(_, pid)| pid).collect();

@@ -58,7 +58,13 @@ pub(super) fn compare(
     margin_percent: u32,
 ) -> Outcome {
     let start = |binaries, name| {
-        MeasuredAspen::start(binaries, &run.scratch.join(name), plan.load, &run.interrupt)
+        MeasuredAspen::start(
+            binaries,
+            &run.scratch.join(name),
+            plan.load,
+            &plan.testbed.hosts,
+            &run.interrupt,
+        )
     };
     let sides = [start(base, "commit")?, start(&run.binaries, "tree")?];
     let pids = [sides[0].pids(), sides[1].pids()].concat();

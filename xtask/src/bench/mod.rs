@@ -14,6 +14,7 @@ mod row;
 mod rows;
 mod scratch;
 mod table;
+mod testbed;
 #[cfg(test)]
 mod tests;
 mod workload;
@@ -23,6 +24,8 @@ use crate::failure::{Failure, Outcome};
 use clap::builder::ArgPredicate::IsPresent;
 use report::Report;
 use std::path::PathBuf;
+use std::time::Duration;
+use testbed::Testbed;
 use workload::{Measurement, Workload};
 
 /// Arguments of `cargo xtask bench`.
@@ -50,11 +53,18 @@ pub(crate) struct BenchArguments {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
     /// How many nodes the measured clusters have.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=12))]
     nodes: u64,
     /// How many shards Aspen's cluster has; 1 unless given.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards: Option<u16>,
+    /// Run each node and the clients in a network namespace, with this round-trip time in
+    /// milliseconds between any two. Needs Linux and root.
+    #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
+    rtt: Option<Duration>,
+    /// Add this many milliseconds to every sync of every node. Needs Linux, root and `strace`.
+    #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
+    sync_delay: Option<Duration>,
     /// How long each row is measured. Longer evens out background work; 5 is enough for a look.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     #[arg(default_value_if("guard", IsPresent, "5"))]
@@ -115,7 +125,8 @@ struct Load {
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     let workloads: Vec<Workload> = arguments.rows();
     let load = arguments.load();
-    let plan = Plan { workloads: &workloads, clients: &arguments.clients, load };
+    let testbed = &arguments.testbed()?;
+    let plan = Plan { workloads: &workloads, clients: &arguments.clients, load, testbed };
     if let Some(commit) = &arguments.guard {
         if workloads.len() < arguments.workload.len() {
             return Err(Failure::new("--guard compares neither `restart` nor `index-vs-scan`"));
@@ -154,7 +165,7 @@ impl BenchRun {
         let interrupt = Interrupt::install()?;
         let peer = arguments.peer.map(|Peer::Etcd| etcd::Driver::build()).transpose()?;
         let binaries = Binaries::build(arguments.profile())?;
-        let scratch = arguments.dir.clone().unwrap_or_else(scratch::default_dir);
+        let scratch = arguments.scratch();
         let report = Report::new(arguments.json.clone());
         Ok(Self { binaries, peer, scratch, report, interrupt })
     }
@@ -183,6 +194,7 @@ struct Plan<'a> {
     workloads: &'a [Workload],
     clients: &'a [u64],
     load: Load,
+    testbed: &'a Testbed,
 }
 
 impl Plan<'_> {
@@ -196,6 +208,22 @@ impl Plan<'_> {
 impl BenchArguments {
     fn profile(&self) -> Profile {
         if self.dist { Profile::Dist } else { Profile::Release }
+    }
+
+    fn scratch(&self) -> PathBuf {
+        self.dir.clone().unwrap_or_else(scratch::default_dir)
+    }
+
+    fn testbed(&self) -> Outcome<Testbed> {
+        if self.rtt.is_none() && self.sync_delay.is_none() {
+            return Ok(Testbed::default());
+        }
+        if self.rows().len() < self.workload.len() {
+            let refusal = "--rtt and --sync-delay apply to neither `restart` nor `index-vs-scan`";
+            return Err(Failure::new(refusal));
+        }
+        let (rtt, sync_delay) = (self.rtt.unwrap_or_default(), self.sync_delay.unwrap_or_default());
+        Testbed::start(self.nodes, rtt, sync_delay, &self.scratch())
     }
 
     fn load(&self) -> Load {

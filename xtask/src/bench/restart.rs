@@ -4,7 +4,7 @@ use super::aspen::LOADERS;
 use super::report::Report;
 use super::scratch::Scratch;
 use super::{Load, aspen, etcd, measuring};
-use crate::cluster::{Binaries, Client, Interrupt, Layout, Running, kill};
+use crate::cluster::{Binaries, Client, Hosts, Interrupt, Layout, Running, kill};
 use crate::failure::{Failure, Outcome};
 use serde::Serialize;
 use std::path::Path;
@@ -106,7 +106,7 @@ pub(super) fn measure_etcd(
     interrupt.check()?;
     let scratch = Scratch::create(scratch, "etcd-restart")?;
     let load = load_of(value_bytes);
-    let mut cluster = etcd::Cluster::start(scratch.path(), 1)?;
+    let mut cluster = etcd::Cluster::start(scratch.path(), 1, &Hosts::default())?;
     cluster.wait_until_serving(driver, load).map_err(|cause| measuring("etcd", cause))?;
     driver
         .run(&cluster, "load", LOADERS, load, LOADS_WITHIN)

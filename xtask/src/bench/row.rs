@@ -26,6 +26,12 @@ pub(super) struct Row {
     /// driver's warm-up, but not the driver's own processor time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cpu_us_per_op: Option<f64>,
+    /// The share of that time that the busiest node spends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) busiest_cpu_us_per_op: Option<f64>,
+    /// The lowest latency that the measured round trip and sync allow, in microseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) limit_us: Option<u64>,
     /// Further fields of a driver are passed on.
     #[serde(flatten)]
     pub(super) other: Map<String, Value>,

@@ -21,17 +21,18 @@ pub(super) fn measure(
     report: &mut Report,
     interrupt: &Interrupt,
 ) -> Outcome {
-    let aspen = aspen::MeasuredAspen::start(binaries, scratch, plan.load, interrupt)?;
+    let hosts = &plan.testbed.hosts;
+    let aspen = aspen::MeasuredAspen::start(binaries, scratch, plan.load, hosts, interrupt)?;
     let wanted = plan.workloads.iter().any(|workload| workload.has_peer());
-    let start = |driver| etcd::MeasuredEtcd::start(driver, scratch, plan.load);
+    let start = |driver| etcd::MeasuredEtcd::start(driver, scratch, plan.load, hosts);
     let etcd = peer.filter(|_| wanted).map(start).transpose()?;
     wait_until_quiet(aspen.pids(), interrupt)?;
     etcd.iter().try_for_each(|etcd| wait_until_quiet(etcd.pids(), interrupt))?;
     for (workload, clients) in plan.pairs() {
         interrupt.check()?;
-        report.add(aspen.row(workload, clients)?)?;
+        report.add(plan.testbed.annotate(aspen.row(workload, clients)?, workload))?;
         if let Some(etcd) = etcd.as_ref().filter(|_| workload.has_peer()) {
-            report.add(etcd.row(workload, clients)?)?;
+            report.add(plan.testbed.annotate(etcd.row(workload, clients)?, workload))?;
         }
     }
     aspen.stop(interrupt)
@@ -40,9 +41,12 @@ pub(super) fn measure(
 /// Measures one row, with the memory and processor time of the processes in `pids`.
 pub(super) fn measure_row(pids: &[u32], drive: impl FnOnce() -> Outcome<Row>) -> Outcome<Row> {
     memory::reset_peaks(pids);
-    let meter = Meter::start(pids);
+    let meters: Vec<_> = pids.chunks(1).map(Meter::start).collect();
     let mut row = drive()?;
-    row.cpu_us_per_op = meter.cores().map(|cores| (cores * 1e7 / row.ops_per_s).round() / 10.0);
+    let cores: Option<Vec<f64>> = meters.iter().map(Meter::cores).collect();
+    let us_per_op = |cores: f64| (cores * 1e7 / row.ops_per_s).round() / 10.0;
+    row.cpu_us_per_op = cores.as_ref().map(|cores| us_per_op(cores.iter().sum()));
+    row.busiest_cpu_us_per_op = cores.into_iter().flatten().reduce(f64::max).map(us_per_op);
     row.rss_mib_max = memory::peak_mib(pids);
     Ok(row)
 }

@@ -2,7 +2,7 @@
 
 use super::row::Row;
 
-const HEAD: [&str; 12] = [
+const HEAD: [&str; 14] = [
     "workload",
     "clients",
     "aspen op/s",
@@ -15,6 +15,8 @@ const HEAD: [&str; 12] = [
     "RSS MiB",
     "CPU us/op",
     "etcd CPU",
+    "busiest node CPU",
+    "limit ms",
 ];
 
 /// A Markdown table that also reads well as text. The ratio is Aspen's operations per second over
@@ -56,6 +58,8 @@ fn cells(row: &Row, peer: Option<&Row>) -> [String; HEAD.len()] {
         row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
         cpu_us(row),
         of_peer(cpu_us),
+        row.busiest_cpu_us_per_op.map_or_else(dash, |us| us.to_string()),
+        row.limit_us.map_or_else(dash, ms),
     ]
 }
 

@@ -2,10 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::report::Report;
+use super::testbed::Testbed;
 use super::workload::Workload;
 use super::{Load, Plan, etcd, index_vs_scan, restart, rows, table};
 use crate::cluster::Interrupt;
 use crate::cluster::fixture::{Fixture, NODE};
+use std::time::Duration;
 
 const LOAD: Load = Load {
     nodes: 2,
@@ -16,8 +18,10 @@ const LOAD: Load = Load {
     rate: None,
     partition_keys: 1,
 };
-const PLAN: Plan<'_> =
-    Plan { workloads: &[Workload::Put, Workload::Scan100], clients: &[1, 4], load: LOAD };
+
+fn plan(testbed: &Testbed) -> Plan<'_> {
+    Plan { workloads: &[Workload::Put, Workload::Scan100], clients: &[1, 4], load: LOAD, testbed }
+}
 
 #[test]
 fn every_pair_is_measured_and_appended_to_the_file() {
@@ -25,7 +29,16 @@ fn every_pair_is_measured_and_appended_to_the_file() {
     let file = fixture.dir().join("rows.json");
     let mut report = Report::new(Some(file.clone()));
     let interrupt = Interrupt::install().unwrap();
-    rows::measure(&fixture.binaries(), None, fixture.dir(), PLAN, &mut report, &interrupt).unwrap();
+    let loopback = Testbed::default();
+    rows::measure(
+        &fixture.binaries(),
+        None,
+        fixture.dir(),
+        plan(&loopback),
+        &mut report,
+        &interrupt,
+    )
+    .unwrap();
     let measured: Vec<_> =
         report.rows().iter().map(|row| (row.workload.as_str(), row.clients)).collect();
     assert_eq!(measured, [("put", 1), ("put", 4), ("scan-100", 1), ("scan-100", 4)]);
@@ -52,9 +65,25 @@ fn etcd_is_measured() {
     let interrupt = Interrupt::install().unwrap();
     let driver = etcd::Driver::build().unwrap();
     let (binaries, dir) = (fixture.binaries(), fixture.dir());
-    rows::measure(&binaries, Some(&driver), dir, PLAN, &mut report, &interrupt).unwrap();
+    let loopback = Testbed::default();
+    rows::measure(&binaries, Some(&driver), dir, plan(&loopback), &mut report, &interrupt).unwrap();
     assert_eq!(report.rows().len(), 8);
     assert!(report.rows().iter().all(|row| row.ops_per_s > 0.0 && row.errors == 0));
+}
+
+#[test]
+#[ignore = "builds the testbed, and needs root and strace"]
+fn rows_on_a_slow_network_have_their_limits() {
+    let fixture = Fixture::new("bench-testbed", NODE);
+    let mut report = Report::new(None);
+    let interrupt = Interrupt::install().unwrap();
+    let (binaries, dir, delay) = (fixture.binaries(), fixture.dir(), Duration::from_millis(1));
+    let testbed = Testbed::start(LOAD.nodes, delay, delay, dir).unwrap();
+    rows::measure(&binaries, None, dir, plan(&testbed), &mut report, &interrupt).unwrap();
+    let [put, _, scan, _] = report.rows() else { panic!("{:?}", report.rows()) };
+    let bare_us = |name: &str| put.other[name].as_u64().unwrap();
+    assert_eq!(put.limit_us, Some(2 * bare_us("rtt_us") + bare_us("sync_us")));
+    assert_eq!(scan.limit_us, Some(2 * bare_us("rtt_us")));
 }
 
 #[test]

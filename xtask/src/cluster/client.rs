@@ -1,5 +1,6 @@
 //! A client that runs the `aspen` command.
 
+use super::Hosts;
 use super::status::Status;
 use crate::exec::output_within;
 use crate::failure::{Failure, Outcome};
@@ -15,6 +16,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Runs `aspen` with one ticket.
 pub(crate) struct Client {
     program: PathBuf,
+    hosts: Hosts,
     ticket: String,
 }
 
@@ -27,7 +29,13 @@ impl Client {
     /// A client for the ticket in `file`; `None` when there is no ticket yet.
     pub(crate) fn with_ticket_file(program: &Path, file: &Path) -> Option<Self> {
         let ticket = std::fs::read_to_string(file).ok()?.trim().to_string();
-        (!ticket.is_empty()).then(|| Self { program: program.to_path_buf(), ticket })
+        let (program, hosts) = (program.to_path_buf(), Hosts::default());
+        (!ticket.is_empty()).then_some(Self { program, hosts, ticket })
+    }
+
+    /// The same client, on the clients' host.
+    pub(crate) fn on(self, hosts: &Hosts) -> Self {
+        Self { hosts: hosts.clone(), ..self }
     }
 
     /// The ticket it uses.
@@ -38,7 +46,7 @@ impl Client {
     /// `aspen` with the ticket in its environment, where other users cannot read it, and
     /// `arguments`.
     pub(crate) fn command<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = self.hosts.on_client(&self.program);
         command.args(arguments).env("ASPEN_TICKET", &self.ticket);
         command
     }

@@ -1,5 +1,6 @@
 //! The paths of a cluster's files.
 
+use super::Hosts;
 use super::identity::is_running;
 use crate::failure::{Failure, Outcome};
 use std::path::{Path, PathBuf};
@@ -9,6 +10,8 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 pub(crate) struct Layout {
     dir: PathBuf,
+    /// Where the processes that use these files run.
+    pub(crate) hosts: Hosts,
 }
 
 impl Layout {
@@ -16,7 +19,12 @@ impl Layout {
     pub(crate) fn at(dir: &Path) -> Outcome<Self> {
         let dir = std::path::absolute(dir).map_err(|error| Failure::of(dir.display(), error))?;
         // A `..` is resolved where possible, since a node's path also identifies its process.
-        Ok(Self { dir: dir.canonicalize().unwrap_or(dir) })
+        Ok(Self { dir: dir.canonicalize().unwrap_or(dir), hosts: Hosts::default() })
+    }
+
+    /// The same files, for a cluster on other hosts than loopback.
+    pub(crate) fn on(self, hosts: &Hosts) -> Self {
+        Self { hosts: hosts.clone(), ..self }
     }
 
     pub(crate) fn dir(&self) -> &Path {

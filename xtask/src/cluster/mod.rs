@@ -6,6 +6,7 @@ mod client;
 mod cookie;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod hosts;
 mod identity;
 mod interrupt;
 mod launch;
@@ -20,6 +21,7 @@ mod tests;
 
 pub(crate) use binaries::{Binaries, Profile};
 pub(crate) use client::Client;
+pub(crate) use hosts::Hosts;
 pub(crate) use identity::kill;
 pub(crate) use interrupt::Interrupt;
 pub(crate) use layout::Layout;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 /// The node that starts a new cluster; all others join it.
 const FIRST_NODE: u64 = 1;
@@ -30,7 +30,11 @@ impl NodeCommand {
         shards: Option<u16>,
     ) -> Self {
         let (id, dir) = (node.to_string(), layout.node_marker(node));
-        let mut arguments = vec!["--id", &id, "--dir", &dir, "--listen", "127.0.0.1:0"];
+        let listen = format!("{}:0", layout.hosts.address(node));
+        let mut arguments = vec!["--id", &id, "--dir", &dir, "--listen", &listen];
+        if !layout.hosts.is_loopback() {
+            arguments.extend(["--reach", "lan"]);
+        }
         let first_ticket = layout.node_ticket(FIRST_NODE).display().to_string();
         let shards = shards.map(|count| count.to_string());
         if node == FIRST_NODE {
@@ -58,7 +62,9 @@ impl NodeCommand {
         let json = serde_json::to_string_pretty(self).map_err(|e| Failure::of("command", e))?;
         let log = append(&layout.log(node))?;
         let errors = log.try_clone().map_err(|error| Failure::of("cannot share the log", error))?;
-        let mut child = Command::new(&self.program)
+        let mut child = layout
+            .hosts
+            .on_node(node, &self.program)
             .args(&self.arguments)
             .env("ASPEN_COOKIE", cookie::load(layout)?)
             .stdin(Stdio::null())

@@ -79,7 +79,8 @@ impl Running {
     fn try_serving(&self) -> Outcome<Client> {
         let first = self.layout.node_ticket(1);
         let client = Client::with_ticket_file(&self.binaries.cli, &first)
-            .ok_or_else(|| Failure::new("node 1 has not written its ticket"))?;
+            .ok_or_else(|| Failure::new("node 1 has not written its ticket"))?
+            .on(&self.layout.hosts);
         let status = client.status()?;
         if !status.serves(usize::try_from(self.nodes).unwrap_or(usize::MAX)) {
             return Err(Failure::new(status.to_string()));
@@ -89,6 +90,7 @@ impl Running {
         let ticket = client.fresh_ticket()?;
         cookie::write_secret(&self.layout.ticket(), &ticket)?;
         Client::with_ticket_file(&self.binaries.cli, &self.layout.ticket())
+            .map(|client| client.on(&self.layout.hosts))
             .ok_or_else(|| Failure::new("the ticket is empty"))
     }
 

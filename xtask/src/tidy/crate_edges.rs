@@ -49,6 +49,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("xtask", &[]),
     // It measures another system and must not be able to borrow from this one.
     ("peer-etcd", &[]),
+    ("testbed", &[]),
     // It bombards what takes bytes from outside, wherever that is.
     (
         "aspen-fuzz",

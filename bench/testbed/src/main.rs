@@ -1,0 +1,42 @@
+//! Hosts with a fixed delay between them, and the latency of a bare round trip and a bare sync.
+//!
+//! `testbed route HOSTS RTT_US` prints one line with the measured round trip in microseconds and
+//! the path of each host's network namespace. It then routes packets until its input is closed.
+//! `testbed sync FILE` prints the time of one write and sync in microseconds.
+#![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
+
+mod host;
+mod probe;
+mod router;
+
+use std::error::Error;
+use std::time::Duration;
+
+use host::Host;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["route", hosts, rtt_us] => route(hosts.parse()?, Duration::from_micros(rtt_us.parse()?)),
+        ["sync", file] => {
+            println!("{}", probe::sync(file.as_ref())?.as_micros());
+            Ok(())
+        }
+        _ => Err("usage: testbed route HOSTS RTT_US | testbed sync FILE".into()),
+    }
+}
+
+fn route(count: u8, rtt: Duration) -> Result<(), Box<dyn Error>> {
+    let created: Result<Vec<_>, _> = (1..=count).map(Host::create).collect();
+    let (hosts, devices): (Vec<_>, Vec<_>) = created?.into_iter().unzip();
+    std::thread::spawn(move || {
+        let Err(error) = router::run(&devices, rtt / 2);
+        eprintln!("the router failed: {error}");
+        std::process::exit(1);
+    });
+    let [first, .., last] = &hosts[..] else { return Err("a network needs two hosts".into()) };
+    let paths: Vec<String> = hosts.iter().map(Host::namespace_path).collect();
+    println!("{} {}", probe::round_trip(first, last)?.as_micros(), paths.join(" "));
+    std::io::copy(&mut std::io::stdin(), &mut std::io::sink())?;
+    Ok(())
+}
