@@ -65,7 +65,7 @@ impl Default for ClientOptions {
             control_timeout_ms: 60_000,
             backoff_ms_min: 20,
             backoff_ms_max: 250,
-            writes_in_flight_max: 512,
+            writes_in_flight_max: 1_000,
             reads_in_flight_max: 4_096,
             refresh_ms: 30_000,
             reach: None,

@@ -1,10 +1,12 @@
 //! Adapters between openraft and the rest of the crate.
 
+pub(crate) mod append_queue;
 #[cfg(test)]
 pub(crate) mod conformance;
 pub(crate) mod durability;
 pub(crate) mod entry_cache;
 pub(crate) mod log;
+pub(crate) mod log_end;
 pub(crate) mod network;
 pub(crate) mod runtime;
 pub(crate) mod snapshot_data;

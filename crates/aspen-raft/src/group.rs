@@ -345,6 +345,8 @@ impl Group {
         if !matches!(stopped, Ok(Ok(()))) {
             tracing::warn!(group = %self.id(), ?stopped, "consensus did not stop cleanly");
         }
+        // The log may be reopened next. A failed append has been reported already.
+        let _ = self.replica.durability.wait_durable().await;
     }
 
     async fn majority_is_lost(&self) {

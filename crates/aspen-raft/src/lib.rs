@@ -64,7 +64,7 @@
 //!   one confirmation.
 //! * **Leases** ([`Group::lease`]) are timed by the leader's clock and expire through a committed
 //!   command. A new leader resets every lease to its full TTL, so none expires early.
-//! * **Appends return once they are durable.** Entries that a follower acknowledges survive a
+//! * **Appends are acknowledged once durable.** Entries that a follower acknowledges survive a
 //!   crash, and `apply` never runs ahead of the log.
 //! * **Snapshot files are built on demand.** The log is purged as soon as the state machine's own
 //!   durable state covers it. A snapshot file is built only when a follower needs purged entries or
@@ -91,6 +91,7 @@ mod integrity;
 mod leases;
 mod membership;
 mod options;
+mod pacer;
 mod peers;
 mod reads;
 mod upkeep;

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 
 use crate::adapter::durability::Durability;
 use crate::adapter::log::LogAdapter;
+use crate::adapter::log_end::LogEnd;
 use crate::adapter::network::PeerFactory;
 use crate::adapter::state_machine::StateAdapter;
 use crate::adapter::types::Raft;
@@ -54,6 +55,7 @@ impl ReplicaBuilder {
         let vote_holdoff = VoteHoldoff::at_start(&*self.log);
         let applied = Arc::new(AppliedIndex::default());
         let durability = Arc::new(Durability::default());
+        let log_end = Arc::<LogEnd>::default();
         let watch_interest = Arc::<WatchInterest>::default();
         let retained_log = Arc::<RetainedLog>::default();
         let log_conflicts = Arc::<LogConflicts>::default();
@@ -65,6 +67,7 @@ impl ReplicaBuilder {
             watch_interest: watch_interest.clone(),
             retained_log: retained_log.clone(),
             log_conflicts: log_conflicts.clone(),
+            log_end: log_end.clone(),
             acks_by_follower: AcksByFollower::default(),
             counters: self.counters.clone(),
         };
@@ -82,6 +85,7 @@ impl ReplicaBuilder {
             applied,
             shared_index,
             durability,
+            log_end,
             transport: self.transport,
             options: self.options,
             lease_homes: self.lease_homes,
@@ -124,10 +128,9 @@ impl ReplicaBuilder {
         let config = self.options.to_config(&self.group.to_string()).validate();
         let config = config.map_err(|error| storage_error(self.group, error))?;
         let log = LogAdapter::new(self.log.clone(), self.options.entry_cache_bytes);
-        let mut log = log.with_durability(durability).with_shared_index(shared_index);
-        if self.options.overlap_syncs {
-            log = log.overlapping(self.node);
-        }
+        let log = log.with_durability(durability).with_shared_index(shared_index);
+        let log =
+            log.with_end(peers.log_end.clone()).of_node(self.node, self.options.overlap_syncs);
         let node = self.node.get();
         let raft = Raft::build(node, Arc::new(config), peers, log, state).await;
         raft.map_err(|error| storage_error(self.group, error))

@@ -49,8 +49,9 @@ pub struct RaftOptions {
     /// How many bytes of proposals share a log entry; a single larger proposal has an entry alone.
     /// More is cheaper per byte; fewer keeps messages short.
     pub batch_bytes_max: usize,
-    /// How many entries of one group may be under way at once. More hides the time a sync takes;
-    /// fewer makes larger, cheaper entries.
+    /// How many entries of one group may be under way at once. More hides the time that a round
+    /// trip and a sync take; fewer makes larger, cheaper entries. Beyond four, entries start a
+    /// millisecond apart, and only while less than 32 MiB is under way.
     pub batches_in_flight_max: usize,
     /// How long superseded versions of keys stay readable. Longer serves later readers and
     /// watchers; shorter keeps files small.
@@ -84,11 +85,11 @@ impl Default for RaftOptions {
             proposal_timeout_ms: 5_000,
             read_timeout_ms: 5_000,
             membership_timeout_ms: 60_000,
-            operations_in_flight_max: 1_000,
+            operations_in_flight_max: 4_096,
             reads_waiting_max: 10_000,
             batch_proposals_max: 512,
             batch_bytes_max: 1024 * 1024,
-            batches_in_flight_max: 4,
+            batches_in_flight_max: 128,
             history_ms: 300_000,
             log_bytes_kept: 32 * 1024 * 1024,
             entry_cache_bytes: 8 * 1024 * 1024,
@@ -261,9 +262,9 @@ impl RaftOptions {
 /// How many entries one append message carries at most.
 const APPEND_ENTRIES_MAX: u64 = 1_024;
 
-/// How many entries a learner may lack and still count as caught up. Under load it is always a few
-/// behind; each of these takes it far less time than an election.
-pub(crate) const LEARNER_LAG_ENTRIES_MAX: u64 = 64;
+/// How many entries a learner may lack and still count as caught up. Under load it lacks at
+/// least those in flight; catching up on these takes far less time than an election.
+pub(crate) const LEARNER_LAG_ENTRIES_MAX: u64 = 256;
 
 /// How many times `log_bytes_kept` a log may grow for members that catch up.
 const LOG_FOR_MEMBERS: u64 = 16;

@@ -1,5 +1,6 @@
 //! Reads and the ReadIndex rounds that make them linearizable.
 
+mod leadership;
 pub(crate) mod lock_wait;
 mod parts;
 pub(crate) mod read_rounds;

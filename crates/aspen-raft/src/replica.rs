@@ -12,6 +12,7 @@ use openraft::{Instant, RaftMetrics};
 use tokio::sync::Notify;
 
 use crate::adapter::durability::Durability;
+use crate::adapter::log_end::LogEnd;
 use crate::adapter::types::{Member, Raft, TypeConfig};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
@@ -38,6 +39,7 @@ pub(crate) struct Replica {
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) durability: Arc<Durability>,
+    pub(crate) log_end: Arc<LogEnd>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) options: Arc<RaftOptions>,
     pub(crate) lease_homes: SharedLeaseHomes,

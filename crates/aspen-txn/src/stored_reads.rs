@@ -1,5 +1,6 @@
 //! Reads of the store, in each shard at the revision of its first read.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use aspen_core::{
     ReadError, Revision, ScanPage, ScanRequest, ShardId,
 };
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::TransactionError;
 use crate::shard_access::{Revisions, SOLE_SHARD, ShardAccess};
@@ -31,8 +32,6 @@ pub(crate) struct StoredReads {
     /// The shard of all reads, if only one may be read.
     bound: OnceLock<ShardId>,
     progress: parking_lot::Mutex<ReadProgress>,
-    /// Held during the first read of a shard, so that concurrent reads wait for its revision.
-    first_read: Mutex<()>,
 }
 
 /// The shards that may be read.
@@ -53,14 +52,16 @@ struct ReadProgress {
     /// When the first read began.
     began: Option<Instant>,
     requests: u32,
+    /// Held during the first read of a shard, so that concurrent reads wait for its revision.
+    first_reads: BTreeMap<ShardId, Arc<Mutex<()>>>,
 }
 
 /// A read that has begun and not ended.
-struct ReadInFlight<'a> {
+struct ReadInFlight {
     /// The revisions that were known when it began.
     at: Revisions,
     began: Instant,
-    _first_read: Option<MutexGuard<'a, ()>>,
+    _first_reads: Vec<OwnedMutexGuard<()>>,
 }
 
 impl StoredReads {
@@ -96,7 +97,6 @@ impl StoredReads {
             age_ms_max,
             bound: OnceLock::new(),
             progress,
-            first_read: Mutex::new(()),
         }
     }
 
@@ -294,11 +294,18 @@ impl StoredReads {
     }
 
     /// Begins a read of shards; waits for a running first read that sets their revisions.
-    async fn begin_read(&self, owners: &[ShardId]) -> Result<ReadInFlight<'_>, TransactionError> {
+    async fn begin_read(&self, owners: &[ShardId]) -> Result<ReadInFlight, TransactionError> {
         self.check_age()?;
-        let mut first = None;
-        if self.lowest(owners).is_none() {
-            first = Some(self.first_read.lock().await).filter(|_| self.lowest(owners).is_none());
+        // A read of no keys still returns revisions.
+        let all = owners.is_empty().then(|| self.shards_known().owners(&KeyRange::all()));
+        let owners = all.as_deref().unwrap_or(owners);
+        // Locked in the order of the shards, so that concurrent reads cannot deadlock.
+        let is_unread = |shard: &ShardId| !self.progress.lock().revisions.contains_key(shard);
+        let unread: BTreeSet<ShardId> = owners.iter().copied().filter(is_unread).collect();
+        let mut first_reads = Vec::new();
+        for shard in unread {
+            let lock = self.progress.lock().first_reads.entry(shard).or_default().clone();
+            first_reads.extend(Some(lock.lock_owned().await).filter(|_| is_unread(&shard)));
             self.check_age()?;
         }
         let mut progress = self.progress.lock();
@@ -306,13 +313,13 @@ impl StoredReads {
         Ok(ReadInFlight {
             at: progress.revisions.clone(),
             began: runtime::now(),
-            _first_read: first,
+            _first_reads: first_reads,
         })
     }
 
-    fn end_read<T>(&self, in_flight: ReadInFlight<'_>, read: ReadAt<T>) -> T {
+    fn end_read<T>(&self, in_flight: ReadInFlight, read: ReadAt<T>) -> T {
         let mut progress = self.progress.lock();
-        progress.began.get_or_insert(in_flight.began);
+        progress.began = Some(progress.began.map_or(in_flight.began, |it| it.min(in_flight.began)));
         for (shard, revision) in read.revisions {
             progress.revisions.entry(shard).or_insert(revision);
         }

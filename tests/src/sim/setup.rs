@@ -155,7 +155,7 @@ fn raft(random: &SeededRandom) -> RaftOptions {
         install_timeout_ms: 20_000,
         operations_in_flight_max: [4, 1_000][random.below(2) as usize],
         batch_proposals_max: [1, 8, 512][random.below(3) as usize],
-        batches_in_flight_max: 1 + random.below(6) as usize,
+        batches_in_flight_max: [1, 2, 3, 4, 6, 128][random.below(6) as usize],
         history_ms: [2_000, 15_000, 300_000][random.below(3) as usize],
         log_bytes_kept: [2_000, 20_000, 32 << 20][random.below(3) as usize],
         entry_cache_bytes: [0, 10_000, 8 << 20][random.below(3) as usize],

@@ -1,9 +1,9 @@
 //! Batching of concurrent calls to one node.
 //!
-//! A call joins its lane's queue. Up to [`BATCHES_IN_FLIGHT_MAX`] sender tasks per lane take the
-//! requests that wait, as one batch each, until the queue is empty: a single caller is never
-//! delayed, and many callers share the cost of a stream. Beyond two, a sender starts only when
-//! enough requests wait to fill its batch well.
+//! A call joins its lane's queue. A few sender tasks per lane take the requests that wait, as one
+//! batch each, until the queue is empty: a single caller is never delayed, and many callers share
+//! the cost of a stream. While those senders wait for their answers, further batches are sent at
+//! short intervals, so that no request waits for another's round trip.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,9 +31,8 @@ pub const BATCH_REQUESTS_MAX: usize = 128;
 /// How many bytes a batch of more than one request holds.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// How many batches of one lane are in flight at a time, except in the lane of requests that a node
-/// may defer. More hides more of the round trip; fewer makes fuller batches.
-pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
+/// How many batches of one lane are in flight at a time.
+pub const BATCHES_IN_FLIGHT_MAX: usize = 128;
 
 /// How many requests of one lane may be queued or in flight; further callers wait for room.
 pub const QUEUE_REQUESTS_MAX: usize = 4096;
@@ -42,7 +41,7 @@ pub const QUEUE_REQUESTS_MAX: usize = 4096;
 /// room. A client that watches has one or two polls in each shard, and traced requests beside them.
 const UNBATCHED_CALLS_MAX: usize = 768;
 
-const _: () = assert!(BATCH_REQUESTS_MAX * BATCHES_IN_FLIGHT_MAX <= QUEUE_REQUESTS_MAX);
+const _: () = assert!(DEFERRABLE_BATCHES < BATCHES_IN_FLIGHT_MAX);
 const _: () = assert!(BATCH_BYTES_MAX < MESSAGE_BYTES_MAX);
 
 /// The lanes of a node. A batch is answered as a whole, so requests that wait for different things

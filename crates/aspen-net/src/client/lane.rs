@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
@@ -19,8 +20,16 @@ use crate::connection::slot::ConnectionSlot;
 /// a request while others are in flight; fewer makes fuller batches under a medium load.
 pub(crate) const EAGER_BATCHES: usize = 2;
 
-/// How many waiting requests justify one more batch.
+/// How many waiting requests justify one more sender, up to [`SENDERS_MAX`].
 const EXTRA_BATCH_REQUESTS_MIN: usize = 32;
+const SENDERS_MAX: usize = 4;
+
+/// How long after the last batch another one is sent, while all senders wait for answers. Shorter
+/// lowers the latency on slow networks; longer saves CPU time under load.
+const BATCH_INTERVAL: Duration = Duration::from_millis(1);
+
+/// No paced batch is sent while those in flight hold this many bytes.
+const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
 
 /// Requests that may share batches.
 pub(crate) struct BatchLane<R: Batched> {
@@ -36,7 +45,20 @@ struct Queue<R: Batched> {
     senders: usize,
     /// How many requests were in the last batch.
     last_batch: usize,
+    /// When the next paced batch is due.
+    paced_due: Instant,
+    /// Whether the task that sends paced batches is running.
+    is_pacing: bool,
+    /// The paced batches in flight, and their bytes.
+    paced: usize,
+    paced_bytes: usize,
     next: u64,
+}
+
+struct Batch<R: Batched> {
+    requests: Vec<R>,
+    waiters: VecDeque<Waiter<R>>,
+    bytes: usize,
 }
 
 impl<R: Batched> Queue<R> {
@@ -45,8 +67,42 @@ impl<R: Batched> Queue<R> {
     /// costs both sides the same.
     fn wants_sender(&self, eager_batches: usize) -> bool {
         let is_worth_it =
-            self.senders < BATCHES_IN_FLIGHT_MAX && self.waiting.len() >= EXTRA_BATCH_REQUESTS_MIN;
+            self.senders < SENDERS_MAX && self.waiting.len() >= EXTRA_BATCH_REQUESTS_MIN;
         self.senders < eager_batches || is_worth_it
+    }
+
+    /// Whether requests wait and the window has room for a paced batch.
+    fn wants_paced(&self, eager_batches: usize) -> bool {
+        !self.waiting.is_empty()
+            && self.paced + SENDERS_MAX.max(eager_batches) < BATCHES_IN_FLIGHT_MAX
+            && self.paced_bytes < PACED_WINDOW_BYTES
+    }
+
+    /// Takes the requests that wait, up to a full batch.
+    fn take_batch(&mut self) -> Option<Batch<R>> {
+        let mut batch = Batch { requests: Vec::new(), waiters: VecDeque::new(), bytes: 0 };
+        while let Some(pending) = self.waiting.pop_front() {
+            if pending.waiter.reply.is_closed() {
+                continue;
+            }
+            let is_full = batch.requests.len() == BATCH_REQUESTS_MAX
+                || batch.bytes + pending.bytes > BATCH_BYTES_MAX && !batch.requests.is_empty();
+            if is_full {
+                self.waiting.push_front(pending);
+                break;
+            }
+            batch.bytes += pending.bytes;
+            batch.requests.push(pending.request);
+            batch.waiters.push_back(pending.waiter);
+        }
+        if batch.requests.is_empty() {
+            return None;
+        }
+        self.last_batch = batch.requests.len();
+        // Requests that did not fit gain nothing by waiting.
+        let pause = if self.waiting.is_empty() { BATCH_INTERVAL } else { Duration::ZERO };
+        self.paced_due = runtime::now() + pause;
+        Some(batch)
     }
 }
 
@@ -75,13 +131,23 @@ impl<R: Batched> BatchLane<R> {
     /// wait.
     pub(crate) fn new(slot: Arc<ConnectionSlot>, eager_batches: usize) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(QUEUE_REQUESTS_MAX));
-        let queue = Queue { waiting: VecDeque::new(), senders: 0, last_batch: 0, next: 0 };
+        let queue = Queue {
+            waiting: VecDeque::new(),
+            senders: 0,
+            last_batch: 0,
+            paced_due: runtime::now(),
+            is_pacing: false,
+            paced: 0,
+            paced_bytes: 0,
+            next: 0,
+        };
         Arc::new(Self { slot, eager_batches, queue: Mutex::new(queue), room })
     }
 
     /// Whether no request is queued or in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        self.queue.lock().senders == 0
+        let queue = self.queue.lock();
+        queue.senders == 0 && queue.paced == 0
     }
 
     /// Sends a request of at most `bytes` encoded bytes and waits for its answer.
@@ -110,9 +176,52 @@ impl<R: Batched> BatchLane<R> {
         queue.waiting.push_back(PendingRequest { id, request, bytes, waiter });
         if queue.wants_sender(self.eager_batches) {
             queue.senders += 1;
+            queue.paced_due = runtime::now() + BATCH_INTERVAL;
             runtime::spawn(Arc::clone(self).run_sender());
+        } else {
+            self.start_pacing(&mut queue);
         }
         id
+    }
+
+    fn start_pacing(self: &Arc<Self>, queue: &mut Queue<R>) {
+        if !queue.is_pacing && queue.wants_paced(self.eager_batches) {
+            queue.is_pacing = true;
+            runtime::spawn(Arc::clone(self).run_pacer());
+        }
+    }
+
+    /// Sends a batch whenever one is due, until nothing waits or the window is full.
+    async fn run_pacer(self: Arc<Self>) {
+        // Callers that were answered together get to queue their requests first.
+        tokio::task::yield_now().await;
+        while let Some(due) = self.send_due_batches() {
+            runtime::sleep_until(due).await;
+        }
+    }
+
+    /// Returns when the next paced batch is due; `None` ends the calling pacer.
+    fn send_due_batches(self: &Arc<Self>) -> Option<Instant> {
+        let mut queue = self.queue.lock();
+        while queue.wants_paced(self.eager_batches) {
+            if runtime::now() < queue.paced_due {
+                return Some(queue.paced_due);
+            }
+            let Some(batch) = queue.take_batch() else { break };
+            queue.paced += 1;
+            queue.paced_bytes += batch.bytes;
+            runtime::spawn(Arc::clone(self).send_paced(batch));
+        }
+        queue.is_pacing = false;
+        None
+    }
+
+    async fn send_paced(self: Arc<Self>, batch: Batch<R>) {
+        self.exchange(batch.requests, batch.waiters).await;
+        let mut queue = self.queue.lock();
+        queue.paced -= 1;
+        queue.paced_bytes -= batch.bytes;
+        self.start_pacing(&mut queue);
     }
 
     /// Removes a request from the queue; false when a batch has already taken it.
@@ -131,35 +240,20 @@ impl<R: Batched> BatchLane<R> {
             if self.queue.lock().last_batch > 1 {
                 tokio::task::yield_now().await;
             }
-            let Some((requests, waiters)) = self.take_batch() else { return };
-            self.exchange(requests, waiters).await;
+            let Some(batch) = self.next_batch() else { return };
+            self.exchange(batch.requests, batch.waiters).await;
         }
     }
 
-    /// The requests that wait, up to a full batch; `None` ends the calling sender.
-    fn take_batch(&self) -> Option<(Vec<R>, VecDeque<Waiter<R>>)> {
+    /// Takes a sender's next batch; `None` ends the calling sender.
+    fn next_batch(self: &Arc<Self>) -> Option<Batch<R>> {
         let mut queue = self.queue.lock();
-        let (mut requests, mut waiters, mut bytes) = (Vec::new(), VecDeque::new(), 0);
-        while let Some(pending) = queue.waiting.pop_front() {
-            if pending.waiter.reply.is_closed() {
-                continue;
-            }
-            let is_full = requests.len() == BATCH_REQUESTS_MAX
-                || bytes + pending.bytes > BATCH_BYTES_MAX && !requests.is_empty();
-            if is_full {
-                queue.waiting.push_front(pending);
-                break;
-            }
-            bytes += pending.bytes;
-            requests.push(pending.request);
-            waiters.push_back(pending.waiter);
+        let batch = queue.take_batch();
+        match batch {
+            Some(_) => self.start_pacing(&mut queue),
+            None => queue.senders -= 1,
         }
-        if requests.is_empty() {
-            queue.senders -= 1;
-            return None;
-        }
-        queue.last_batch = requests.len();
-        Some((requests, waiters))
+        batch
     }
 
     async fn exchange(&self, requests: Vec<R>, mut waiters: VecDeque<Waiter<R>>) {

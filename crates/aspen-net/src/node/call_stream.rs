@@ -3,8 +3,8 @@
 //! A stream per message costs both sides a task and bookkeeping, many times what the heartbeat
 //! itself costs, and a node with many groups sends its heartbeats all at once. This stream lasts as
 //! long as the connection: calls that wait together are sent in one message, and so are answers
-//! that are ready together. Messages with entries have streams of their own: they come one by one,
-//! and the shared stream would only delay them.
+//! that are ready together. Large messages have streams of their own, or they would delay the
+//! others.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ use tokio::sync::{mpsc, oneshot};
 use crate::connection::rpc::RpcConnection;
 use crate::protocol::{CALLS_PER_MESSAGE_MAX, Numbered, PeerCalls, PeerService};
 
-/// The longest payload that is sent on the shared stream: enough for a heartbeat, a vote or a
-/// commit notice, and too little for almost any entry.
-pub(crate) const SHARED_CALL_BYTES_MAX: usize = 128;
+/// The longest payload that is sent on the shared stream: enough for an append of a few dozen
+/// small writes.
+pub(crate) const SHARED_CALL_BYTES_MAX: usize = 16 * 1024;
 
 /// How many calls to one node may wait to be sent; further callers wait for room.
 const WAITING_CALLS_MAX: usize = 1024;

@@ -18,9 +18,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::protocol::{REQUEST_BYTES_MAX, Request};
 
 /// How many requests of one connection are read and handled at a time; further streams wait in the
-/// transport. Above what a well-behaved client has in flight (7 lanes of 4 batches, one of 32, and
-/// its unbatched calls) and what the groups of a node send to one peer at once.
-const STREAMS_PER_CONNECTION_MAX: usize = 1024;
+/// transport. Above what a well-behaved client has in flight (8 lanes of 128 batches, and its
+/// unbatched calls) and what the groups of a node send to one peer at once.
+const STREAMS_PER_CONNECTION_MAX: usize = 2048;
 
 /// How long a request may take to arrive once its stream is open: enough for 10 MiB at 1 MB/s.
 const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(10);

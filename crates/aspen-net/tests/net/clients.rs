@@ -139,7 +139,7 @@ async fn members_call_with_all_rights_and_strangers_do_not() {
 async fn concurrent_calls_share_batches_and_get_their_own_answers() {
     let node = start(options(1)).await;
     let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
-    // Two batches without an answer make the calls after them wait, and so share batches.
+    // Two batches without an answer leave the later calls to the paced batches.
     let mut blocked = Vec::new();
     for _ in 0..2 {
         let (client, peer) = (Arc::clone(&client), peer.clone());
@@ -168,11 +168,13 @@ async fn concurrent_calls_share_batches_and_get_their_own_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lanes_do_not_wait_for_each_other() {
+async fn calls_wait_only_for_a_full_lane_and_lanes_not_for_each_other() {
     let node = start(options(1)).await;
     let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
     let mut blocked = Vec::new();
-    for _ in 0..2 {
+    // The last two places are for well-filled batches.
+    let window = aspen_net::BATCHES_IN_FLIGHT_MAX - 2;
+    for _ in 0..window {
         let (client, peer) = (Arc::clone(&client), peer.clone());
         blocked
             .push(runtime::spawn(async move { client.call(&peer, read("block"), PATIENCE).await }));
@@ -184,7 +186,7 @@ async fn lanes_do_not_wait_for_each_other() {
     // A call that waits behind the blocked lane was not sent.
     let error = client.call(&peer, read("k"), Duration::from_millis(50)).await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)) && !error.may_have_happened(), "{error}");
-    node.handler.gate.0.add_permits(2);
+    node.handler.gate.0.add_permits(window);
     futures_util::future::join_all(blocked).await;
     client.call(&peer, read("k"), PATIENCE).await.unwrap();
 }

@@ -1,7 +1,8 @@
 //! Durability of the log appends that a replica has begun, and their retry on a full disk.
 //!
 //! A leader sends entries to its followers while its own log still syncs them (Ongaro, "Consensus:
-//! Bridging Theory and Practice", section 10.2.1). Three rules keep that safe:
+//! Bridging Theory and Practice", section 10.2.1), and a follower accepts entries while it syncs
+//! earlier ones. Three rules keep that safe:
 //!
 //! * The leader counts itself towards a commit only once its own sync is done (openraft's flush
 //!   accounting), and a restarted leader never goes on in its old term, so that no position of the
@@ -10,7 +11,8 @@
 //!   cannot outrun the log.
 //! * No answer is sent to another replica before every append begun earlier is durable
 //!   ([`Durability::wait_durable`]): what a peer hears survives a crash, whatever path led to the
-//!   answer.
+//!   answer. An append's answer waits for the appends begun before it arrived and for its own
+//!   entries, but not for those that are pipelined behind it.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,7 +33,7 @@ pub(crate) struct Durability {
     /// How many of them are durable; they complete in order.
     completed: AtomicU64,
     failed: AtomicBool,
-    /// An append waits for room on the disk, and all work of openraft waits behind it.
+    /// An append waits for room on the disk, and all later writes wait behind it.
     stalled: AtomicBool,
     stopping: AtomicBool,
     moved: Notify,
@@ -82,7 +84,19 @@ impl Durability {
     /// # Errors
     /// An append has failed: the log takes no more writes.
     pub(crate) async fn wait_durable(&self) -> io::Result<()> {
-        let begun = self.begun.load(Ordering::Acquire);
+        self.wait_for_appends(self.begun()).await
+    }
+
+    /// Returns how many appends have begun.
+    pub(crate) fn begun(&self) -> u64 {
+        self.begun.load(Ordering::Acquire)
+    }
+
+    /// Waits until the first `begun` appends are durable.
+    ///
+    /// # Errors
+    /// As [`Durability::wait_durable`].
+    pub(crate) async fn wait_for_appends(&self, begun: u64) -> io::Result<()> {
         self.wait_for(|| self.completed.load(Ordering::Acquire) >= begun).await
     }
 

@@ -8,7 +8,7 @@ use crate::adapter::wire::entry_len_bytes;
 
 /// A gapless run of the log's newest entries, bounded by bytes. It may be empty, and it always ends
 /// where the log ends or is empty. Entries that are not durable yet are nowhere else and stay,
-/// whatever the bound; how many there can be is bounded by the proposals in flight.
+/// whatever the bound; how many there can be is bounded by what the leader has in flight.
 #[derive(Debug)]
 pub(crate) struct EntryCache {
     entries: VecDeque<RaftEntry>,

@@ -13,8 +13,10 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 
+use crate::adapter::append_queue::{AppendQueue, QueuedAppends};
 use crate::adapter::durability::Durability;
 use crate::adapter::entry_cache::{EntryCache, fitting};
+use crate::adapter::log_end::{LogEnd, end_of};
 use crate::adapter::types::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireVote};
 use crate::reads::sole_member::SharedIndex;
@@ -33,8 +35,12 @@ pub(crate) struct LogAdapter {
     cache: Arc<Mutex<EntryCache>>,
     durability: Arc<Durability>,
     shared_index: Arc<SharedIndex>,
-    /// The node whose own entries are appended without waiting for them; `None` waits for all.
-    overlaps: Option<NodeId>,
+    end: Arc<LogEnd>,
+    queue: Arc<AppendQueue>,
+    /// This node; `None` waits for every append.
+    node: Option<NodeId>,
+    /// Whether this node's own entries are appended without waiting for them.
+    overlaps: bool,
 }
 
 impl LogAdapter {
@@ -45,7 +51,10 @@ impl LogAdapter {
             cache,
             durability: Arc::default(),
             shared_index: Arc::default(),
-            overlaps: None,
+            end: Arc::default(),
+            queue: Arc::default(),
+            node: None,
+            overlaps: false,
         }
     }
 
@@ -59,9 +68,16 @@ impl LogAdapter {
         Self { shared_index, ..self }
     }
 
-    /// Lets this node, as a leader, send its entries while its own log still syncs them.
-    pub(crate) fn overlapping(self, node: NodeId) -> Self {
-        Self { overlaps: Some(node), ..self }
+    /// Reports the log's end to `end`.
+    pub(crate) fn with_end(self, end: Arc<LogEnd>) -> Self {
+        end.set(self.durable_end());
+        Self { end, ..self }
+    }
+
+    /// Syncs other leaders' entries in the background. With `overlaps`, this node as a leader also
+    /// sends its entries while its own log still syncs them.
+    pub(crate) fn of_node(self, node: NodeId, overlaps: bool) -> Self {
+        Self { node: Some(node), overlaps, ..self }
     }
 
     /// The entries of a range that exist, up to `bytes_max` but at least one.
@@ -110,21 +126,18 @@ impl LogAdapter {
         wanted_start.max(first)..wanted_end.min(end)
     }
 
-    /// Whether the entries are this node's own as a leader.
-    fn overlaps(&self, entries: &[RaftEntry]) -> bool {
-        let own = |entry: &RaftEntry| {
-            self.overlaps.is_some_and(|node| node.get() == entry.log_id.leader_id.node_id)
-        };
-        entries.iter().all(own)
+    /// Whether another node created any of the entries.
+    fn are_received(&self, entries: &[RaftEntry]) -> bool {
+        let creator = |entry: &RaftEntry| NodeId::new(entry.log_id.leader_id.node_id);
+        self.node.is_some_and(|node| entries.iter().any(|entry| creator(entry) != node))
     }
 
-    /// Appends entries; they are durable when it returns. Waits for room on a full disk: a replica
+    /// Writes entries; they are durable when it returns. Waits for room on a full disk: a replica
     /// that failed instead would need a restart.
-    async fn append_now(&self, entries: Vec<RaftEntry>) -> io::Result<()> {
-        let timelines = begin_sync(&entries);
+    async fn write(&self, entries: &[RaftEntry]) -> Result<(), LogError> {
         let appended = loop {
             let records: Result<Vec<_>, Malformed> = entries.iter().map(wire::to_record).collect();
-            match self.log.append(records?).await {
+            match self.log.append(records.map_err(|error| LogError::Misuse(error.0))?).await {
                 Err(LogError::DiskFull(detail)) => {
                     tracing::warn!(detail, "an append waits for room");
                     if !self.durability.wait_for_room().await {
@@ -135,12 +148,52 @@ impl LogAdapter {
             }
         };
         self.durability.resume();
-        appended?;
+        appended
+    }
+
+    /// Appends entries; they are durable when it returns.
+    async fn append_now(&self, entries: Vec<RaftEntry>) -> io::Result<()> {
+        let timelines = begin_sync(&entries);
+        self.write(&entries).await?;
         end_sync(&timelines);
         let mut cache = self.cache.lock();
         cache.push(entries);
         let end = cache.end();
         cache.set_durable(end);
+        Ok(())
+    }
+
+    /// Queues entries that can be read at once; `callback` is called when they are durable.
+    fn append_queued(&self, entries: Vec<RaftEntry>, callback: IOFlushed<TypeConfig>) {
+        self.cache.lock().push(entries.iter().cloned());
+        self.durability.begin();
+        if self.queue.push(entries, callback) {
+            runtime::spawn(self.clone().write_queued());
+        }
+    }
+
+    /// Writes queued appends until none is left. After a failure, the others fail too.
+    async fn write_queued(self) {
+        let mut outcome = Ok(());
+        while let Some(QueuedAppends { entries, callbacks }) = self.queue.take() {
+            if outcome.is_ok() {
+                outcome = self.write(&entries).await;
+            }
+            if outcome.is_ok() {
+                self.cache.lock().set_durable(end_of(entries.last().map(|entry| entry.log_id)));
+            }
+            for callback in callbacks {
+                self.durability.complete(&outcome);
+                callback.io_completed(outcome.clone().map_err(io::Error::from));
+            }
+        }
+    }
+
+    /// Waits for queued appends, which every other write must follow.
+    async fn drain_queue(&self) -> io::Result<()> {
+        if self.queue.is_busy() {
+            self.durability.wait_durable().await?;
+        }
         Ok(())
     }
 
@@ -264,6 +317,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = codec::encode(&WireVote::from(*vote)).map_err(Malformed::from)?;
+        self.drain_queue().await?;
         Ok(self.log.save_vote(bytes).await?)
     }
 
@@ -280,8 +334,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         Ok(Some(committed).filter(|committed| committed.index < self.durable_end()))
     }
 
-    /// Returns once the entries are durable, or, for a leader's own, once they have their place in
-    /// the order of writes: see [`Durability`].
+    /// Usually returns once the entries have their place in the order of writes: see
+    /// [`Durability`].
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
@@ -291,16 +345,23 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         let changes =
             entries.iter().filter(|it| matches!(it.payload, openraft::EntryPayload::Membership(_)));
         changes.for_each(|change| self.shared_index.raise(change.log_id.index));
-        if self.overlaps(&entries) {
-            return self.append_begin(entries, callback).await;
+        let last = entries.last().map(|entry| entry.log_id);
+        if self.are_received(&entries) || self.queue.is_busy() {
+            self.append_queued(entries, callback);
+        } else if self.overlaps {
+            self.append_begin(entries, callback).await?;
+        } else {
+            self.append_now(entries).await?;
+            callback.io_completed(Ok(()));
         }
-        self.append_now(entries).await?;
-        callback.io_completed(Ok(()));
+        self.end.set(self.end.get().max(end_of(last)));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let from = last.map_or(0, |last| last.index + 1);
+        let from = end_of(last);
+        self.drain_queue().await?;
+        self.end.set(self.end.get().min(from));
         self.cache.lock().truncate(from);
         self.log.truncate(LogIndex::new(from)).await?;
         // Appends that were under way have completed meanwhile, and are gone.
@@ -309,6 +370,8 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        self.drain_queue().await?;
+        self.end.set(self.end.get().max(end_of(Some(upto))));
         self.cache.lock().purge(upto.index);
         let marker = wire::encode_log_id(upto)?;
         Ok(self.log.purge(LogIndex::new(upto.index), marker).await?)

@@ -4,7 +4,10 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport, TransportError, runtime};
+use aspen_core::runtime::Instant;
+use aspen_core::{
+    GroupId, Lane, NodeId, PeerRejection, PeerRequest, Transport, TransportError, runtime,
+};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream};
@@ -21,6 +24,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::adapter::entry_cache::fitting;
+use crate::adapter::log_end::LogEnd;
 use crate::adapter::snapshot_data::SnapshotData;
 use crate::adapter::types::{
     AppendRequest, AppendResponse, LogId, Member, Snapshot, TypeConfig, Vote,
@@ -48,7 +52,26 @@ const APPEND_BYTES_MAX: usize = 9 * 1024 * 1024;
 const _: () = assert!(APPEND_BYTES_MAX + 512 * 1024 < aspen_core::MESSAGE_BYTES_MAX);
 const _: () = assert!(aspen_core::TRANSACTION_BYTES_MAX + 512 * 1024 < APPEND_BYTES_MAX);
 
+/// How long a follower that does not know pipelined appends gets one append at a time, before it is
+/// tried again.
+const SEQUENTIAL_TIME: Duration = Duration::from_secs(60);
+
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+/// A follower's encoded reply to an append.
+pub(crate) type AppendCall = BoxFuture<'static, Result<Bytes, TransportError>>;
+
+/// An append that was sent to a follower.
+pub(crate) struct SentAppend {
+    pub(crate) kind: MessageKind,
+    pub(crate) vote: Vote,
+    pub(crate) previous: Option<LogId>,
+    /// The last entry that was sent, or `previous`.
+    pub(crate) last: Option<LogId>,
+    /// Whether some of the request's entries did not fit.
+    pub(crate) is_cut: bool,
+    pub(crate) len_bytes: usize,
+}
 
 /// Makes the peers of one group.
 pub(crate) struct PeerFactory {
@@ -59,6 +82,7 @@ pub(crate) struct PeerFactory {
     pub(crate) watch_interest: Arc<WatchInterest>,
     pub(crate) retained_log: Arc<RetainedLog>,
     pub(crate) log_conflicts: Arc<LogConflicts>,
+    pub(crate) log_end: Arc<LogEnd>,
     pub(crate) acks_by_follower: AcksByFollower,
     pub(crate) counters: Arc<HostCounters>,
 }
@@ -85,6 +109,8 @@ impl PeerFactory {
             retained_log: self.retained_log.clone(),
             log_conflicts: self.log_conflicts.clone(),
             follower_acks,
+            log_end: self.log_end.clone(),
+            sequential_until: None,
         }
     }
 }
@@ -136,8 +162,8 @@ impl PeerLink {
         timeout: Duration,
     ) -> RpcResult<A> {
         let payload = message::encode(question).map_err(malformed)?;
-        let answer = self.call(lane, kind, payload, timeout).await?;
-        message::decode(&answer).map_err(malformed)
+        let answer = self.call(lane, kind, payload, timeout).await;
+        message::decode(&answer.map_err(|error| self.rpc_error(kind, error))?).map_err(malformed)
     }
 
     async fn call(
@@ -146,14 +172,14 @@ impl PeerLink {
         kind: MessageKind,
         payload: Bytes,
         timeout: Duration,
-    ) -> RpcResult<Bytes> {
+    ) -> Result<Bytes, TransportError> {
         let request = PeerRequest { group: self.group, kind: kind as u8, payload };
         let began = runtime::now();
         let answer = self.transport.call(self.target, lane, request, timeout).await;
         if lane == Lane::Consensus {
             self.counters.count_message(began, answer.is_ok());
         }
-        answer.map_err(|error| self.rpc_error(kind, error))
+        answer
     }
 
     /// openraft backs off from a peer that cannot be reached, or holds no replica; after a lost
@@ -182,7 +208,9 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
     match kind {
         MessageKind::Vote | MessageKind::PreVote => RPCTypes::Vote,
         MessageKind::TransferLeader => RPCTypes::TransferLeader,
-        MessageKind::Append | MessageKind::ReadIndex => RPCTypes::AppendEntries,
+        MessageKind::Append | MessageKind::PipelinedAppend | MessageKind::ReadIndex => {
+            RPCTypes::AppendEntries
+        }
         MessageKind::SnapshotBegin
         | MessageKind::SnapshotChunk
         | MessageKind::SnapshotFinish
@@ -202,6 +230,8 @@ pub(crate) struct Peer {
     retained_log: Arc<RetainedLog>,
     log_conflicts: Arc<LogConflicts>,
     follower_acks: Arc<FollowerAcks>,
+    pub(crate) log_end: Arc<LogEnd>,
+    sequential_until: Option<Instant>,
 }
 
 impl Peer {
@@ -233,15 +263,69 @@ impl Peer {
         }
     }
 
-    /// Checks a follower's answer to entries up to `last` against what it has answered before.
+    /// Prepares an append, which is sent when the call is polled. The timeout is the client's own:
+    /// openraft's option has the heartbeat interval, in which a slow disk cannot take many entries.
+    pub(crate) fn send_append(
+        &self,
+        mut request: AppendRequest,
+        kind: MessageKind,
+    ) -> RpcResult<(SentAppend, AppendCall)> {
+        let count = match runtime::buggify("raft-append-one-entry") {
+            true => request.entries.len().min(1),
+            false => fitting(request.entries.iter(), APPEND_BYTES_MAX).count(),
+        };
+        let is_cut = count < request.entries.len();
+        request.entries.truncate(count);
+        let payload = message::encode(&AppendMessage::from(&request)).map_err(malformed)?;
+        let (vote, previous, len_bytes) = (request.vote, request.prev_log_id, payload.len());
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let (link, timeout) = (self.link.clone(), self.append_timeout);
+        let call = async move { link.call(Lane::Consensus, kind, payload, timeout).await };
+        Ok((SentAppend { kind, vote, previous, last, is_cut, len_bytes }, Box::pin(call)))
+    }
+
+    /// Returns whether to send appends before earlier ones are answered.
+    pub(crate) fn pipelines(&self) -> bool {
+        self.sequential_until.is_none_or(|until| runtime::now() >= until)
+    }
+
+    /// Decodes and checks the reply to an append. Replies must be passed in the order of sending.
+    /// `None` means that a pipelined append must be sent again: it overtook an earlier one, or the
+    /// follower is too old for it.
+    pub(crate) fn append_response(
+        &mut self,
+        sent: &SentAppend,
+        reply: Result<Bytes, TransportError>,
+    ) -> RpcResult<Option<AppendResponse>> {
+        let is_pipelined = sent.kind == MessageKind::PipelinedAppend;
+        let reply = match reply {
+            Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. })
+                if is_pipelined =>
+            {
+                self.sequential_until = Some(runtime::now() + SEQUENTIAL_TIME);
+                return Ok(None);
+            }
+            reply => reply.map_err(|error| self.link.rpc_error(sent.kind, error))?,
+        };
+        let FollowerReply { append, listens } = message::decode(&reply).map_err(malformed)?;
+        self.watch_interest.report(self.link.target, listens);
+        let response = match append.into() {
+            AppendResponse::Conflict if is_pipelined => return Ok(None),
+            AppendResponse::Success if sent.is_cut => AppendResponse::PartialSuccess(sent.last),
+            response => response,
+        };
+        self.check_append_answer(&response, sent).map_err(malformed)?;
+        Ok(Some(response))
+    }
+
+    /// Checks a follower's answer against what it has answered before.
     fn check_append_answer(
         &self,
         response: &AppendResponse,
-        request: &AppendRequest,
-        last: Option<LogId>,
+        sent: &SentAppend,
     ) -> Result<(), Malformed> {
-        let (leader, previous) = (request.vote.leader_id, request.prev_log_id);
-        check_answer(response, &request.vote, (previous, last))?;
+        let (leader, previous, last) = (sent.vote.leader_id, sent.previous, sent.last);
+        check_answer(response, &sent.vote, (previous, last))?;
         match response {
             AppendResponse::Success => self.follower_acks.advance(leader, last),
             AppendResponse::PartialSuccess(upto) => self.follower_acks.advance(leader, *upto),
@@ -261,41 +345,24 @@ impl Peer {
 impl RaftNetworkV2<TypeConfig> for Peer {
     type SnapshotData = SnapshotData;
 
-    /// The timeout is the client's own: openraft's option has the heartbeat interval, in which a
-    /// slow disk cannot take many entries.
     async fn append_entries(
         &mut self,
-        mut request: AppendRequest,
+        request: AppendRequest,
         _option: RPCOption,
     ) -> RpcResult<AppendResponse> {
-        let count = match runtime::buggify("raft-append-one-entry") {
-            true => request.entries.len().min(1),
-            false => fitting(request.entries.iter(), APPEND_BYTES_MAX).count(),
-        };
-        let cut = count < request.entries.len();
-        request.entries.truncate(count);
-        let (kind, message) = (MessageKind::Append, AppendMessage::from(&request));
-        let answer = self.link.ask(Lane::Consensus, kind, &message, self.append_timeout);
-        let FollowerReply { append: reply, listens } = answer.await?;
-        self.watch_interest.report(self.link.target, listens);
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let response = match reply.into() {
-            AppendResponse::Success if cut => AppendResponse::PartialSuccess(last),
-            response => response,
-        };
-        self.check_append_answer(&response, &request, last).map_err(malformed)?;
-        Ok(response)
+        let (sent, call) = self.send_append(request, MessageKind::Append)?;
+        Ok(self.append_response(&sent, call.await)?.unwrap_or(AppendResponse::Conflict))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, AppendAnswer>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
-        append_stream::stream_append(self, input, option)
+        append_stream::stream_append(self, input)
     }
 
     async fn vote(

@@ -1,40 +1,59 @@
-//! Stream of appends to one follower: sequential, and without messages for commits alone.
+//! Stream of appends to one follower: pipelined, and without messages for commits alone.
+//!
+//! Appends are sent without waiting for earlier ones, and their answers are handled in the order of
+//! sending. The transport may reorder them, so the follower holds an append back until its log
+//! reaches it. If that fails, the stream ends and openraft resumes after the last acknowledged
+//! entry.
 //!
 //! openraft sends a follower every newly committed position at once, in a message of its own when
 //! there are no entries to carry it. That is mostly left to the next entry: see
 //! [`crate::peers::commit_notices`]. The stream yields no answer to such a request: openraft takes
 //! the next answer for it too, and a made-up one would count as contact with the follower, on which
 //! leases depend.
+//!
+//! For the same reason, an answer is withheld while a later request ends at the same entry.
+//! openraft would date the contact by that request, which the follower may never receive.
+
+use std::collections::VecDeque;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt};
-use openraft::RaftNetworkV2;
+use futures_util::stream::{self, BoxStream, Fuse, FuturesOrdered, Stream, StreamExt};
 use openraft::errors::RPCError;
-use openraft::network::RPCOption;
 use openraft::raft::StreamAppendResult;
 
-use crate::adapter::network::Peer;
+use crate::adapter::log_end::end_of;
+use crate::adapter::network::{AppendCall, Peer, SentAppend};
 use crate::adapter::types::{AppendRequest, AppendResponse, LogId, TypeConfig};
+use crate::peers::message::MessageKind;
+
+/// How many appends to one follower may be unanswered.
+const APPENDS_IN_FLIGHT_MAX: usize = 128;
+
+/// No further append is sent while this many bytes are unanswered. More raises the throughput over
+/// long distances; less lets a slow link deliver them all within `append_timeout_ms`.
+const APPEND_WINDOW_BYTES: usize = 2 * 1024 * 1024;
 
 /// What one request in a stream is answered.
 pub(crate) type AppendAnswer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-/// Sends requests one at a time, as openraft's own sequential stream does.
+/// Sends requests to a follower, and yields its answers in order.
 pub(crate) fn stream_append<'s, S>(
     peer: &'s mut Peer,
     input: S,
-    option: RPCOption,
 ) -> BoxFuture<'s, Result<BoxStream<'s, AppendAnswer>, RPCError<TypeConfig>>>
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
-    let session = AppendSession { peer, input: input.fuse(), option, matched: None, noticed: None };
+    let (input, sent, replies) = (input.fuse(), VecDeque::new(), FuturesOrdered::new());
+    let session = AppendSession { peer, input, sent, replies, matched: None, noticed: None };
     Box::pin(async move {
         let answers = stream::unfold(Some(session), |session| async move {
             let mut session = session?;
-            let request = session.next_request().await?;
-            let (answer, goes_on) = session.send(request).await;
-            Some((answer, goes_on.then_some(session)))
+            match session.next_answer().await {
+                Ok(Some((result, goes_on))) => Some((Ok(result), goes_on.then_some(session))),
+                Ok(None) => None,
+                Err(error) => Some((Err(error), None)),
+            }
         });
         Ok(answers.boxed())
     })
@@ -44,7 +63,9 @@ struct AppendSession<'s, S> {
     peer: &'s mut Peer,
     /// Polled again after its end, when the last notice has been answered.
     input: Fuse<S>,
-    option: RPCOption,
+    /// The unanswered appends, and their replies in the same order.
+    sent: VecDeque<SentAppend>,
+    replies: FuturesOrdered<AppendCall>,
     /// The last entry that the follower has acknowledged in this session.
     matched: Option<LogId>,
     /// The last request, if it was left to a commit notice.
@@ -52,6 +73,82 @@ struct AppendSession<'s, S> {
 }
 
 impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
+    /// Returns the next answer and whether the stream goes on; `None` ends it.
+    async fn next_answer(
+        &mut self,
+    ) -> Result<Option<(StreamAppendResult<TypeConfig>, bool)>, RPCError<TypeConfig>> {
+        loop {
+            let Some((sent, response)) = self.next_response().await? else { return Ok(None) };
+            // After a partial success or a refusal openraft decides again what to send.
+            let whole = match &response {
+                AppendResponse::Success => true,
+                AppendResponse::PartialSuccess(upto) => *upto == sent.last && !sent.is_cut,
+                AppendResponse::Conflict | AppendResponse::HigherVote(_) => false,
+            };
+            if whole {
+                self.matched = sent.last;
+            }
+            let result = response.into_stream_result(sent.previous, sent.last);
+            let covers_next = |upto| self.sent.front().is_some_and(|next| next.last == upto);
+            if !result.as_ref().is_ok_and(|upto| covers_next(*upto)) {
+                return Ok(Some((result, whole)));
+            }
+        }
+    }
+
+    /// Keeps sending requests until the oldest one is answered; `None` ends the stream.
+    async fn next_response(
+        &mut self,
+    ) -> Result<Option<(SentAppend, AppendResponse)>, RPCError<TypeConfig>> {
+        if self.sent.is_empty() {
+            let Some(request) = self.next_request().await else { return Ok(None) };
+            self.send(request, MessageKind::Append)?;
+        }
+        loop {
+            let has_room = self.has_room();
+            let unsent = end_of(self.sent.back().and_then(|sent| sent.last));
+            // Polled without new entries, the input would yield a request for a commit alone.
+            let entries = async {
+                self.peer.log_end.reaches(unsent + 1).await;
+                self.input.next().await
+            };
+            let request = tokio::select! {
+                biased;
+                reply = self.replies.next() => {
+                    let Some((sent, reply)) = self.sent.pop_front().zip(reply) else {
+                        return Ok(None);
+                    };
+                    let response = self.peer.append_response(&sent, reply)?;
+                    return Ok(response.map(|response| (sent, response)));
+                }
+                request = entries, if has_room => request,
+            };
+            if let Some(request) = request {
+                self.send(request, MessageKind::PipelinedAppend)?;
+            }
+        }
+    }
+
+    /// Whether another append may follow the unanswered ones.
+    fn has_room(&self) -> bool {
+        self.peer.pipelines()
+            && !self.input.is_done()
+            && self.sent.len() < APPENDS_IN_FLIGHT_MAX
+            && self.sent.back().is_none_or(|sent| !sent.is_cut)
+            && self.sent.iter().map(|sent| sent.len_bytes).sum::<usize>() < APPEND_WINDOW_BYTES
+    }
+
+    fn send(
+        &mut self,
+        request: AppendRequest,
+        kind: MessageKind,
+    ) -> Result<(), RPCError<TypeConfig>> {
+        let (sent, reply) = self.peer.send_append(request, kind)?;
+        self.sent.push_back(sent);
+        self.replies.push_back(reply);
+        Ok(())
+    }
+
     /// The next request that needs an answer; `None` at the end.
     async fn next_request(&mut self) -> Option<AppendRequest> {
         while let Some(request) = self.input.next().await {
@@ -71,103 +168,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
     fn only_brings_commit(&self, request: &AppendRequest) -> bool {
         request.entries.is_empty() && self.matched.is_some() && request.prev_log_id == self.matched
     }
-
-    /// Sends a request; returns also whether the stream goes on.
-    async fn send(&mut self, request: AppendRequest) -> (AppendAnswer, bool) {
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        let response = match self.peer.append_entries(request, self.option.clone()).await {
-            Ok(response) => response,
-            Err(error) => return (Err(error), false),
-        };
-        // After a partial success or a refusal openraft decides again what to send.
-        let whole = match &response {
-            AppendResponse::Success => true,
-            AppendResponse::PartialSuccess(upto) => *upto == last,
-            AppendResponse::Conflict | AppendResponse::HigherVote(_) => false,
-        };
-        let result = response.into_stream_result(prev, last);
-        if whole {
-            self.matched = last;
-        }
-        (Ok(result), whole)
-    }
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport, TransportError};
-    use async_trait::async_trait;
-    use bytes::Bytes;
-    use openraft::{EntryPayload, RaftNetworkFactory};
-
-    use super::*;
-    use crate::adapter::network::PeerFactory;
-    use crate::adapter::types::{LeaderId, Member, RaftEntry, Vote};
-    use crate::options::RaftOptions;
-    use crate::peers::follower_acks::AcksByFollower;
-    use crate::peers::message::{self, AppendReply, FollowerReply};
-
-    /// A follower that accepts every append.
-    struct Willing;
-
-    #[async_trait]
-    impl Transport for Willing {
-        async fn call(
-            &self,
-            _: NodeId,
-            _: Lane,
-            _: PeerRequest,
-            _: Duration,
-        ) -> Result<Bytes, TransportError> {
-            let answer = FollowerReply { append: AppendReply::Success, listens: false };
-            Ok(message::encode(&answer).unwrap())
-        }
-    }
-
-    async fn peer() -> Peer {
-        let (transport, options) = (Arc::new(Willing), Arc::new(RaftOptions::default()));
-        let mut factory = PeerFactory {
-            node: NodeId::new(1),
-            group: GroupId::META,
-            transport,
-            options,
-            watch_interest: Arc::default(),
-            retained_log: Arc::default(),
-            log_conflicts: Arc::default(),
-            acks_by_follower: AcksByFollower::default(),
-            counters: Arc::default(),
-        };
-        factory.new_client(2, &Member::default()).await
-    }
-
-    /// An input that is polled again after its end panics (found in simulation by seed 994087 of
-    /// `sharded_phantom`).
-    #[tokio::test]
-    async fn a_session_that_ends_with_a_notice_has_it_answered_and_is_over() {
-        let leader_id = LeaderId { term: 1, node_id: 1 };
-        let first = LogId { leader_id, index: 0 };
-        let append = |previous, entries, commit| AppendRequest {
-            vote: Vote { leader_id, committed: true },
-            prev_log_id: previous,
-            leader_commit: commit,
-            entries,
-        };
-        let entry = RaftEntry { log_id: first, payload: EntryPayload::Blank };
-        let requests =
-            [append(None, vec![entry], None), append(Some(first), Vec::new(), Some(first))];
-        let input = stream::unfold(requests.into_iter(), |mut left| async move {
-            left.next().map(|request| (request, left))
-        });
-        let mut peer = peer().await;
-        let option = RPCOption::new(Duration::from_secs(1));
-        let answers = stream_append(&mut peer, input.boxed(), option).await.unwrap();
-        let answers: Vec<AppendAnswer> = answers.collect().await;
-        assert_eq!(answers.len(), 2);
-        assert!(answers.into_iter().all(|answer| answer.unwrap().is_ok()));
-    }
-}
+mod tests;

@@ -34,6 +34,9 @@ pub(crate) enum MessageKind {
     Digest = 10,
     /// `RepairMessage` → `RepairReply`.
     Repair = 11,
+    /// Like `Append`, but sent before the previous append was answered, which it may have overtaken.
+    /// Versions before 0.1.2 reject it.
+    PipelinedAppend = 12,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -51,6 +54,7 @@ impl TryFrom<u8> for MessageKind {
             Self::SnapshotFinish,
             Self::Digest,
             Self::Repair,
+            Self::PipelinedAppend,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))
@@ -288,7 +292,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

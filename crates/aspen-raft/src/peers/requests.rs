@@ -1,6 +1,7 @@
 //! Handling of messages from a group's other replicas.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use aspen_core::{NodeId, PeerRejection, PeerRequest, codec, runtime};
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use openraft::raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest, Vo
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::adapter::log_end::end_of;
 use crate::adapter::types::{AppendRequest, LogId, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireLogId, WireVote};
 use crate::group::Group;
@@ -22,6 +24,10 @@ use crate::peers::message_checks::{check_append, check_candidate, check_committe
 use crate::reads::read_rounds::answer_read_index;
 use crate::replica::Replica;
 
+/// How long a pipelined append waits for those that it has overtaken. After that it is refused,
+/// and the leader sends it again.
+const REORDER_WAIT: Duration = Duration::from_secs(1);
+
 type HandlerResult<T> = Result<T, PeerRejection>;
 
 /// Handles one message for one group. The answer is sent only when every append begun before it is
@@ -31,25 +37,42 @@ pub(crate) async fn handle(
     from: NodeId,
     request: PeerRequest,
 ) -> HandlerResult<Bytes> {
-    if group.replica.durability.is_stalled() {
+    let durability = &group.replica.durability;
+    if durability.is_stalled() {
         return Err(PeerRejection::Unavailable("the disk is full".to_owned()));
     }
-    let answer = answer(group, from, request).await?;
+    let kind = MessageKind::try_from(request.kind).map_err(malformed)?;
+    let begun_earlier = durability.begun();
+    let answer = answer(group, from, kind, &request.payload).await?;
     if runtime::planted("answer-ahead-of-log") {
         return Ok(answer);
     }
-    let durable = group.replica.durability.wait_durable().await;
+    let durable = match kind {
+        // openraft has waited for the append's own entries.
+        MessageKind::Append | MessageKind::PipelinedAppend => {
+            durability.wait_for_appends(begun_earlier).await
+        }
+        _ => durability.wait_durable().await,
+    };
     durable.map_err(|error| PeerRejection::Unavailable(error.to_string()))?;
     Ok(answer)
 }
 
-async fn answer(group: &Group, from: NodeId, request: PeerRequest) -> HandlerResult<Bytes> {
-    let kind = MessageKind::try_from(request.kind).map_err(malformed)?;
-    let payload = &request.payload;
+async fn answer(
+    group: &Group,
+    from: NodeId,
+    kind: MessageKind,
+    payload: &[u8],
+) -> HandlerResult<Bytes> {
     let replica = &group.replica;
     match kind {
-        MessageKind::Append => {
-            let append = append(replica, from, decode(payload)?).await?;
+        MessageKind::Append | MessageKind::PipelinedAppend => {
+            let message: AppendMessage = decode(payload)?;
+            if kind == MessageKind::PipelinedAppend && !runtime::buggify("raft-append-overtakes") {
+                let in_order = replica.log_end.reaches(end_of(message.header().prev_log_id));
+                let _ = runtime::timeout(REORDER_WAIT, in_order).await;
+            }
+            let append = append(replica, from, message).await?;
             reply(&FollowerReply { append, listens: replica.watch_interest.is_local() })
         }
         MessageKind::Vote => reply(&vote(group, from, payload, false).await?),

@@ -1,4 +1,4 @@
-//! ReadIndex rounds: one at a time, shared by all reads that wait.
+//! ReadIndex rounds, each shared by all reads that wait for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,16 @@ use aspen_core::{
     Key, Lane, NodeId, PeerRequest, ReadError, ReadReply, Revision, TransportError, runtime,
 };
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{LinearizableReadError, QuorumNotEnough, RaftError};
 use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::adapter::types::TypeConfig;
+use crate::pacer::Pacer;
 use crate::peers::message::{self, AppendMessage, MessageKind, ReadIndexMessage, ReadIndexReply};
 use crate::peers::requests::{self, check_history};
+use crate::reads::leadership::confirmed_read_index;
 use crate::reads::lock_wait::{check_keys, wait_for_keys};
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
@@ -29,6 +32,9 @@ const READ_REQUESTS_MAX: usize = 64;
 
 /// How long a follower waits for its leader's read index before it looks for the present leader.
 const READ_INDEX_RETRY: Duration = Duration::from_secs(1);
+
+/// How many rounds of one consistency may overlap.
+const ROUNDS_IN_FLIGHT_MAX: usize = 128;
 
 /// How long a simulation holds up a round.
 const ROUND_DELAY: Duration = Duration::from_millis(300);
@@ -97,12 +103,29 @@ fn stopped() -> ReadError {
 
 async fn run(replica: Arc<Replica>, mut queue: mpsc::Receiver<RoundWaiter>, lease: bool) {
     let waiting_max = replica.options.reads_waiting_max;
-    let mut waiters = Vec::new();
-    // Later arrivals may not use this round: its index may be older than their read.
-    while queue.recv_many(&mut waiters, waiting_max).await > 0 {
-        let result = in_time(&replica, round(&replica, lease)).await;
-        serve(&replica, result, waiters.drain(..));
+    let replica = &replica;
+    let mut pacer = Pacer::new(1, ROUNDS_IN_FLIGHT_MAX);
+    let (mut rounds, mut waiters) = (FuturesUnordered::new(), Vec::new());
+    loop {
+        let (start, is_wanted) = (pacer.start(rounds.len()), !waiters.is_empty());
+        tokio::select! {
+            biased;
+            Some(()) = rounds.next() => {}
+            count = queue.recv_many(&mut waiters, waiting_max), if !is_wanted => if count == 0 {
+                break;
+            },
+            () = start, if is_wanted => {
+                // Later arrivals may not use this round: its index may be older than their read.
+                waiters.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+                let waiters = std::mem::take(&mut waiters);
+                rounds.push(async move {
+                    let result = in_time(replica, round(replica, lease)).await;
+                    serve(replica, result, waiters.into_iter());
+                });
+            }
+        }
     }
+    while rounds.next().await.is_some() {}
 }
 
 /// Answers everyone of a round. Reads go on beside the next round.
@@ -216,6 +239,9 @@ pub(crate) async fn local_index(
         if let Ok(linearizer) = replica.raft.get_read_linearizer(trusted).await {
             return Ok(linearizer.read_log_id().index());
         }
+    }
+    if let Some(index) = confirmed_read_index(replica).await {
+        return Ok(index);
     }
     let linearizer = replica.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
     Ok(linearizer.read_log_id().index())

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
+use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::adapter::types::{EncodedBatch, Replies, TypeConfig};
+use crate::pacer::Pacer;
 use crate::replica::Replica;
 use crate::writes::entry_timelines::EntryTimelines;
 use crate::writes::in_flight::InFlightPermit;
@@ -26,6 +28,12 @@ const LEASE_RETRY: Duration = Duration::from_millis(10);
 /// entry. Longer saves more entries; shorter shows the transaction sooner to `Stale` reads, and to
 /// reads that meet its locks at a follower.
 const FINISH_DELAY: Duration = Duration::from_millis(20);
+
+/// How many entries are in flight without pacing, whatever their size.
+const EAGER_ENTRIES: usize = 4;
+
+/// No further entry is proposed while the eager ones and this many bytes are in flight.
+const ENTRY_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 
 /// A caller that waits for a batch, and the number of replies for it.
 struct BatchCaller {
@@ -51,18 +59,26 @@ impl Batcher {
 
     pub(crate) async fn run(mut self) {
         let mut under_way = FuturesUnordered::new();
-        let under_way_max = self.replica.options.batches_in_flight_max;
+        let mut under_way_bytes = 0;
+        let mut pacer = Pacer::new(EAGER_ENTRIES, self.replica.options.batches_in_flight_max);
+        let mut next = None;
         loop {
+            let has_room = under_way.len() < EAGER_ENTRIES || under_way_bytes < ENTRY_WINDOW_BYTES;
+            let start = pacer.start(under_way.len());
             tokio::select! {
                 biased;
-                Some(()) = under_way.next() => {}
-                first = self.first(), if under_way.len() < under_way_max => match first {
-                    Some(first) => {
-                        let batch = self.gather(first);
-                        under_way.push(carry_out(self.replica.clone(), batch));
-                    }
+                Some(len_bytes) = under_way.next() => under_way_bytes -= len_bytes,
+                first = self.first(), if next.is_none() => match first {
+                    Some(first) => next = Some(first),
                     None => break,
                 },
+                () = start, if next.is_some() && has_room => {
+                    let Some(first) = next.take() else { continue };
+                    let batch = self.gather(first);
+                    let len_bytes: usize = batch.iter().map(|waiting| waiting.len_bytes).sum();
+                    under_way_bytes += len_bytes;
+                    under_way.push(carry_out(self.replica.clone(), batch).map(move |()| len_bytes));
+                }
             }
         }
         while under_way.next().await.is_some() {}

@@ -13,13 +13,23 @@ use bytes::Bytes;
 pub(crate) struct LogDouble {
     log: Arc<dyn GroupLog>,
     pub(crate) full: AtomicBool,
+    /// Held by a test to stall appends.
+    pub(crate) disk: tokio::sync::Mutex<()>,
+    /// The number of entries in each append.
+    pub(crate) appended: Mutex<Vec<usize>>,
     /// The first index of each truncation.
     pub(crate) truncated: Mutex<Vec<LogIndex>>,
 }
 
 impl LogDouble {
     pub(crate) fn new(log: Arc<dyn GroupLog>) -> Arc<Self> {
-        Arc::new(Self { log, full: AtomicBool::new(false), truncated: Mutex::default() })
+        Arc::new(Self {
+            log,
+            full: AtomicBool::new(false),
+            disk: tokio::sync::Mutex::default(),
+            appended: Mutex::default(),
+            truncated: Mutex::default(),
+        })
     }
 }
 
@@ -30,6 +40,8 @@ impl GroupLog for LogDouble {
     }
 
     async fn append(&self, records: Vec<LogRecord>) -> Result<(), LogError> {
+        self.appended.lock().unwrap().push(records.len());
+        let _disk = self.disk.lock().await;
         match self.full.load(Ordering::Relaxed) {
             true => Err(LogError::DiskFull("no space left".into())),
             false => self.log.append(records).await,

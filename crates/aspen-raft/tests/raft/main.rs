@@ -21,6 +21,7 @@ mod membership;
 mod notices;
 mod partitions;
 mod pins;
+mod pipelining;
 mod replication;
 mod restart;
 mod separation;

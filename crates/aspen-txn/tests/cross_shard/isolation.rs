@@ -3,6 +3,7 @@
 use aspen_core::{KeyRange, KeyValueStore};
 use aspen_txn::TransactionError;
 
+use crate::link::Faults;
 use crate::support::{Cluster, in_virtual_time, key, value};
 
 #[test]
@@ -108,5 +109,19 @@ fn a_transaction_of_one_shard_is_one_write() {
             .unwrap();
         let steps = client.process.steps.load(std::sync::atomic::Ordering::Relaxed);
         assert_eq!(steps, 1);
+    });
+}
+
+#[test]
+fn concurrent_first_reads_of_different_shards_take_one_round() {
+    const DELAY_MS_MAX: u64 = 100;
+    in_virtual_time(async {
+        let cluster = Cluster::new(8);
+        let client = cluster.client(Faults { delay_ms_max: DELAY_MS_MAX, ..Faults::default() }, 1);
+        let (tx, keys) = (client.database.begin(), cluster.key_in_each());
+        let reads = futures_util::future::try_join_all(keys.iter().map(|key| tx.get(key)));
+        let one_round = std::time::Duration::from_millis(2 * DELAY_MS_MAX + 5);
+        let values = aspen_core::runtime::timeout(one_round, reads).await;
+        assert_eq!(values.unwrap().unwrap(), vec![None; 8]);
     });
 }

@@ -63,6 +63,16 @@ async fn reads_that_begin_together_read_at_one_revision() {
     assert_eq!(tx.read_revision().await.unwrap().get(), 1);
 }
 
+#[tokio::test]
+async fn asking_for_the_revision_beside_the_first_read_sets_no_other_one() {
+    let store = Arc::new(ChangingStore::default());
+    let tx = database_over(store.clone()).begin();
+    let key = key("moved");
+    let (revision, read) = tokio::join!(tx.read_revision(), tx.get(&key));
+    assert_eq!((revision.unwrap().get(), read.unwrap().is_some()), (1, true));
+    assert_eq!(store.linearizable.load(Ordering::Relaxed), 1);
+}
+
 /// A key that is stamped while a page is being read is not left out silently.
 #[tokio::test]
 async fn a_write_during_a_range_read_is_seen() {

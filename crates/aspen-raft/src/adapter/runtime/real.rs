@@ -12,6 +12,10 @@ use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 /// saves more wake-ups; less lets an election begin sooner, by so much at most.
 const SLACK: Duration = Duration::from_millis(20);
 
+/// Sleeps up to this long end at once. openraft sleeps for 1 µs between two completed appends,
+/// which would otherwise stall the group until the next timer fires.
+const SLEEP_SKIPPED_MAX: Duration = Duration::from_micros(1);
+
 /// Timers fire at multiples of [`SLACK`] after this.
 static START: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
 
@@ -47,6 +51,9 @@ impl AsyncRuntime for RealRuntime {
 
     /// openraft sleeps so between two checks of its clocks, and for little else.
     fn sleep_until(deadline: TokioInstant) -> Self::Sleep {
+        if deadline <= TokioInstant::now() + SLEEP_SKIPPED_MAX {
+            return TokioRuntime::sleep_until(*START);
+        }
         let since_start = deadline.saturating_duration_since(*START);
         let slots = since_start.as_micros().div_ceil(SLACK.as_micros());
         let late = u64::try_from(slots * SLACK.as_micros() - since_start.as_micros());
@@ -96,6 +103,12 @@ mod tests {
     #[test]
     fn passes_the_suite_of_openraft() {
         Suite::<RealRuntime>::test_all();
+    }
+
+    #[tokio::test]
+    async fn a_sleep_of_a_microsecond_is_not_rounded_up() {
+        let sleep = RealRuntime::sleep_until(TokioInstant::now() + Duration::from_micros(1));
+        assert_eq!(sleep.deadline(), TokioRuntime::sleep_until(*START).deadline());
     }
 
     #[tokio::test]
