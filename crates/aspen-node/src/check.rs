@@ -141,13 +141,17 @@ pub(crate) fn without_advice(reason: &str) -> &str {
     reason.split_once("; replace this node").map_or(reason, |it| it.0)
 }
 
+const DISPUTED: &str = "it is disputed, so it may have lost a write or be the only correct \
+    replica; see \"Disputed groups\" in docs/recovery.md";
+
 fn check_state(
     dir: &DataDir,
     group: GroupId,
     purged: Option<LogIndex>,
 ) -> Result<Vec<String>, StateError> {
     let path = dir.group_dir(group);
-    let problems = state::check_dir(&path)?;
+    let mut problems = state::check_dir(&path)?;
+    problems.extend(state::is_disputed(&path).then(|| DISPUTED.to_owned()));
     if !problems.is_empty() {
         return Ok(problems);
     }

@@ -10,7 +10,7 @@ use aspen_core::{GroupId, NodeId, Revision, runtime};
 use aspen_node::{
     FillReport, GroupReport, Recovery, RecoveryError, RecoveryOutcome, RecoveryReport, StartError,
 };
-use aspen_storage::StateError;
+use aspen_storage::{StateError, state};
 
 use crate::program::Failure;
 
@@ -33,6 +33,13 @@ pub(crate) async fn recover(
     }
     let report = recovery.report();
     say(&describe(report, &recovery.fill_reports()));
+    let is_disputed = |group: &GroupId| state::is_disputed(&dir.join(group.to_string()));
+    for group in report.groups.iter().map(|it| it.group).filter(is_disputed) {
+        say(&format!(
+            "Warning: {group} is disputed, so this replica may have lost a write. If other nodes\n\
+             are left, choose a side first: see \"Disputed groups\" in docs/recovery.md.\n"
+        ));
+    }
     if let Some(above) = above {
         say(&format!(
             "Revisions continue above {above}, or above this node's highest. If the cluster had\n\

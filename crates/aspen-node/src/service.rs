@@ -89,14 +89,14 @@ impl RequestHandler for Service {
         let began = runtime::now();
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
-        let mut others = Vec::new();
+        let (mut others, mut disputes) = (Vec::new(), damage::DisputeGuard::default());
         let registry = self.core.registry();
         let no_member = self.core.refusal.lock().clone();
         for (position, request) in requests.into_iter().enumerate() {
             let checked = rights::check(caller.rights, request);
             let checked = checked.and_then(|it| refusal::check(no_member.as_deref(), it));
             let checked = checked.and_then(|request| owners::check(&registry, request));
-            let checked = checked.and_then(|request| damage::check_dispute(&self.core, request));
+            let checked = checked.and_then(|request| disputes.check(&self.core, position, request));
             let request = match checked {
                 Ok(request) => request,
                 Err(refusal) => {
@@ -121,7 +121,8 @@ impl RequestHandler for Service {
                 }
             }
         }
-        let responses = timer.timeline.scope(batch.run(self, caller, others)).await;
+        let mut responses = timer.timeline.scope(batch.run(self, caller, others)).await;
+        disputes.recheck(&mut responses);
         self.core.requests.record(began, &responses);
         responses
     }

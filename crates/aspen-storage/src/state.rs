@@ -43,7 +43,8 @@ pub use snapshot::{
 pub use sqlite::{
     Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards,
     READERS_MAX, STATE_FORMAT, ShardedSql, SqliteStateMachine, StateDigest, StateOptions,
-    StateRebuild, StoredPosition, check_dir, check_state, stored_position, stored_revision,
+    StateRebuild, StoredPosition, check_dir, check_state, is_disputed, stored_position,
+    stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

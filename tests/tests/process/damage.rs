@@ -247,6 +247,57 @@ async fn process_a_disputed_shard_serves_nothing_and_loses_no_replica() {
     client.close().await;
 }
 
+/// Nodes 1 and 2 differ while node 3 is down. No comparison runs unless the test asks for it.
+async fn dispute_without_node_3(purges: bool) -> (ProcessCluster, Client) {
+    let flags = |_| ["--verify-every-ms", "0"].map(String::from).to_vec();
+    let mut cluster = ProcessCluster::start_with(3, flags).await;
+    let client = fill(&cluster).await;
+    wait_until_sound(&cluster);
+    cluster.terminate(2).await;
+    diverge(&cluster, 2).await;
+    cluster.restart(2);
+    cluster.terminate(3).await;
+    if purges {
+        eventually(|| run(&cluster, "kv set other 1"));
+        eventually(|| run(&cluster, "cluster transfer --to 1"));
+        eventually(|| run(&cluster, "cluster snapshot"));
+    }
+    eventually(|| with("no digest has a majority", run(&cluster, "cluster verify").unwrap_err()));
+    (cluster, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_replica_that_was_down_learns_of_a_dispute() {
+    let (mut cluster, client) = dispute_without_node_3(false).await;
+    eventually(|| with("is disputed", run(&cluster, "cluster snapshot").unwrap_err()));
+    cluster.restart(3);
+    eventually(|| run(&cluster, "cluster transfer --to 3"));
+    for command in ["kv get account/0007", "kv set other new"] {
+        run(&cluster, &format!("--timeout 2 {command}")).unwrap_err();
+    }
+    cluster.terminate(3).await;
+    with("it is disputed", check(&cluster, 3).unwrap_err()).unwrap();
+
+    // Its digest gives node 1 a majority.
+    cluster.restart(3);
+    eventually(|| run(&cluster, "cluster verify"));
+    wait_until_sound(&cluster);
+    assert_balances(&client).await;
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_disputed_leader_does_not_overwrite_a_lagging_replica() {
+    let (mut cluster, client) = dispute_without_node_3(true).await;
+    eventually(|| run(&cluster, "cluster transfer --to 1"));
+    cluster.restart(3);
+    eventually(|| {
+        with("the receiver may be correct", read(&cluster.node_directory(1).join("log"))?)
+    });
+    assert!(cluster.node_directory(3).join("shard-0/state-1.db").exists());
+    client.close().await;
+}
+
 /// After the resize, all replicas would agree on the wrong data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_resize_does_not_copy_from_a_replica_that_differs() {

@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 
 use super::past::PastShardsAge;
 use super::requests::{cancellation, next_shards};
-use super::sources::compare_sources;
+use super::sources::{can_compare, compare_sources};
 use super::{ResizeRecord, catch_up, founding, next_groups, switch};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
@@ -272,7 +272,7 @@ impl<'a> Coordinator<'a> {
         Ok((registry, resize))
     }
 
-    /// Gives the new groups their members, and notes from which revisions on changes are copied.
+    /// Gives the new groups their members, and enters the copying phase.
     async fn prepare(&self) -> Result<(), Interrupted> {
         let (registry, resize) = self.registry().await?;
         if resize.phase != ResizePhase::Preparing {
@@ -280,7 +280,26 @@ impl<'a> Coordinator<'a> {
         }
         founding::found_all(self).await?;
         self.core.resize.set_problem(None);
-        let after = newest_revisions(&self.store_of(&registry.topology)?).await?;
+        // The comparison comes next: this phase holds up changes of nodes, so it must not pause.
+        let after = match can_compare(self.core, &registry) {
+            true => Revisions::new(),
+            false => newest_revisions(&self.store_of(&registry.topology)?).await?,
+        };
+        self.start_copy_at(&after).await
+    }
+
+    /// Compares the old shards, and then records the revisions to copy. Does nothing if an earlier
+    /// attempt has recorded them.
+    async fn choose_revisions(&self) -> Result<(), Interrupted> {
+        let (registry, resize) = self.registry().await?;
+        if !resize.after.is_empty() {
+            return Ok(());
+        }
+        compare_sources(self, &registry, &resize).await?;
+        self.start_copy_at(&newest_revisions(&self.store_of(&registry.topology)?).await?).await
+    }
+
+    async fn start_copy_at(&self, after: &Revisions) -> Result<(), Interrupted> {
         self.update(|_, resize| {
             resize.phase = ResizePhase::Copying;
             resize.after = after.clone().into_iter().collect();
@@ -300,11 +319,8 @@ impl<'a> Coordinator<'a> {
 
     /// Copies everything, and lets the new shards take over.
     async fn hand_over(&self, switches: &mut u32) -> Result<(), Interrupted> {
+        self.choose_revisions().await?;
         let (registry, resize) = self.registry().await?;
-        if !resize.is_copied() {
-            // Not while preparing: that phase holds up changes of nodes, so it must not pause.
-            compare_sources(self, &registry, &resize).await?;
-        }
         let old = self.store_of(&registry.topology)?;
         let new = self.store_of(&registry.next_topology)?;
         let (source, target) = (StoreShards::new(&old), StoreShards::new(&new));

@@ -27,7 +27,8 @@ pub(crate) struct ResizeRecord {
     pub(crate) begun_ms: u64,
     /// When it ended, in Unix milliseconds.
     pub(crate) ended_ms: Option<u64>,
-    /// The revisions of the old shards after which all changes must be copied.
+    /// The revisions of the old shards after which all changes must be copied. Empty until their
+    /// replicas have been compared.
     pub(crate) after: Vec<(ShardId, Revision)>,
     /// Why it cancelled itself. Versions before 0.1.2 ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]

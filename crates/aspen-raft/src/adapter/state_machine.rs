@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{Reply, runtime};
+use aspen_storage::state::apply::LogBatch;
 use aspen_storage::{AppliedState, Entry, EntryPayload, StateMachine};
 use futures_util::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -86,6 +87,12 @@ impl StateAdapter {
         let Some(last) = entries.last().map(|entry| entry.position.index.get()) else {
             return Ok(());
         };
+        // Before the entries, so that no read and no flush can pass a dispute without the mark.
+        if let Some(is_open) = entries.iter().rev().find_map(dispute_in)
+            && let Err(error) = self.state.set_disputed(is_open).await
+        {
+            tracing::warn!(%error, "failed to record the result of a comparison");
+        }
         let began = runtime::now();
         let replies = self.state.apply(entries).await?;
         self.counters.count_apply(began);
@@ -123,6 +130,11 @@ pub(crate) fn to_entry(entry: RaftEntry) -> Result<Entry, Malformed> {
         }
     };
     Ok(Entry { position: wire::to_position(entry.log_id)?, payload })
+}
+
+fn dispute_in(entry: &Entry) -> Option<bool> {
+    let EntryPayload::Batch(bytes) = &entry.payload else { return None };
+    LogBatch::dispute_in(bytes)
 }
 
 fn answer(

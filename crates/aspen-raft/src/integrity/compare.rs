@@ -40,8 +40,15 @@ pub(crate) async fn compare(
     });
     let results: BTreeMap<_, _> = join_all(waiting).await.into_iter().collect();
     let verification = judge(&results, &metrics.voters);
+    let verdict = verification.verdict();
+    if matches!(verdict, Verdict::Agrees | Verdict::Differs | Verdict::Disputed) {
+        // The log reaches replicas that are down now. If this fails, a marked replica soon asks for
+        // another comparison.
+        let command = ExtendedCommand::Dispute { is_open: verdict == Verdict::Disputed };
+        let _ = group.propose_extended(ExtendedProposal { session: None, command }, enabled).await;
+    }
     let telling = verification.replicas.iter().map(async |check| {
-        if let Some(message) = verdict_message(check.verdict, verification.verdict(), round) {
+        if let Some(message) = verdict_message(check.verdict, verdict, round) {
             // If this is lost, the next comparison repeats it.
             let _ = ask(replica, check.node, &message).await;
         }

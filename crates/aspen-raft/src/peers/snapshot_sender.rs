@@ -56,6 +56,9 @@ impl SnapshotSender {
             SnapshotData::Local(state) => state,
             SnapshotData::Received(_) => return Err(storage_error("a received file is not sent")),
         };
+        if state.is_disputed() {
+            return Err(storage_error("the group is disputed, and the receiver may be correct"));
+        }
         let covered = snapshot.meta.last_log_id;
         // openraft continues after the snapshot it asked for, whatever else the file covers.
         let needed = covered.map(|id| LogIndex::new(id.index));

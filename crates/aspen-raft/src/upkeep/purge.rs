@@ -16,6 +16,8 @@ const FLUSH_WAIT: Duration = Duration::from_secs(60);
 pub(crate) enum PurgeError {
     #[error("the state was not flushed in time")]
     NotFlushed,
+    #[error("the group is disputed, so its log is kept for the replicas that lag")]
+    Disputed,
     #[error(transparent)]
     State(#[from] StateError),
     #[error("consensus has stopped: {0}")]
@@ -30,7 +32,7 @@ pub(crate) enum PurgeError {
 /// [`RaftOptions::log_bytes_kept`]: crate::options::RaftOptions::log_bytes_kept
 pub(crate) async fn keep_log_short(replica: &Replica) -> Result<(), PurgeError> {
     let (len_bytes, kept) = (replica.log.state().len_bytes, replica.options.log_bytes_kept);
-    if len_bytes <= kept {
+    if len_bytes <= kept || replica.state.is_disputed() {
         return Ok(());
     }
     let Some(target) = purge_target(replica).and_then(|target| limit_to_unneeded(replica, target))
@@ -81,6 +83,7 @@ fn limit_to_unneeded(replica: &Replica, target: LogIndex) -> Option<LogIndex> {
 /// Makes everything applied durable and purges the log up to there.
 pub(crate) async fn shorten_log(replica: &Replica) -> Result<(), PurgeError> {
     match replica.state.applied().position {
+        Some(_) if replica.state.is_disputed() => Err(PurgeError::Disputed),
         Some(position) => purge(replica, position.index, true).await,
         None => Ok(()),
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
@@ -134,8 +135,11 @@ impl Batcher {
 /// Replicates one batch and answers every caller that waits for it.
 async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
     // Callers must be in the order of the replies, and those to extended proposals come last.
+    // Replicas look for a dispute only at the very end of an entry.
     if batch.iter().any(|waiting| waiting.extended.is_some()) {
-        batch.sort_by_key(|waiting| waiting.extended.is_some());
+        let is_dispute =
+            |it: &ExtendedProposal| matches!(it.command, ExtendedCommand::Dispute { .. });
+        batch.sort_by_key(|waiting| waiting.extended.as_deref().map(is_dispute));
     }
     let (mut proposals, mut extended, mut timelines) = (Vec::new(), Vec::new(), Vec::new());
     let mut callers = Vec::with_capacity(batch.len());

@@ -47,7 +47,7 @@ use std::sync::atomic::AtomicU64;
 use aspen_core::{GroupId, Key, KeyValue, ReadReply, Revision, runtime};
 use tokio::sync::{mpsc, oneshot};
 
-pub use body::integrity::{check_dir, check_state};
+pub use body::integrity::{check_dir, check_state, is_disputed};
 pub use body::schema::{Checksums, STATE_FORMAT};
 pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};

@@ -70,7 +70,11 @@ fn contents(dir: &Path) -> Vec<Finding> {
     let action = "a node rebuilds a damaged state from another replica when it reads the damage; \
                   if the log is damaged, replace the node";
     let problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
-    problems.map(|problem| Critical.of("damaged", problem, action)).collect()
+    let finding = |problem: &str| match problem.contains("it is disputed") {
+        true => Critical.of("disputed", problem, "keep its files until you have chosen a side"),
+        false => Critical.of("damaged", problem, action),
+    };
+    problems.map(finding).collect()
 }
 
 /// Returns the report of the `aspen-node` next to this program, unless the node is running.

@@ -24,6 +24,12 @@ pub enum ExtendedCommand {
         /// Identifies the comparison.
         round: u64,
     },
+    /// Changes no key, and responds like `Barrier`. Replicas record that a dispute has started or
+    /// ended, including those that were down during the comparison. It must be last in its entry.
+    Dispute {
+        /// Whether the replicas differ, and none can be overruled.
+        is_open: bool,
+    },
 }
 
 /// The properties of a command. None of them has a default.
@@ -45,7 +51,7 @@ impl ExtendedCommand {
             Self::Barrier => {
                 CommandSpec { capability: Capability::EXTENDED_COMMANDS, runs_while_closed: false }
             }
-            Self::Digest { .. } => {
+            Self::Digest { .. } | Self::Dispute { .. } => {
                 CommandSpec { capability: Capability::INTEGRITY, runs_while_closed: true }
             }
         }
@@ -71,7 +77,9 @@ pub(super) fn apply<T: Tables + ?Sized>(
         return Ok(load::closed(mark));
     }
     match command {
-        ExtendedCommand::Barrier | ExtendedCommand::Digest { .. } => {
+        ExtendedCommand::Barrier
+        | ExtendedCommand::Digest { .. }
+        | ExtendedCommand::Dispute { .. } => {
             let (revision, results) = (tables.group().revision, Vec::new());
             Ok(Reply::Transaction(TransactionOutcome { revision, succeeded: true, results }))
         }

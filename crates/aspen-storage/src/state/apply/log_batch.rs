@@ -6,7 +6,7 @@ use aspen_core::{BATCH_PROPOSALS_MAX, ProposalBatch};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::ExtendedProposal;
+use super::{ExtendedCommand, ExtendedProposal};
 
 bounded_by!(proposals_bound, BATCH_PROPOSALS_MAX);
 
@@ -38,6 +38,17 @@ impl LogBatch {
         &self.extended.0
     }
 
+    /// Returns whether the dispute is open, if an encoded payload ends with
+    /// [`ExtendedCommand::Dispute`].
+    pub fn dispute_in(bytes: &[u8]) -> Option<bool> {
+        // This runs for every entry, so only one that ends with the command's bytes is decoded.
+        let [.., 2, 0 | 1] = bytes else { return None };
+        match Self::decode(bytes).ok()?.extended().last()?.command {
+            ExtendedCommand::Dispute { is_open } => Some(is_open),
+            _ => None,
+        }
+    }
+
     /// Encodes the payload.
     ///
     /// # Errors
@@ -63,7 +74,6 @@ impl LogBatch {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
-    use super::super::ExtendedCommand;
     use super::*;
 
     #[test]
@@ -77,6 +87,18 @@ mod tests {
         let extended = LogBatch::new(batch, vec![barrier]);
         assert_eq!(extended.encode().unwrap(), [7, 0, 1, 0, 0][..]);
         assert_eq!(LogBatch::decode(&[7, 0, 1, 0, 0]).unwrap(), extended);
+    }
+
+    #[test]
+    fn a_dispute_is_found_and_similar_bytes_are_not_taken_for_one() {
+        for is_open in [false, true] {
+            let command = ExtendedCommand::Dispute { is_open };
+            let extended = vec![ExtendedProposal { session: None, command }];
+            let bytes = LogBatch::new(ProposalBatch::default(), extended).encode().unwrap();
+            assert_eq!(LogBatch::dispute_in(&bytes), Some(is_open));
+        }
+        let plain = ProposalBatch { time_ms: 2, proposals: Vec::new() };
+        assert_eq!(LogBatch::dispute_in(&codec::encode(&plain).unwrap()), None);
     }
 
     /// Skipping a command would make the replica diverge from the others.

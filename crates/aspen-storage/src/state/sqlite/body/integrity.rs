@@ -33,6 +33,11 @@ pub fn check_dir(dir: &Path) -> Result<Vec<String>, StateError> {
     Ok(faults)
 }
 
+/// Returns whether the state in a directory [is disputed](crate::StateMachine::is_disputed).
+pub fn is_disputed(dir: &Path) -> bool {
+    Files::new(dir).is_disputed()
+}
+
 /// Like [`check_dir`], but skips the snapshots, which can be built again.
 ///
 /// # Errors
