@@ -8,6 +8,7 @@ pub(crate) mod entry_cache;
 pub(crate) mod log;
 pub(crate) mod log_end;
 pub(crate) mod network;
+pub(crate) mod peer_link;
 pub(crate) mod runtime;
 pub(crate) mod snapshot_data;
 pub(crate) mod state_machine;

@@ -1,4 +1,4 @@
-//! Where a cluster's processes run: on loopback, or each in a network namespace of its own.
+//! The hosts of a cluster's processes: loopback, or a network namespace for each.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

@@ -105,7 +105,8 @@ fn is_next(own: NodeId, group: &GroupMetrics, nodes: &[NodeIntegrity]) -> bool {
 
 /// Returns `false` if the replicas could not be compared, or another one differed.
 async fn migrate_group(core: &Core, client: &Client, group: &Group) -> Result<bool, String> {
-    if request_comparison(client, group.id(), Pace::Background).await != Some(Verdict::Agrees) {
+    let verification = request_comparison(client, group.id(), Pace::Background).await;
+    if verification.is_none_or(|it| it.verdict() != Verdict::Agrees) {
         return Ok(false);
     }
     // The copy holds up flushes, and a leader whose memtable is full would hold up all writes.

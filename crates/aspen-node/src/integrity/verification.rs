@@ -158,11 +158,11 @@ pub(crate) async fn request_comparison(
     client: &Client,
     group: GroupId,
     pace: Pace,
-) -> Option<Verdict> {
+) -> Option<Verification> {
     let request = VerifyGroup { group, id: runtime::random_u64(), pace };
     loop {
         if let Some(verification) = client.request(&request).await.ok()? {
-            return Some(verification.verdict());
+            return Some(verification);
         }
     }
 }

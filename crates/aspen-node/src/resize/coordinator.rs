@@ -16,7 +16,7 @@ use futures_util::future::try_join_all;
 
 use super::past::PastShardsAge;
 use super::requests::{cancellation, next_shards};
-use super::sources::{can_compare, compare_sources};
+use super::sources::{can_compare, choose_revisions, uncompared_node_returns};
 use super::{ResizeRecord, catch_up, founding, next_groups, switch};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
@@ -288,18 +288,7 @@ impl<'a> Coordinator<'a> {
         self.start_copy_at(&after).await
     }
 
-    /// Compares the old shards, and then records the revisions to copy. Does nothing if an earlier
-    /// attempt has recorded them.
-    async fn choose_revisions(&self) -> Result<(), Interrupted> {
-        let (registry, resize) = self.registry().await?;
-        if !resize.after.is_empty() {
-            return Ok(());
-        }
-        compare_sources(self, &registry, &resize).await?;
-        self.start_copy_at(&newest_revisions(&self.store_of(&registry.topology)?).await?).await
-    }
-
-    async fn start_copy_at(&self, after: &Revisions) -> Result<(), Interrupted> {
+    pub(super) async fn start_copy_at(&self, after: &Revisions) -> Result<(), Interrupted> {
         self.update(|_, resize| {
             resize.phase = ResizePhase::Copying;
             resize.after = after.clone().into_iter().collect();
@@ -309,7 +298,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Returns the shards of a topology. The client's own may be from before an earlier resize.
-    fn store_of(
+    pub(super) fn store_of(
         &self,
         topology: &Option<Arc<Topology>>,
     ) -> Result<ShardedStore<ShardClient>, Interrupted> {
@@ -319,7 +308,7 @@ impl<'a> Coordinator<'a> {
 
     /// Copies everything, and lets the new shards take over.
     async fn hand_over(&self, switches: &mut u32) -> Result<(), Interrupted> {
-        self.choose_revisions().await?;
+        let uncompared = choose_revisions(self).await?;
         let (registry, resize) = self.registry().await?;
         let old = self.store_of(&registry.topology)?;
         let new = self.store_of(&registry.next_topology)?;
@@ -333,7 +322,11 @@ impl<'a> Coordinator<'a> {
         let mut transfer = self.unless_paused(transfer).await?;
         self.core.resize.set_problem(None);
         if !resize.is_copied() {
-            self.unless_paused(self.copy_keys(&mut transfer)).await?;
+            tokio::select! {
+                biased;
+                returned = uncompared_node_returns(self, &uncompared) => return Err(returned),
+                copied = self.unless_paused(self.copy_keys(&mut transfer)) => copied?,
+            }
             self.update(|_, resize| {
                 resize.phase = ResizePhase::Following;
                 Ok(Vec::new())

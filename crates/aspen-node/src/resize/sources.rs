@@ -2,14 +2,16 @@
 //!
 //! A write that a disk has lost would reach every new replica, where no comparison could find it.
 
-use aspen_core::GroupId;
+use std::collections::BTreeSet;
+
 use aspen_core::capability::Capability;
-use aspen_core::request::integrity::{Pace, Verdict};
+use aspen_core::request::integrity::{Pace, Verdict, Verification};
+use aspen_core::{GroupId, NodeId, runtime};
 use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::stream::{self, StreamExt};
 
 use super::ResizeRecord;
-use super::coordinator::{Coordinator, Interrupted};
+use super::coordinator::{Coordinator, Interrupted, LOOK_EVERY, newest_revisions};
 use crate::core::Core;
 use crate::integrity::request_comparison;
 use crate::registry::Registry;
@@ -19,15 +21,35 @@ pub(super) fn can_compare(core: &Core, registry: &Registry) -> bool {
     registry.enabled.contains(Capability::INTEGRITY) && core.meta().state().checksums().is_some()
 }
 
-/// Succeeds only if all replicas of all old shards agree, because any of them may become the
-/// source of the copy.
-pub(super) async fn compare_sources(
+/// Compares the old shards, and then records the revisions to copy unless an earlier attempt
+/// has. Returns the nodes that were down.
+pub(super) async fn choose_revisions(
+    coordinator: &Coordinator<'_>,
+) -> Result<BTreeSet<NodeId>, Interrupted> {
+    let (registry, resize) = coordinator.registry().await?;
+    if resize.is_copied() {
+        return Ok(BTreeSet::new());
+    }
+    let uncompared = compare_sources(coordinator, &registry, &resize).await?;
+    if resize.after.is_empty() {
+        let after = newest_revisions(&coordinator.store_of(&registry.topology)?).await?;
+        coordinator.start_copy_at(&after).await?;
+    }
+    Ok(uncompared)
+}
+
+/// Succeeds if the replicas of each old shard agree, except for those on nodes that are down.
+/// Returns those nodes.
+async fn compare_sources(
     coordinator: &Coordinator<'_>,
     registry: &Registry,
     resize: &ResizeRecord,
-) -> Result<(), Interrupted> {
+) -> Result<BTreeSet<NodeId>, Interrupted> {
+    if !can_compare(coordinator.core, registry) {
+        return Ok(BTreeSet::new());
+    }
     if coordinator.core.meta().is_disputed() {
-        return judge(vec![(GroupId::META, Some(Verdict::Disputed))]);
+        return Err(disputed(GroupId::META));
     }
     let pace = if resize.mb_per_s_max.is_some() { Pace::Background } else { Pace::Full };
     let shards = registry.topology.iter().flat_map(|topology| topology.shards());
@@ -37,39 +59,88 @@ pub(super) async fn compare_sources(
         })
         .collect();
     let verdicts = stream::iter(comparisons).buffered(SHARDS_ASKED_MAX).collect::<Vec<_>>();
-    judge(coordinator.unless_paused(async { Ok(verdicts.await) }).await?)
+    let verdicts = coordinator.unless_paused(async { Ok(verdicts.await) }).await?;
+    judge(verdicts, !resize.after.is_empty(), |node| coordinator.answers(node))
 }
 
-fn judge(verdicts: Vec<(GroupId, Option<Verdict>)>) -> Result<(), Interrupted> {
-    let verdicts =
-        verdicts.into_iter().map(|(group, it)| (it.unwrap_or(Verdict::NotCompared), group));
-    match verdicts.max() {
-        None | Some((Verdict::Agrees, _)) => Ok(()),
-        Some((Verdict::Disputed, group)) => {
-            Err(Interrupted::Impossible(format!("{group} is disputed; run `aspen doctor`")))
+/// Waits until a node that was not compared is back, and so could become the source of the copy.
+pub(super) async fn uncompared_node_returns(
+    coordinator: &Coordinator<'_>,
+    nodes: &BTreeSet<NodeId>,
+) -> Interrupted {
+    loop {
+        if let Some(node) = nodes.iter().find(|node| coordinator.answers(**node)) {
+            return Interrupted::NeedsNewGroups(format!("node {node} was not compared"));
         }
+        runtime::sleep(LOOK_EVERY).await;
+    }
+}
+
+fn disputed(group: GroupId) -> Interrupted {
+    Interrupted::Impossible(format!("{group} is disputed; run `aspen doctor`"))
+}
+
+/// `has_started` says whether an earlier attempt may have copied keys.
+fn judge(
+    verifications: Vec<(GroupId, Option<Verification>)>,
+    has_started: bool,
+    is_online: impl Fn(NodeId) -> bool,
+) -> Result<BTreeSet<NodeId>, Interrupted> {
+    let (mut absent, mut verdicts) = (BTreeSet::new(), Vec::new());
+    for (group, verification) in verifications {
+        verdicts.extend(verification.is_none().then_some((Verdict::NotCompared, group)));
+        for check in verification.into_iter().flat_map(|it| it.replicas) {
+            match check.verdict {
+                Verdict::NotCompared if !is_online(check.node) => drop(absent.insert(check.node)),
+                verdict => verdicts.push((verdict, group)),
+            }
+        }
+    }
+    let damaged = |group| format!("a replica of {group} must be rebuilt first");
+    match verdicts.into_iter().max() {
+        None | Some((Verdict::Agrees, _)) => Ok(absent),
+        Some((Verdict::Disputed, group)) => Err(disputed(group)),
         Some((Verdict::NotCompared, group)) => {
             Err(Interrupted::Failed(format!("a replica of {group} could not be compared")))
         }
-        Some((_, group)) => {
-            Err(Interrupted::Failed(format!("a replica of {group} must be rebuilt first")))
-        }
+        Some((_, group)) if has_started => Err(Interrupted::NeedsNewGroups(damaged(group))),
+        Some((_, group)) => Err(Interrupted::Failed(damaged(group))),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use aspen_core::request::integrity::ReplicaCheck;
+    use aspen_core::request::integrity::Verdict::{
+        Agrees, Damaged, Differs, Disputed, NotCompared,
+    };
+
     use super::*;
 
+    /// Judges a shard whose replica on node 1 agrees, and whose other replica has `verdict`.
+    fn outcome(verdict: Verdict, has_started: bool, is_online: bool) -> Result<usize, Interrupted> {
+        let check = |(node, verdict)| ReplicaCheck {
+            node: NodeId::new(node),
+            verdict,
+            detail: String::new(),
+        };
+        let replicas = [(1, Agrees), (2, verdict)].map(check).to_vec();
+        let verifications = vec![(GroupId::META, Some(Verification { index: None, replicas }))];
+        judge(verifications, has_started, |_| is_online).map(|absent| absent.len())
+    }
+
     #[test]
-    fn only_the_agreement_of_every_replica_lets_the_copy_start() {
-        let beside_sound =
-            |verdict| judge(vec![(GroupId::META, Some(Verdict::Agrees)), (GroupId::META, verdict)]);
-        assert!(beside_sound(Some(Verdict::Agrees)).is_ok());
-        let doubtful = [Verdict::NotCompared, Verdict::Damaged, Verdict::Differs];
-        for verdict in doubtful.map(Some).into_iter().chain([None]) {
-            assert!(matches!(beside_sound(verdict), Err(Interrupted::Failed(_))), "{verdict:?}");
+    fn the_copy_starts_only_if_every_possible_source_agrees() {
+        assert!(matches!(outcome(Agrees, false, true), Ok(0)));
+        assert!(matches!(outcome(NotCompared, false, false), Ok(1)));
+        for verdict in [NotCompared, Damaged, Differs] {
+            assert!(matches!(outcome(verdict, false, true), Err(Interrupted::Failed(_))));
         }
-        assert!(matches!(beside_sound(Some(Verdict::Disputed)), Err(Interrupted::Impossible(_))));
+        for verdict in [Damaged, Differs] {
+            assert!(matches!(outcome(verdict, true, true), Err(Interrupted::NeedsNewGroups(_))));
+        }
+        assert!(matches!(outcome(Disputed, false, true), Err(Interrupted::Impossible(_))));
+        let failed = judge(vec![(GroupId::META, None)], false, |_| false);
+        assert!(matches!(failed, Err(Interrupted::Failed(_))));
     }
 }

@@ -5,26 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
-use aspen_core::{
-    GroupId, Lane, NodeId, PeerRejection, PeerRequest, Transport, TransportError, runtime,
-};
+use aspen_core::{GroupId, Lane, NodeId, PeerRejection, Transport, TransportError, runtime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream};
-use openraft::errors::{
-    NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
-};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::{
     SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::adapter::entry_cache::fitting;
 use crate::adapter::log_end::LogEnd;
+use crate::adapter::peer_link::{PeerLink, RpcResult, malformed};
 use crate::adapter::snapshot_data::SnapshotData;
 use crate::adapter::types::{
     AppendRequest, AppendResponse, LogId, Member, Snapshot, TypeConfig, Vote,
@@ -55,8 +50,6 @@ const _: () = assert!(aspen_core::TRANSACTION_BYTES_MAX + 512 * 1024 < APPEND_BY
 /// How long a follower that does not know pipelined appends gets one append at a time, before it is
 /// tried again.
 const SEQUENTIAL_TIME: Duration = Duration::from_secs(60);
-
-type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 /// A follower's encoded reply to an append.
 pub(crate) type AppendCall = BoxFuture<'static, Result<Bytes, TransportError>>;
@@ -129,93 +122,6 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
     async fn new_heartbeat_client(&mut self, target: u64, _node: &Member) -> Peer {
         let follower_acks = self.acks_by_follower.reset(target);
         self.peer(target, self.options.vote_timeout(), follower_acks)
-    }
-}
-
-/// The connection to one node for one group.
-#[derive(Clone)]
-pub(crate) struct PeerLink {
-    node: NodeId,
-    group: GroupId,
-    target: NodeId,
-    transport: Arc<dyn Transport>,
-    counters: Arc<HostCounters>,
-}
-
-impl PeerLink {
-    /// The node at its other end.
-    pub(crate) fn target(&self) -> NodeId {
-        self.target
-    }
-
-    /// The metrics of this node's replicas.
-    pub(crate) fn counters(&self) -> &HostCounters {
-        &self.counters
-    }
-
-    /// Sends a message and decodes its answer.
-    pub(crate) async fn ask<Q: Serialize, A: DeserializeOwned>(
-        &self,
-        lane: Lane,
-        kind: MessageKind,
-        question: &Q,
-        timeout: Duration,
-    ) -> RpcResult<A> {
-        let payload = message::encode(question).map_err(malformed)?;
-        let answer = self.call(lane, kind, payload, timeout).await;
-        message::decode(&answer.map_err(|error| self.rpc_error(kind, error))?).map_err(malformed)
-    }
-
-    async fn call(
-        &self,
-        lane: Lane,
-        kind: MessageKind,
-        payload: Bytes,
-        timeout: Duration,
-    ) -> Result<Bytes, TransportError> {
-        let request = PeerRequest { group: self.group, kind: kind as u8, payload };
-        let began = runtime::now();
-        let answer = self.transport.call(self.target, lane, request, timeout).await;
-        if lane == Lane::Consensus {
-            self.counters.count_message(began, answer.is_ok());
-        }
-        answer
-    }
-
-    /// openraft backs off from a peer that cannot be reached, or holds no replica; after a lost
-    /// answer it sends the message again at once.
-    fn rpc_error(&self, kind: MessageKind, error: TransportError) -> RPCError<TypeConfig> {
-        match error {
-            TransportError::Timeout { timeout_ms, .. } => RPCError::Timeout(Timeout {
-                action: rpc_type(kind),
-                id: self.node.get(),
-                target: self.target.get(),
-                timeout: Duration::from_millis(timeout_ms),
-            }),
-            TransportError::Unreachable { .. } | TransportError::Rejected { .. } => {
-                RPCError::Unreachable(Unreachable::new(&error))
-            }
-            TransportError::TooLarge { .. } => RPCError::Network(NetworkError::new(&error)),
-        }
-    }
-}
-
-fn malformed(error: Malformed) -> RPCError<TypeConfig> {
-    RPCError::Unreachable(Unreachable::new(&error))
-}
-
-fn rpc_type(kind: MessageKind) -> RPCTypes {
-    match kind {
-        MessageKind::Vote | MessageKind::PreVote => RPCTypes::Vote,
-        MessageKind::TransferLeader => RPCTypes::TransferLeader,
-        MessageKind::Append | MessageKind::PipelinedAppend | MessageKind::ReadIndex => {
-            RPCTypes::AppendEntries
-        }
-        MessageKind::SnapshotBegin
-        | MessageKind::SnapshotChunk
-        | MessageKind::SnapshotFinish
-        | MessageKind::Digest
-        | MessageKind::Repair => RPCTypes::InstallSnapshot,
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use aspen_core::Lane;
 use aspen_core::runtime::{self, watch};
 
-use crate::adapter::network::PeerLink;
+use crate::adapter::peer_link::PeerLink;
 use crate::adapter::types::AppendRequest;
 use crate::peers::message::{AppendMessage, FollowerReply, MessageKind};
 

@@ -34,7 +34,7 @@ pub(crate) enum MessageKind {
     Digest = 10,
     /// `RepairMessage` → `RepairReply`.
     Repair = 11,
-    /// Like `Append`, but sent before the previous append was answered, which it may have overtaken.
+    /// Like `Append`, but sent before the previous append was answered, which it may overtake.
     /// Versions before 0.1.2 reject it.
     PipelinedAppend = 12,
 }

@@ -10,7 +10,7 @@ use aspen_storage::{SnapshotFile, StateError, StateMachine};
 use bytes::Bytes;
 use openraft::errors::{RPCError, StreamingError, Unreachable};
 
-use crate::adapter::network::PeerLink;
+use crate::adapter::peer_link::PeerLink;
 use crate::adapter::snapshot_data::{SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote};
 use crate::adapter::wire::WireVote;
