@@ -68,9 +68,17 @@ impl GroupLog for ObservedLog {
 
     async fn append(&self, records: Vec<LogRecord>) -> Result<(), LogError> {
         let entries: Vec<(LogId, u64)> = records.iter().map(digest).collect();
-        self.inner.append(records).await?;
-        appended(&self.oracle, self.replica, &entries);
-        Ok(())
+        // The oracle must see the entries when `state` shows them, not when this task next runs.
+        let (oracle, replica) = (self.oracle.clone(), self.replica);
+        let (sender, outcome) = tokio::sync::oneshot::channel();
+        let seen: Completion = Box::new(move |outcome| {
+            if outcome.is_ok() {
+                appended(&oracle, replica, &entries);
+            }
+            let _ = sender.send(outcome);
+        });
+        self.inner.append_begin(records, seen).await;
+        outcome.await.unwrap_or_else(|_| Err(LogError::Stopped("the log is gone".to_owned())))
     }
 
     async fn append_begin(&self, records: Vec<LogRecord>, completion: Completion) {
