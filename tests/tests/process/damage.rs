@@ -323,6 +323,9 @@ async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_che
     let mut cluster = ProcessCluster::of_program(program);
     cluster.launch(3).await;
     let client = fill(&cluster).await;
+    // A follower may lag. Once it has taken a snapshot, the keys are in its state file.
+    eventually(|| run(&cluster, "cluster transfer --to 3"));
+    eventually(|| run(&cluster, "cluster snapshot"));
     cluster.terminate(3).await;
     flip(&cluster, 3, "shard-0", BALANCE);
     cluster.restart(3);
