@@ -9,8 +9,8 @@ use aspen_storage::{LogOptions, StateOptions};
 
 use super::cluster::Crash;
 use super::nemesis::{
-    ChangeOfMind, CrashOne, Direction, DiskSlow, Event, Fault, Isolate, LateCoordinator, Resize,
-    Schedule, Snapshot, Split, SyncFailure, Target, Which,
+    ChangeOfMind, ChangeReplication, CrashOne, Direction, DiskSlow, Event, Fault, Isolate,
+    LateCoordinator, Resize, Schedule, Snapshot, Split, SyncFailure, Target, Which,
 };
 use super::network::Latency;
 use super::run::Plan;
@@ -41,11 +41,13 @@ pub enum Scenario {
     LateCoordinator,
     /// A restart sets the registry back to when it listed groups whose files have been deleted.
     StaleRegistry,
+    /// A replica closes on an outdated answer that it has left, after it has become a voter again.
+    LateClose,
 }
 
 impl Scenario {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::LeaderRestore,
         Self::ApplyAheadOfLog,
         Self::AnswerAheadOfLog,
@@ -54,6 +56,7 @@ impl Scenario {
         Self::RetryAfterMove,
         Self::LateCoordinator,
         Self::StaleRegistry,
+        Self::LateClose,
     ];
 
     /// The planted bug that it finds: the protection is switched off.
@@ -67,6 +70,7 @@ impl Scenario {
             Self::RetryAfterMove => "retry-sent-on",
             Self::LateCoordinator => "old-coordinator-obeyed",
             Self::StaleRegistry => "stale-registry-opens-replica",
+            Self::LateClose => "closed-replica-stays-closed",
         }
     }
 
@@ -84,7 +88,7 @@ impl Scenario {
     fn round_ms(self) -> u64 {
         match self {
             Self::LeaderRestore | Self::ApplyAheadOfLog | Self::FailedSync => 3_000,
-            Self::AnswerAheadOfLog | Self::StaleRegistry => 5_000,
+            Self::AnswerAheadOfLog | Self::StaleRegistry | Self::LateClose => 5_000,
             Self::ForgottenLease | Self::RetryAfterMove | Self::LateCoordinator => 6_000,
         }
     }
@@ -98,6 +102,13 @@ impl Scenario {
             // Long entries fill pages of the log, which later ones do not write again.
             Self::FailedSync => Setup { clients: 12, ..Self::calm(seed, "counter") },
             Self::StaleRegistry => with_rare_flushes(Self::calm(seed, "counter")),
+            Self::LateClose => Setup {
+                buggify_always: Some("replica-closes-late".to_owned()),
+                clients: 1,
+                run_ms: 40_000,
+                think_ms_max: 200,
+                ..Self::calm(seed, "counter")
+            },
             _ => Self::calm(seed, "register"),
         }
     }
@@ -157,6 +168,7 @@ impl Scenario {
                 vec![resize, event(0, 3_500, Fault::LateCoordinator(LateCoordinator))]
             }
             Self::StaleRegistry => restart_with_stale_registry(event),
+            Self::LateClose => shrink_and_grow(event),
             Self::LeaderRestore => {
                 vec![event(0, 700, slow(50, 200)), event(650, 1, crash(leader, Crash::PowerFailed))]
             }
@@ -211,5 +223,17 @@ fn restart_with_stale_registry(event: impl Fn(u64, u64, Fault) -> Event) -> Vec<
         event(1_850, 1, Fault::Snapshot(Snapshot { which: Which::Shard(0) })),
         event(1_850, 1, resize(3, ChangeOfMind::None)),
         event(2_200, 50, Fault::CrashOne(CrashOne { target, how: Crash::PowerFailed })),
+    ]
+}
+
+/// Replicas leave and return. Slow disks keep them voters for a while after they are no longer
+/// placed.
+fn shrink_and_grow(event: impl Fn(u64, u64, Fault) -> Event) -> Vec<Event> {
+    let target = Target::Leader(Which::Shard(0));
+    let replicate = |factor| Fault::ChangeReplication(ChangeReplication { factor });
+    vec![
+        event(0, 500, replicate(1)),
+        event(0, 1_500, Fault::DiskSlow(DiskSlow { target, ms_min: 20, ms_max: 80 })),
+        event(3_600, 500, replicate(3)),
     ]
 }

@@ -1,7 +1,7 @@
 //! What a run is made of, drawn from its seed.
 
 use aspen_client::ClientOptions;
-use aspen_core::runtime::sim::buggify_everywhere;
+use aspen_core::runtime::sim::{buggify_at, buggify_everywhere};
 use aspen_raft::RaftOptions;
 use aspen_storage::state::HEAD_BYTES_MIN;
 use aspen_storage::{LogOptions, StateOptions};
@@ -52,6 +52,9 @@ pub struct Setup {
     pub(crate) disk_us_max: u64,
     /// How likely a rare path is taken up in this run, and then each time, in thousandths.
     pub(crate) buggify_per_mille: (u32, u32),
+    /// A rare path that is taken every time.
+    #[serde(default)]
+    pub(crate) buggify_always: Option<String>,
     /// The planted bug.
     pub(crate) plant: Option<String>,
 }
@@ -90,6 +93,7 @@ impl Setup {
             latency: latency(&random),
             disk_us_max: [0, 2_000, 10_000][random.below(3) as usize],
             buggify_per_mille: [(0, 0), (250, 50), (500, 10)][random.below(3) as usize],
+            buggify_always: None,
             plant: None,
         }
     }
@@ -98,6 +102,7 @@ impl Setup {
     pub(crate) fn buggify(&self) {
         let (taken_up, happens) = self.buggify_per_mille;
         buggify_everywhere(f64::from(taken_up) / 1_000.0, f64::from(happens) / 1_000.0);
+        self.buggify_always.iter().for_each(|point| buggify_at(point, 1.0));
     }
 
     /// Whether the number of shards may change during the run.

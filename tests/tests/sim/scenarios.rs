@@ -54,3 +54,8 @@ fn slow_a_replaced_coordinator_is_not_obeyed() {
 fn slow_a_deleted_replica_does_not_come_back_empty() {
     judge(Scenario::StaleRegistry);
 }
+
+#[test]
+fn slow_a_replica_that_votes_again_does_not_stay_closed() {
+    judge(Scenario::LateClose);
+}

@@ -1,11 +1,12 @@
 //! Opening and closing of replicas, as the topology places them on this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{GroupId, NodeId};
+use aspen_sharding::ShardPlacement;
 
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
@@ -29,13 +30,14 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// Compares, opens and closes until it is dropped.
 pub(super) async fn host(core: Arc<Core>) {
     let mut later: BTreeMap<GroupId, Instant> = BTreeMap::new();
+    let mut unconfirmed = BTreeSet::new();
     let mut idle = IdlePeriod::default();
     loop {
         later.retain(|_, until| *until > runtime::now());
         let registry = core.registry();
         if registry.topology.is_some() && !idle.lasts(&registry) {
             open_placed(&core, &registry, &mut later).await;
-            close_gone(&core, &registry, &mut later).await;
+            close_gone(&core, &registry, &mut later, &mut unconfirmed).await;
             remove_forgotten(&core, &registry).await;
             core.host.groups().iter().for_each(|it| it.keep_history(registry.keeps_history()));
             idle = match later.is_empty() {
@@ -47,12 +49,14 @@ pub(super) async fn host(core: Arc<Core>) {
     }
 }
 
-async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<GroupId, Instant>) {
+fn is_here(core: &Core, group: GroupId) -> bool {
     // In this order: a replica is quarantined before it closes.
-    let is_here =
-        |group| core.host.group(group).is_some() || core.host.quarantine_of(group).is_some();
+    core.host.group(group).is_some() || core.host.quarantine_of(group).is_some()
+}
+
+async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<GroupId, Instant>) {
     let mut missing = placed_here(core, registry);
-    missing.retain(|group| !is_here(*group) && !later.contains_key(group));
+    missing.retain(|group| !is_here(core, *group) && !later.contains_key(group));
     if missing.is_empty() {
         return;
     }
@@ -88,21 +92,55 @@ fn placed_here(core: &Core, registry: &Registry) -> Vec<GroupId> {
 
 /// Closes replicas that have left their groups. A replica does not learn of that itself; until
 /// another member confirms it, the replica may be needed.
-async fn close_gone(core: &Core, registry: &Registry, later: &mut BTreeMap<GroupId, Instant>) {
+///
+/// The leader may add the node again between its answer and the close, and then promote it on the
+/// strength of its last acknowledgement. So a closed replica is `unconfirmed` until a second
+/// answer, and is reopened without one: its group may have no majority until then.
+async fn close_gone(
+    core: &Core,
+    registry: &Registry,
+    later: &mut BTreeMap<GroupId, Instant>,
+    unconfirmed: &mut BTreeSet<GroupId>,
+) {
+    unconfirmed.retain(|group| !is_here(core, *group));
     for placement in registry.placements() {
         let group = placement.group;
+        let is_open = core.host.group(group).is_some();
         let is_surplus =
-            !placement.replicas.contains(&core.node) && core.host.group(group).is_some();
+            !placement.replicas.contains(&core.node) && (is_open || unconfirmed.contains(&group));
         if !is_surplus || later.contains_key(&group) {
             continue;
         }
         later.insert(group, runtime::now() + ASK_EVERY);
-        let has_left = |members: Vec<NodeId>| !members.contains(&core.node);
-        if members_of(core, placement).await.is_some_and(has_left) {
+        if is_open {
+            if !has_left(core, placement).await {
+                continue;
+            }
+            if runtime::buggify("replica-closes-late") {
+                runtime::sleep(Duration::from_millis(1_000 + runtime::random_u64() % 2_000)).await;
+            }
             tracing::info!(%group, "a replica has left this node and is closed");
             core.host.close_group(group).await;
             core.source.close(group).await;
+            unconfirmed.insert(group);
         }
+        if runtime::planted("closed-replica-stays-closed") || has_left(core, placement).await {
+            unconfirmed.remove(&group);
+        } else {
+            reopen(core, registry, group).await;
+        }
+    }
+}
+
+async fn has_left(core: &Core, placement: &ShardPlacement) -> bool {
+    let members: Option<Vec<NodeId>> = members_of(core, placement).await;
+    members.is_some_and(|members| !members.contains(&core.node))
+}
+
+async fn reopen(core: &Core, registry: &Registry, group: GroupId) {
+    match open_group(&core.host, &*core.source, group, placed_here(core, registry).len()).await {
+        Ok(_) => tracing::info!(%group, "a replica that may still be a member is reopened"),
+        Err(error) => tracing::warn!(%group, %error, "a replica cannot be opened"),
     }
 }
 
