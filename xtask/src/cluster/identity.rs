@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 /// How long a killed process may take to disappear: its files and memory are freed first.
 const GONE_WITHIN: Duration = Duration::from_secs(10);
+const EXEC_WITHIN: Duration = Duration::from_secs(1);
 
 /// Whether process `pid` runs and one of its arguments is `marker` or a path that ends with it. The
 /// marker matters: after a reboot or a long time, the number in an old pid file may belong to
@@ -16,12 +17,27 @@ pub(crate) fn is_running(pid: u32, marker: &str) -> bool {
     if !Path::new("/proc/self/cmdline").exists() {
         return raw(pid).is_some_and(|pid| test_kill_process(pid).is_ok());
     }
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let line = command_line(pid);
     let line = String::from_utf8_lossy(&line);
     line.split('\0').any(|argument| match argument.strip_suffix(marker) {
         Some(before) => before.is_empty() || before.ends_with('/'),
         None => false,
     })
+}
+
+/// Reads a process's arguments. They are empty for a moment while a wrapper replaces itself with
+/// the next program, which must not look like an exit.
+fn command_line(pid: u32) -> Vec<u8> {
+    let deadline = Instant::now() + EXEC_WITHIN;
+    loop {
+        let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        // Zombies and kernel threads have no program.
+        let has_program = || std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
+        if !line.is_empty() || !has_program() || Instant::now() > deadline {
+            return line;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Asks the process to end.
@@ -78,5 +94,21 @@ mod tests {
         wait_until_gone(child.id(), "86399").unwrap();
         child.wait().unwrap();
         terminate(child.id()).unwrap();
+    }
+
+    #[test]
+    fn a_process_runs_while_its_wrappers_replace_themselves() {
+        let mut child =
+            Command::new("env").args(["env"; 50]).args(["sleep", "86398"]).spawn().unwrap();
+        while !is_running(child.id(), "86398") {
+            std::thread::yield_now();
+        }
+        let mut misses = 0;
+        while is_running(child.id(), "env") {
+            misses += u32::from(!is_running(child.id(), "86398"));
+        }
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(misses, 0);
     }
 }
