@@ -2,12 +2,15 @@
 
 use crate::failure::{Failure, Outcome};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::fs::File;
+use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long a killed process may take to disappear: its files and memory are freed first.
 const GONE_WITHIN: Duration = Duration::from_secs(10);
 const EXEC_WITHIN: Duration = Duration::from_secs(1);
+const COMMAND_LINE_BYTES_MAX: usize = 128 << 10;
 
 /// Whether process `pid` runs and one of its arguments is `marker` or a path that ends with it. The
 /// marker matters: after a reboot or a long time, the number in an old pid file may belong to
@@ -30,7 +33,10 @@ pub(crate) fn is_running(pid: u32, marker: &str) -> bool {
 fn command_line(pid: u32) -> Vec<u8> {
     let deadline = Instant::now() + EXEC_WITHIN;
     loop {
-        let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        // A single read, because a second one could see the next program.
+        let mut line = vec![0; COMMAND_LINE_BYTES_MAX];
+        let read = File::open(format!("/proc/{pid}/cmdline")).and_then(|mut it| it.read(&mut line));
+        line.truncate(read.unwrap_or(0));
         // Zombies and kernel threads have no program.
         let has_program = || std::fs::read_link(format!("/proc/{pid}/exe")).is_ok();
         if !line.is_empty() || !has_program() || Instant::now() > deadline {
