@@ -99,14 +99,21 @@ async fn restore_members(world: &World, revived: &mut Revived) -> Result<(), Vio
     if !world.cluster.wait_for(MEMBERS_PATIENCE, |_| here()).await {
         return Err(Violation::new(LIVENESS, world.cluster.describe()));
     }
+    remove_unregistered(world, revived).await?;
+    for node in world.drained() {
+        insist(world, ControlRequest::DrainNode { node, drain: false }, revived).await?;
+    }
+    insist(world, ControlRequest::ChangeMembership { voters: living(world) }, revived).await?;
+    // A join that was in flight when its node was lost may have been committed meanwhile.
+    remove_unregistered(world, revived).await
+}
+
+async fn remove_unregistered(world: &World, revived: &mut Revived) -> Result<(), Violation> {
     let unregistered = world.unregistered.lock().clone();
     for node in unregistered {
         insist(world, ControlRequest::RemoveNode { node }, revived).await?;
     }
-    for node in world.drained() {
-        insist(world, ControlRequest::DrainNode { node, drain: false }, revived).await?;
-    }
-    insist(world, ControlRequest::ChangeMembership { voters: living(world) }, revived).await
+    Ok(())
 }
 
 /// Resumes a resize and waits for its end. One that stays stuck fails the run.
