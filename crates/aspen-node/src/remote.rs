@@ -33,8 +33,9 @@ pub(crate) async fn leader_metrics(
     let group = placement.group;
     if let Some(local) = core.host.group(group)
         && local.metrics().role == GroupRole::Leader
+        // A leader that was replaced and removed may never learn of it.
+        && local.read_revision().await.is_ok()
     {
-        local.read_revision().await.ok()?;
         return Some(local.metrics()).filter(is_committed);
     }
     // A member that is about to leave the group may lead it, too.
