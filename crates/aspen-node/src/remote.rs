@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, Request, RequestError, decode_response};
+use aspen_core::runtime;
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, ControlRequest, ControlResponse, GroupId,
     GroupMetrics, GroupRole, NodeId, Operation, Proposal, ReadRequest, Transaction, WriteError,
@@ -16,6 +17,9 @@ use crate::core::Core;
 
 /// How long one node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often to ask a leader whether its log has been committed.
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The members of a shard's group, as its leader knows them; `None` when no leader answers. A
 /// leader that was replaced could name former members, so it must also have answered a linearizable
@@ -31,37 +35,58 @@ pub(crate) async fn leader_metrics(
     placement: &ShardPlacement,
 ) -> Option<GroupMetrics> {
     let group = placement.group;
-    if let Some(local) = core.host.group(group)
-        && local.metrics().role == GroupRole::Leader
-        // A leader that was replaced and removed may never learn of it.
-        && local.read_revision().await.is_ok()
-    {
-        return Some(local.metrics()).filter(is_committed);
-    }
-    // A member that is about to leave the group may lead it, too.
-    let mut nodes: BTreeSet<NodeId> = placement.replicas.iter().copied().collect();
-    nodes.extend(core.directory.all().into_iter().map(|record| record.id));
-    nodes.remove(&core.node);
-    for node in nodes {
-        let metrics = ask(core, node, ClientRequest::Control(ControlRequest::Metrics { group }));
-        if let Some(ClientResponse::Control(Ok(ControlResponse::Metrics(metrics)))) = metrics.await
-            && metrics.role == GroupRole::Leader
+    // A member that is about to leave the group may lead it, too. So may a replica here that was
+    // replaced and removed, and never learns of it.
+    let mut others: BTreeSet<NodeId> = placement.replicas.iter().copied().collect();
+    others.extend(core.directory.all().into_iter().map(|record| record.id));
+    others.remove(&core.node);
+    for node in std::iter::once(core.node).chain(others) {
+        if let Some(metrics) = metrics_if_leader(core, node, group).await
             && confirms_leadership(core, node, group).await
-            && is_committed(&metrics)
+            && commits_its_log(core, &metrics).await
         {
-            return Some(*metrics);
+            return Some(metrics);
         }
     }
     None
 }
 
-/// Whether a leader's whole log is committed, the newest members included.
-fn is_committed(metrics: &GroupMetrics) -> bool {
-    metrics.role == GroupRole::Leader && metrics.committed >= metrics.last_log
+async fn metrics_if_leader(core: &Core, node: NodeId, group: GroupId) -> Option<GroupMetrics> {
+    let request = ClientRequest::Control(ControlRequest::Metrics { group });
+    let metrics = match node == core.node {
+        true => core.host.group(group)?.metrics(),
+        false => match ask(core, node, request).await? {
+            ClientResponse::Control(Ok(ControlResponse::Metrics(metrics))) => *metrics,
+            _ => return None,
+        },
+    };
+    (metrics.role == GroupRole::Leader).then_some(metrics)
+}
+
+/// Waits until the log that a leader had at `seen` is committed, the newest members included. A
+/// busy leader always has uncommitted entries, so one look is not enough.
+async fn commits_its_log(core: &Core, seen: &GroupMetrics) -> bool {
+    let deadline = runtime::now() + ANSWER_TIMEOUT;
+    let mut committed = seen.committed;
+    while committed < seen.last_log {
+        if runtime::now() >= deadline {
+            return false;
+        }
+        runtime::sleep(COMMIT_POLL_INTERVAL).await;
+        match metrics_if_leader(core, seen.node, seen.group).await {
+            Some(latest) if latest.term == seen.term => committed = latest.committed,
+            _ => return false,
+        }
+    }
+    true
 }
 
 /// Whether the node answers for the group's majority.
 async fn confirms_leadership(core: &Core, node: NodeId, group: GroupId) -> bool {
+    if node == core.node {
+        let Some(local) = core.host.group(group) else { return false };
+        return local.read_revision().await.is_ok();
+    }
     let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable };
     let answer = ask(core, node, ClientRequest::Read { group, request }).await;
     matches!(answer, Some(ClientResponse::Read(Ok(_))))

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::GroupId;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{GroupId, NodeId};
 use aspen_sharding::ShardPlacement;
 
 use super::idle_period::IdlePeriod;
@@ -72,17 +72,22 @@ async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<Grou
     let placed = placed_here(core, &latest);
     for group in missing.into_iter().filter(|group| placed.contains(group)) {
         integrity::enable_for_new_states(core, &latest).await;
-        match open_group(&core.host, &*core.source, group, placed.len()).await {
-            Ok(_) => {
-                core.proposals.begin(group);
-                tracing::info!(%group, "a replica is opened");
-            }
-            Err(error) => {
-                tracing::warn!(%group, %error, "a replica cannot be opened");
-                later.insert(group, runtime::now() + OPEN_AGAIN_AFTER);
-            }
+        if open(core, group, placed.len()).await {
+            core.proposals.begin(group);
+        } else {
+            later.insert(group, runtime::now() + OPEN_AGAIN_AFTER);
         }
     }
+}
+
+/// Opens a replica, one of `groups` on this node, and returns whether that worked.
+async fn open(core: &Core, group: GroupId, groups: usize) -> bool {
+    let opened = open_group(&core.host, &*core.source, group, groups).await;
+    match &opened {
+        Ok(_) => tracing::info!(%group, "a replica is opened"),
+        Err(error) => tracing::warn!(%group, %error, "a replica cannot be opened"),
+    }
+    opened.is_ok()
 }
 
 fn placed_here(core: &Core, registry: &Registry) -> Vec<GroupId> {
@@ -127,21 +132,13 @@ async fn close_gone(
         if runtime::planted("closed-replica-stays-closed") || has_left(core, placement).await {
             unconfirmed.remove(&group);
         } else {
-            reopen(core, registry, group).await;
+            open(core, group, placed_here(core, registry).len()).await;
         }
     }
 }
 
 async fn has_left(core: &Core, placement: &ShardPlacement) -> bool {
-    let members: Option<Vec<NodeId>> = members_of(core, placement).await;
-    members.is_some_and(|members| !members.contains(&core.node))
-}
-
-async fn reopen(core: &Core, registry: &Registry, group: GroupId) {
-    match open_group(&core.host, &*core.source, group, placed_here(core, registry).len()).await {
-        Ok(_) => tracing::info!(%group, "a replica that may still be a member is reopened"),
-        Err(error) => tracing::warn!(%group, %error, "a replica cannot be opened"),
-    }
+    members_of(core, placement).await.is_some_and(|members| !members.contains(&core.node))
 }
 
 /// Removes the replicas of earlier shards that nobody reads any more, and of new ones that never
