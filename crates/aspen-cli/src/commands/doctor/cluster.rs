@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aspen_core::capability::Capability;
 use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState, NodeStatus};
 
 use super::finding::Severity::{Critical, Note, Warning};
@@ -28,7 +29,7 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
     let checks =
         [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
-    findings.extend(damage(sample));
+    findings.extend(damage(sample).chain(checksums(sample)));
     for node in &sample.status.nodes {
         let id = node.record.id;
         if node.state == NodeState::Offline {
@@ -69,6 +70,17 @@ fn damage(sample: &ClusterSample) -> impl Iterator<Item = Finding> {
         Critical.of("disputed", problem, action)
     });
     quarantined.chain(disputed)
+}
+
+/// Before the upgrade is finished, its own finding covers these replicas.
+fn checksums(sample: &ClusterSample) -> Option<Finding> {
+    sample.upgrade.as_ref().filter(|status| status.enabled.contains(Capability::INTEGRITY))?;
+    let waiting = sample.integrity.iter().filter(|it| !it.without_checksums.is_empty());
+    let nodes: Vec<NodeId> = waiting.map(|it| it.node).collect();
+    let problem = format!("these nodes have replicas without checksums: {}", ids(&nodes));
+    let action = "they are rewritten one at a time; if this lasts, start any nodes that are down, \
+                  and check the logs for a disk that has no room for a copy";
+    (!nodes.is_empty()).then(|| Note.of("no_checksums", problem, action))
 }
 
 fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {

@@ -70,6 +70,8 @@ fn contents(dir: &Path) -> Vec<Finding> {
     let action = "a node rebuilds a damaged state from another replica when it reads the damage; \
                   if the log is damaged, replace the node";
     let problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
+    // A quarantined state has a finding of its own.
+    let problems = problems.filter(|problem| !problem.contains("(marked in "));
     let finding = |problem: &str| match problem.contains("it is disputed") {
         true => Critical.of("disputed", problem, "keep its files until you have chosen a side"),
         false => Critical.of("damaged", problem, action),
