@@ -88,13 +88,18 @@ mod tests {
     use super::*;
     use std::process::Command;
 
+    fn spin_until(mut condition: impl FnMut() -> bool) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !condition() {
+            assert!(Instant::now() < deadline, "timed out");
+        }
+    }
+
     #[test]
     fn a_process_is_known_by_its_command_line_and_can_be_ended() {
         let mut child = Command::new("sleep").arg("86399").spawn().unwrap();
         // Right after the start the child may still carry the parent's command line.
-        while !is_running(child.id(), "86399") {
-            std::thread::yield_now();
-        }
+        spin_until(|| is_running(child.id(), "86399"));
         assert!(!is_running(child.id(), "6399"));
         kill(child.id()).unwrap();
         wait_until_gone(child.id(), "86399").unwrap();
@@ -106,13 +111,12 @@ mod tests {
     fn a_process_runs_while_its_wrappers_replace_themselves() {
         let mut child =
             Command::new("env").args(["env"; 50]).args(["sleep", "86398"]).spawn().unwrap();
-        while !is_running(child.id(), "86398") {
-            std::thread::yield_now();
-        }
+        spin_until(|| is_running(child.id(), "86398"));
         let mut misses = 0;
-        while is_running(child.id(), "env") {
+        spin_until(|| {
             misses += u32::from(!is_running(child.id(), "86398"));
-        }
+            !is_running(child.id(), "env")
+        });
         child.kill().unwrap();
         child.wait().unwrap();
         assert_eq!(misses, 0);
