@@ -106,6 +106,9 @@ async fn check(dir: &Path) -> Result<ExitCode, Failure> {
     if findings.problems.is_empty() {
         return Ok(ExitCode::SUCCESS);
     }
-    eprintln!("A running node rebuilds a damaged state from another replica; {SEE_DAMAGE}.");
+    eprintln!(
+        "A running node rebuilds a damaged state from another replica, unless its group is \
+         disputed; {SEE_DAMAGE}."
+    );
     Ok(ExitCode::from(FAILED))
 }
