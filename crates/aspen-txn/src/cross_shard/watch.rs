@@ -3,7 +3,7 @@
 //! Each shard is watched on its own. For every revision, its shard says whether that is a part of a
 //! transaction over several shards, and the other shards of such a transaction say where they have
 //! applied theirs; then all parts are delivered together ([`merge`]). A range within one shard is
-//! watched there, and nothing is asked.
+//! watched there, and its parts are not looked up.
 
 mod merge;
 mod spread;
@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Backoff, Instant};
 use aspen_core::{
-    Consistency, InvalidRequest, KeyRange, KeyValueStore, Moved, Participant, PartsReply,
-    PartsRequest, Position, ReadError, ReadRequest, Revision, ShardId, TransactionId, Watch,
-    WatchBatch, WatchError, WatchFilter, WatchRequest, WatchSource, WatchStream, WatchUpdate,
+    InvalidRequest, KeyRange, KeyValueStore, Moved, Participant, PartsReply, PartsRequest,
+    Position, ReadError, Revision, ShardId, Shards, TransactionId, Watch, WatchBatch, WatchError,
+    WatchFilter, WatchRequest, WatchSource, WatchStream, WatchUpdate,
 };
 use async_trait::async_trait;
 use futures_util::future::{BoxFuture, FutureExt, join_all, try_join_all};
@@ -37,6 +37,10 @@ impl<S: Participant + Watch + ?Sized + 'static> Watch for CrossShardStore<S> {
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream, WatchError> {
         request.validate()?;
         if let Some(shard) = self.sole_shard(&request.range) {
+            if request.from.is_none() && !self.is_one_shard() {
+                // The shard may have yet to apply its part of an acknowledged transaction.
+                self.newest_revisions_of(&request.range).await?;
+            }
             return self.watch_shard(shard, request).await;
         }
         if request.from.is_some() {
@@ -137,21 +141,15 @@ impl<S: Participant + Watch + ?Sized + 'static> CrossShardStore<S> {
         found.map(|found| &**found).map_err(|error| WatchError::Bug(error.to_string()))
     }
 
-    /// The newest revision of each shard of a range. A transaction that only some of them have
-    /// applied by then is before the watch in all of them.
+    /// The newest revision of each shard of a range. They include every acknowledged write, so
+    /// this waits for locks in the range as a scan does.
     async fn newest_revisions_of(&self, range: &KeyRange) -> Result<Cut, WatchError> {
-        let shards = self.router().shards_for_range(range);
-        let newest = shards.iter().map(|shard| async move {
-            let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Linearizable };
-            let reply = self.participant(shard)?.read(request).await;
-            let reply = reply.map_err(|error| match (fatal(&error), error) {
-                (Some(fatal), _) => fatal,
-                (None, ReadError::Moved(moved)) => WatchError::Moved(moved),
-                (None, error) => WatchError::Unavailable(format!("shard {shard}: {error}")),
-            });
-            Ok::<_, WatchError>((shard, reply?.revision))
-        });
-        Ok(try_join_all(newest).await?.into_iter().collect())
+        let newest = self.revisions(range, &self.owners(range), &Cut::new()).await;
+        newest.map_err(|error| match (fatal(&error), error) {
+            (Some(fatal), _) => fatal,
+            (None, ReadError::Moved(moved)) => WatchError::Moved(moved),
+            (None, error) => WatchError::Unavailable(error.to_string()),
+        })
     }
 }
 

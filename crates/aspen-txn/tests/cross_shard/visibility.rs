@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use aspen_core::{Consistency, KeyRange, KeyValueStore, ReadRequest, ScanRequest, runtime};
+use aspen_core::{
+    Consistency, KeyRange, KeyValueStore, ReadRequest, ScanRequest, Watch, WatchRequest,
+    WatchUpdate, runtime,
+};
 use aspen_txn::TransactionError;
 
 use crate::link::Faults;
@@ -33,6 +36,40 @@ fn reads_wait_for_what_is_acknowledged() {
             let reader = cluster.healthy();
             let found = reader.store.get(key.clone()).await.unwrap();
             assert_eq!(found.unwrap().value, value("new"));
+        }
+    });
+}
+
+#[test]
+fn a_watch_starts_after_what_is_acknowledged() {
+    in_virtual_time(async {
+        for is_one_key in [true, false] {
+            let cluster = Cluster::new(4);
+            let first = key("a-0");
+            let shard_of = |key: &aspen_core::Key| cluster.router().shard_for_key(key.as_bytes());
+            let second =
+                cluster.keys("b", 2).into_iter().find(|it| shard_of(it) != shard_of(&first));
+            let keys = [first, second.unwrap()];
+            let _dead = write_without_finish(&cluster, &keys).await;
+            // Only the deciding shard has applied its part, which is outside the watched range.
+            let mut locked = None;
+            for key in keys {
+                if cluster.group_of(&key).store.get(key.clone()).await.is_err() {
+                    locked = Some(key);
+                }
+            }
+            let watched = locked.unwrap();
+
+            let reader = cluster.healthy();
+            let range = match is_one_key {
+                true => KeyRange::single(&watched),
+                false => KeyRange::prefix(watched.as_bytes()[..1].to_vec()),
+            };
+            let mut stream = reader.store.watch(WatchRequest::new(range)).await.unwrap();
+            let later = reader.store.set(watched, value("later")).await.unwrap();
+            let update = stream.next().await.unwrap();
+            let WatchUpdate::Events { revision, .. } = update else { panic!("{update:?}") };
+            assert_eq!(revision, later.revision, "one key: {is_one_key}");
         }
     });
 }
