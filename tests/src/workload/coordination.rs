@@ -175,11 +175,11 @@ impl Coordination {
             // The receiver neither acknowledges it nor gives it back.
             0 => drop(message),
             1 => {
-                self.messages.let_go(&name);
+                self.messages.let_go(&name, message.attempt());
                 served(with_timeout(context, message.give_back()).await)?;
             }
             _ => {
-                self.messages.let_go(&name);
+                self.messages.let_go(&name, message.attempt());
                 if served(with_timeout(context, message.ack()).await)?.is_some() {
                     self.messages.acknowledged(&name);
                 }
@@ -224,7 +224,7 @@ impl Coordination {
                 None => runtime::sleep(POLL_INTERVAL).await,
                 Some(message) => {
                     let name = self.messages.delivered(&since, &message)?;
-                    self.messages.let_go(&name);
+                    self.messages.let_go(&name, message.attempt());
                     if served(with_timeout(context, message.ack()).await)?.is_some() {
                         self.messages.acknowledged(&name);
                         until = runtime::now() + EXPIRY_TIMEOUT;

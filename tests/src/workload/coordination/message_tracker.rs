@@ -1,5 +1,6 @@
 //! Tracker of a queue's messages: sent, delivered and acknowledged.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,8 +24,16 @@ struct Deliveries {
     next: u64,
     delivered: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
-    /// Until when a message is certainly hidden from other receivers.
-    taken: BTreeMap<String, Instant>,
+    /// Each message's deliveries, by attempt.
+    taken: BTreeMap<String, BTreeMap<u32, Delivery>>,
+}
+
+/// One delivery. The message was claimed at some time between the request and the response.
+#[derive(Clone, Copy)]
+struct Delivery {
+    received: Instant,
+    /// Until when the claim certainly hides the message from later attempts.
+    hidden_until: Instant,
 }
 
 /// What was known before a message was requested.
@@ -75,21 +84,27 @@ impl MessageTracker {
             let rule = "an acknowledged message is not delivered again";
             return Err(Violation::new(rule, format!("{name}, attempt {}", message.attempt())));
         }
-        let mut deliveries = self.deliveries.lock();
-        if deliveries.taken.get(&name).is_some_and(|until| *until > runtime::now()) {
-            let rule = "a message is handed to one at a time";
-            return Err(Violation::new(rule, format!("{name}, attempt {}", message.attempt())));
-        }
         // The visibility timeout began after the request, on a clock that runs up to 30 % too fast
         // in simulation, and 1 / 1.3 > 3 / 4.
-        deliveries.taken.insert(name.clone(), before.at + self.visibility * 3 / 4);
+        let hidden_until = before.at + self.visibility * 3 / 4;
+        let delivery = Delivery { received: runtime::now(), hidden_until };
+        let mut deliveries = self.deliveries.lock();
+        let attempts = deliveries.taken.entry(name.clone()).or_default();
+        if let Some(other) = overlapping(attempts, message.attempt(), delivery) {
+            let detail = format!("{name}, attempts {other} and {}", message.attempt());
+            return Err(Violation::new("a message is handed to one at a time", detail));
+        }
+        attempts.insert(message.attempt(), delivery);
         deliveries.delivered.insert(name.clone());
         Ok(name)
     }
 
     /// Notes that a receiver is about to give a message up.
-    pub(super) fn let_go(&self, name: &str) {
-        self.deliveries.lock().taken.remove(name);
+    pub(super) fn let_go(&self, name: &str, attempt: u32) {
+        let mut deliveries = self.deliveries.lock();
+        if let Some(delivery) = deliveries.taken.get_mut(name).and_then(|it| it.get_mut(&attempt)) {
+            delivery.hidden_until = delivery.hidden_until.min(runtime::now());
+        }
     }
 
     /// Notes that a message was acknowledged by its receiver.
@@ -100,5 +115,37 @@ impl MessageTracker {
     /// Checks the deliveries, after the queue is empty.
     pub(super) fn check(&self) -> Result<(), Violation> {
         self.ledger.check(&self.deliveries.lock().delivered)
+    }
+}
+
+/// Returns an attempt whose claim certainly overlapped that of a new delivery. Responses arrive in
+/// any order, so attempts say which claim came first.
+fn overlapping(known: &BTreeMap<u32, Delivery>, attempt: u32, new: Delivery) -> Option<u32> {
+    let overlaps = |(other, old): &(&u32, &Delivery)| match attempt.cmp(other) {
+        Ordering::Less => old.received < new.hidden_until,
+        Ordering::Equal => true,
+        Ordering::Greater => new.received < old.hidden_until,
+    };
+    known.iter().find(overlaps).map(|(other, _)| *other)
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn claims_are_ordered_by_attempt_and_not_by_arrival() {
+        let start = runtime::now();
+        let delivery = |requested_ms: u64, received_ms| Delivery {
+            received: start + Duration::from_millis(received_ms),
+            hidden_until: start + Duration::from_millis(requested_ms + 750),
+        };
+        let known = BTreeMap::from([(2, delivery(2_000, 2_010))]);
+        assert_eq!(overlapping(&known, 3, delivery(2_100, 2_110)), Some(2));
+        assert_eq!(overlapping(&known, 3, delivery(2_100, 3_010)), None);
+        assert_eq!(overlapping(&known, 2, delivery(9_000, 9_010)), Some(2));
+        // The response to an earlier attempt arrives late, after or before its claim has expired.
+        assert_eq!(overlapping(&known, 1, delivery(0, 2_100)), None);
+        assert_eq!(overlapping(&known, 1, delivery(1_900, 2_100)), Some(2));
     }
 }
