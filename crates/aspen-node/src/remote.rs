@@ -35,8 +35,8 @@ pub(crate) async fn leader_metrics(
     placement: &ShardPlacement,
 ) -> Option<GroupMetrics> {
     let group = placement.group;
-    // A member that is about to leave the group may lead it, too. So may a replica here that was
-    // replaced and removed, and never learns of it.
+    // Any node may lead, since the placement no longer lists a member that is leaving. The local
+    // replica is asked first, but may be a stale leader that never learned of its removal.
     let mut others: BTreeSet<NodeId> = placement.replicas.iter().copied().collect();
     others.extend(core.directory.all().into_iter().map(|record| record.id));
     others.remove(&core.node);
@@ -66,19 +66,18 @@ async fn metrics_if_leader(core: &Core, node: NodeId, group: GroupId) -> Option<
 /// Waits until the log that a leader had at `seen` is committed, the newest members included. A
 /// busy leader always has uncommitted entries, so one look is not enough.
 async fn commits_its_log(core: &Core, seen: &GroupMetrics) -> bool {
-    let deadline = runtime::now() + ANSWER_TIMEOUT;
-    let mut committed = seen.committed;
-    while committed < seen.last_log {
-        if runtime::now() >= deadline {
-            return false;
+    let committed = async {
+        let mut committed = seen.committed;
+        while committed < seen.last_log {
+            runtime::sleep(COMMIT_POLL_INTERVAL).await;
+            match metrics_if_leader(core, seen.node, seen.group).await {
+                Some(latest) if latest.term == seen.term => committed = latest.committed,
+                _ => return false,
+            }
         }
-        runtime::sleep(COMMIT_POLL_INTERVAL).await;
-        match metrics_if_leader(core, seen.node, seen.group).await {
-            Some(latest) if latest.term == seen.term => committed = latest.committed,
-            _ => return false,
-        }
-    }
-    true
+        true
+    };
+    runtime::timeout(ANSWER_TIMEOUT, committed).await.unwrap_or(false)
 }
 
 /// Whether the node answers for the group's majority.
