@@ -26,10 +26,12 @@ const GROUPS_NAMED_MAX: usize = 4;
 
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
-    let checks =
-        [majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth];
+    let checks = [
+        majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth,
+        checksums,
+    ];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
-    findings.extend(damage(sample).chain(checksums(sample)));
+    findings.extend(damage(sample));
     for node in &sample.status.nodes {
         let id = node.record.id;
         if node.state == NodeState::Offline {
