@@ -54,7 +54,9 @@ impl Image {
         let writer = schema::open(&dir.path().join(DATABASE), Role::Writer, &options()).unwrap();
         seal(&writer).unwrap();
         if checkpointed {
-            writer.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |_| Ok(())).unwrap();
+            // A passive checkpoint would skip pages while the flush thread's maintenance reads.
+            let is_busy = writer.query_row("PRAGMA wal_checkpoint(FULL)", [], |row| row.get(0));
+            assert_eq!(is_busy, Ok(false));
         }
         let read = |name| fs::read(dir.path().join(name)).unwrap();
         Self { database: read(DATABASE), wal: read(WAL), content: content(&machine).await.unwrap() }
