@@ -12,6 +12,7 @@ pub(crate) mod storage;
 mod ticket_file;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_core::{GroupId, NodeId, Transport, runtime};
@@ -110,7 +111,7 @@ impl Started {
             true => self.enter_and_open_network(&log).await?,
             false => self.open_network().await?,
         };
-        self.repair_meta(&storage, &*links, &transport).await?;
+        let was_repaired = self.repair_meta(&storage, &*links, &transport).await?;
         let parts = compose::Parts {
             links: links.clone(),
             transport,
@@ -128,6 +129,7 @@ impl Started {
         let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, &*links).await?;
         self.net.iter().for_each(|net| net.set_cluster(entry.cluster));
         let node = node.enter(entry).await?;
+        node.core().integrity.repairs.fetch_add(was_repaired.into(), Ordering::Relaxed);
         self.require_own_key(&node).await?;
         self.net.iter().for_each(|net| net.serve(node.peers(), node.requests()));
         self.found(&node).await?;
@@ -183,15 +185,16 @@ impl Started {
         Ok((net.clone(), net.transport()))
     }
 
-    /// Rebuilds a damaged replica of the meta group, without which the node cannot start.
+    /// Rebuilds a damaged replica of the meta group, without which the node cannot start. Returns
+    /// whether it was damaged.
     async fn repair_meta(
         &mut self,
         storage: &Storage,
         links: &dyn Links,
         transport: &Arc<dyn Transport>,
-    ) -> Result<(), StartError> {
+    ) -> Result<bool, StartError> {
         let group = GroupId::META;
-        let Some(reason) = storage.damage(group) else { return Ok(()) };
+        let Some(reason) = storage.damage(group) else { return Ok(false) };
         tracing::error!(%group, reason, "a damaged replica is quarantined");
         let log = storage.log();
         let entry = cluster::enter(&self.config, &self.open, &mut self.dir, &log, links).await?;
@@ -207,7 +210,7 @@ impl Started {
             }
             runtime::sleep(REPAIR_AGAIN_AFTER).await;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// A damaged or recreated key may be valid, but the other members would reject it.
