@@ -4,11 +4,13 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::integrity::{Pace, VerifyGroup};
 use aspen_core::{
-    GroupId, Key, KeyRange, KeyValueStore, LogIndex, Operation, Proposal, ProposalBatch,
-    ScanRequest, ShardId, Value, WriteCommand, codec,
+    ErrorKind, GroupId, Key, KeyRange, KeyValueStore, LogIndex, Operation, Proposal, ProposalBatch,
+    ScanRequest, ShardId, Value, WriteCommand, codec, runtime,
 };
 use aspen_storage::{
     Entry, EntryPayload, Position, SqliteStateMachine, StateMachine, StateOptions,
@@ -116,7 +118,7 @@ fn wait_until_sound(cluster: &ProcessCluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_damaged_states_are_never_served_and_are_rebuilt() {
-    let mut cluster = ProcessCluster::start(3).await;
+    let (mut cluster, metrics) = start_with_metrics(3).await;
     let client = fill(&cluster).await;
     wait_until_sound(&cluster);
 
@@ -139,6 +141,7 @@ async fn process_damaged_states_are_never_served_and_are_rebuilt() {
     fs::remove_dir_all(cluster.node_directory(1).join("shard-0")).unwrap();
     cluster.restart(1);
     wait_until_sound(&cluster);
+    wait_for_metric(&metrics, "aspen_replica_repairs_total 2");
 
     // A running node finds this damage in the meta group.
     flip(&cluster, 1, "meta", "replication");
@@ -247,6 +250,26 @@ async fn process_a_disputed_shard_serves_nothing_and_loses_no_replica() {
     client.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_comparison_without_a_quorum_ends() {
+    let mut cluster = ProcessCluster::start(2).await;
+    wait_until_sound(&cluster);
+    eventually(|| run(&cluster, "cluster transfer --to 1"));
+    let client = cluster.client().await;
+    cluster.kill(2);
+    let request = VerifyGroup { group: GroupId::shard(ShardId::new(0)), id: 1, pace: Pace::Full };
+    let polling = async {
+        loop {
+            if let Some(ended) = client.request(&request).await.transpose() {
+                break ended;
+            }
+        }
+    };
+    let ended = runtime::timeout(Duration::from_secs(90), polling).await.expect("it ends");
+    assert_eq!(ended.unwrap_err().kind(), ErrorKind::Unavailable);
+    client.close().await;
+}
+
 /// Nodes 1 and 2 differ while node 3 is down. No comparison runs unless the test asks for it.
 async fn dispute_without_node_3(purges: bool) -> (ProcessCluster, Client) {
     let flags = |_| ["--verify-every-ms", "0"].map(String::from).to_vec();
@@ -275,6 +298,10 @@ async fn process_a_replica_that_was_down_learns_of_a_dispute() {
     for command in ["kv get account/0007", "kv set other new"] {
         run(&cluster, &format!("--timeout 2 {command}")).unwrap_err();
     }
+    // The nodes that are left agree, which does not show that they are right.
+    cluster.terminate(2).await;
+    eventually(|| with("stays disputed", run(&cluster, "cluster verify").unwrap_err()));
+    cluster.restart(2);
     cluster.terminate(3).await;
     with("it is disputed", check(&cluster, 3).unwrap_err()).unwrap();
 

@@ -69,12 +69,18 @@ fn lines((group, result): &GroupResult) -> Vec<String> {
     };
     let agreeing = replicas.iter().filter(|check| check.verdict == Verdict::Agrees).count();
     let at = index.map_or_else(String::new, |index| format!(" at index {index}"));
+    let digests =
+        || replicas.iter().filter(|it| it.verdict == Verdict::Disputed).map(|it| &it.detail);
+    let is_one_side = digests().min() == digests().max();
     let problem = |ReplicaCheck { node, verdict, detail }: &ReplicaCheck| {
         let what = match verdict {
             Verdict::Agrees => return None,
             Verdict::NotCompared => format!("was not compared: {detail}"),
             Verdict::Damaged => format!("is damaged and quarantined: {detail}"),
             Verdict::Differs => "differs from the majority and is quarantined".to_owned(),
+            Verdict::Disputed if is_one_side => {
+                format!("has digest {detail}, but the group stays disputed without the others")
+            }
             Verdict::Disputed => {
                 format!("has digest {detail}, and no digest has a majority without recent copies")
             }

@@ -49,14 +49,24 @@ pub(crate) async fn verify_group(
 async fn poll(core: &Core, request: VerifyGroup) -> Result<Option<Verification>, RequestError> {
     let Some(mut result) = find_or_start(core, request)? else {
         runtime::sleep(RESULT_WAIT).await;
-        return Ok(None);
+        return in_progress(core, request.group);
     };
     // A timeout leaves the result at `None`.
     let _ = runtime::timeout(RESULT_WAIT, async { result.wait_for(Option::is_some).await.is_ok() })
         .await;
-    let ended = result.borrow().clone().transpose();
+    let Some(ended) = result.borrow().clone() else { return in_progress(core, request.group) };
     // A request that is sent again after an error starts a new comparison.
-    ended.inspect_err(|_| core.integrity.runs.0.lock().retain(|_, (known, _)| *known != request))
+    let forget = |_: &_| core.integrity.runs.0.lock().retain(|_, (known, _)| *known != request);
+    ended.map(Some).inspect_err(forget)
+}
+
+/// Tells the caller to ask again, unless the group has no quorum. Every comparison fails then, and
+/// a caller whose retries started one after another would never time out.
+fn in_progress(core: &Core, id: GroupId) -> Result<Option<Verification>, RequestError> {
+    match core.host.group(id).is_none_or(|group| group.hears_majority()) {
+        true => Ok(None),
+        false => Err(ReadError::Unavailable(format!("{id} has no quorum")).into()),
+    }
 }
 
 /// Returns `None` if the request has to wait for another comparison. A result stays available

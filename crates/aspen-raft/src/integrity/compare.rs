@@ -39,7 +39,7 @@ pub(crate) async fn compare(
         (node, wait(replica, node, round, first).await)
     });
     let results: BTreeMap<_, _> = join_all(waiting).await.into_iter().collect();
-    let verification = judge(&results, &metrics.voters);
+    let mut verification = judge(&results, &metrics.voters);
     let verdict = verification.verdict();
     if matches!(verdict, Verdict::Agrees | Verdict::Differs | Verdict::Disputed) {
         // The log reaches replicas that are down now. If this fails, a marked replica soon asks for
@@ -54,6 +54,11 @@ pub(crate) async fn compare(
         }
     });
     join_all(telling).await;
+    if matches!(verdict, Verdict::NotCompared | Verdict::Damaged) && replica.state.is_disputed() {
+        // The replicas that agree may all be on the wrong side.
+        let agreeing = verification.replicas.iter_mut().filter(|it| it.verdict == Verdict::Agrees);
+        agreeing.for_each(|check| check.verdict = Verdict::Disputed);
+    }
     Ok(verification)
 }
 
