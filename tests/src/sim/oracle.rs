@@ -131,6 +131,11 @@ impl Oracle {
         self.known.lock().damaged.insert(replica);
     }
 
+    /// Returns whether a fault has damaged a replica's state files.
+    pub fn was_damaged(&self, replica: Replica) -> bool {
+        self.known.lock().damaged.contains(&replica)
+    }
+
     /// A replica reports that its state is damaged.
     pub fn found_damage(&self, replica: Replica, reason: &str) {
         self.judge(|known| match known.damaged.contains(&replica) {

@@ -111,6 +111,9 @@ async fn answer_peer(handlers: Handlers, node: NodeId, delivery: Delivery, membe
     reply(delivery, &answer);
 }
 
+/// The kind of the peer messages that compare replicas.
+const DIGEST_KIND: u8 = 10;
+
 /// What a node answers to a peer, with the oracle looking on.
 async fn observed(
     handlers: &Handlers,
@@ -120,8 +123,13 @@ async fn observed(
 ) -> PeerAnswer {
     let replica = Replica { node, group: request.group };
     let begun = handlers.oracle.appends_begun(replica);
+    let is_digest = request.kind == DIGEST_KIND;
     let answer = handlers.peers.handle(from, request).await?;
-    handlers.oracle.answers(replica, begun);
+    // The node answers this for a quarantined replica, whose last appends may never complete. It
+    // only says that the replica is damaged.
+    if !(is_digest && handlers.oracle.was_damaged(replica)) {
+        handlers.oracle.answers(replica, begun);
+    }
     Ok(answer)
 }
 
