@@ -92,16 +92,20 @@ impl Script<'_> {
         let old = fs::read(self.stop_victim().await).expect("the database can be read");
         self.write(NEW).await;
         let written = self.apply_at_peers().await;
+        let replica = Replica { node: self.victim, group: GROUP };
         if how == Divergence::AppliedDifferently {
+            // From here on, a scheduled comparison may find it.
+            self.cluster.oracle.damages(replica);
             plant("applies-differently");
         }
         self.cluster.restart(self.victim);
         self.converge().await?;
         uproot("applies-differently");
-        self.cluster.oracle.damages(Replica { node: self.victim, group: GROUP });
-        let path = self.stop_victim().await;
-        self.damage(&path, &old, how);
-        self.cluster.restart(self.victim);
+        if how != Divergence::AppliedDifferently {
+            self.cluster.oracle.damages(replica);
+            self.damage(&self.stop_victim().await, &old, how);
+            self.cluster.restart(self.victim);
+        }
         if how == Divergence::FlippedBit {
             self.converge().await?;
             if self.digest(self.victim).await.is_some_and(|held| held != written) {
@@ -109,7 +113,7 @@ impl Script<'_> {
             }
         }
         self.verify_until_all_agree().await?;
-        if self.database().file_name() == path.file_name() {
+        if !self.cluster.oracle.was_rebuilt(replica) {
             return Err(Violation::new(FOUND, format!("node {} is not rebuilt", self.victim)));
         }
         compare(self.cluster).await?;
@@ -172,9 +176,6 @@ impl Script<'_> {
     }
 
     fn damage(&self, path: &Path, old: &[u8], how: Divergence) {
-        if how == Divergence::AppliedDifferently {
-            return;
-        }
         let mut bytes = fs::read(path).expect("the database can be read");
         let find = |page: &[u8]| page.windows(NEW.len()).rposition(|it| it == NEW.as_bytes());
         let pages = bytes.chunks_mut(PAGE_BYTES as usize).zip(old.chunks(PAGE_BYTES as usize));

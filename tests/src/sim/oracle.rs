@@ -64,6 +64,10 @@ struct Known {
     appends: Appends,
     /// Replicas whose state files a fault has damaged.
     damaged: BTreeSet<Replica>,
+    /// Replicas that have reported damage since their state was last opened.
+    quarantined: BTreeSet<Replica>,
+    /// Replicas whose rebuild has begun at some time.
+    rebuilt: BTreeSet<Replica>,
     /// The node that this cluster was recovered from.
     survivor: Option<NodeId>,
     /// The entries that it brought along, whose elections were in another cluster.
@@ -131,13 +135,19 @@ impl Oracle {
         self.known.lock().damaged.insert(replica);
     }
 
-    /// Returns whether a fault has damaged a replica's state files.
-    pub fn was_damaged(&self, replica: Replica) -> bool {
-        self.known.lock().damaged.contains(&replica)
+    /// Returns whether a replica has reported damage and has not been opened since.
+    pub fn is_quarantined(&self, replica: Replica) -> bool {
+        self.known.lock().quarantined.contains(&replica)
+    }
+
+    /// Returns whether a rebuild of a replica has ever begun.
+    pub fn was_rebuilt(&self, replica: Replica) -> bool {
+        self.known.lock().rebuilt.contains(&replica)
     }
 
     /// A replica reports that its state is damaged.
     pub fn found_damage(&self, replica: Replica, reason: &str) {
+        self.known.lock().quarantined.insert(replica);
         self.judge(|known| match known.damaged.contains(&replica) {
             true => Ok(()),
             false => Err(Violation::new("only damage is reported", format!("{replica}: {reason}"))),
@@ -146,7 +156,9 @@ impl Oracle {
 
     /// A replica is closed for a rebuild, so it no longer leads.
     pub fn rebuilds(&self, replica: Replica) {
-        self.known.lock().votes.steps_down(replica);
+        let mut known = self.known.lock();
+        known.votes.steps_down(replica);
+        known.rebuilt.insert(replica);
     }
 
     /// A replica opened its log and found this.
@@ -167,6 +179,7 @@ impl Oracle {
     pub fn state_opened(&self, replica: Replica, applied: Option<LogId>) {
         self.judge(|known| {
             let purged = known.logs.purged(replica);
+            known.quarantined.remove(&replica);
             if known.damaged.contains(&replica) {
                 // Its last commit may be lost, and a peer's snapshot may be older than it was.
                 known.committed.forget_flushed(replica);

@@ -127,7 +127,7 @@ async fn observed(
     let answer = handlers.peers.handle(from, request).await?;
     // The node answers this for a quarantined replica, whose last appends may never complete. It
     // only says that the replica is damaged.
-    if !(is_digest && handlers.oracle.was_damaged(replica)) {
+    if !(is_digest && handlers.oracle.is_quarantined(replica)) {
         handlers.oracle.answers(replica, begun);
     }
     Ok(answer)
