@@ -157,8 +157,11 @@ impl Script<'_> {
 
     /// Stops the victim with all of its state in the database, and returns that file.
     async fn stop_victim(&self) -> PathBuf {
-        let replica = self.replica(self.victim).expect("the replica is open");
-        replica.state().flush().await.expect("the state can be flushed");
+        // The meta group too: a planted bug would also change the entries that it applies again.
+        for group in [GroupId::META, GROUP] {
+            let replica = self.replica(self.victim, group).expect("the replica is open");
+            replica.state().flush().await.expect("the state can be flushed");
+        }
         self.cluster.crash(self.victim, Crash::Killed);
         let machine = self.cluster.machine(self.victim).expect("the node exists");
         let wal = self.database().with_extension("db-wal");
@@ -204,13 +207,13 @@ impl Script<'_> {
         Err(Violation::new(REPAIRED, self.cluster.describe()))
     }
 
-    fn replica(&self, node: NodeId) -> Option<Arc<Group>> {
-        self.cluster.replicas(GROUP).into_iter().find(|it| it.0 == node).map(|it| it.1)
+    fn replica(&self, node: NodeId, group: GroupId) -> Option<Arc<Group>> {
+        self.cluster.replicas(group).into_iter().find(|it| it.0 == node).map(|it| it.1)
     }
 
     /// Returns a digest of a replica's keys, or `None` if it refuses to be read.
     async fn digest(&self, node: NodeId) -> Option<u64> {
-        Some(content(&**self.replica(node)?.state(), None).await.ok()?.digest)
+        Some(content(&**self.replica(node, GROUP)?.state(), None).await.ok()?.digest)
     }
 
     fn database(&self) -> PathBuf {
