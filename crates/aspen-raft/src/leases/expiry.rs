@@ -123,6 +123,10 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
         keeper.moved.send_replace(());
         return runtime::sleep(LOOK_FOR_OPENING).await;
     }
+    if keeper.with_deadlines(|deadlines| deadlines.is_being_restored()) == Some(true) {
+        // Nor during a restore, which may stay unfinished for long. Its end changes the mark.
+        return keeper.replica.state.lease_feed().fed().await;
+    }
     let now = runtime::now();
     let due = keeper.with_deadlines(|deadlines| deadlines.take_due(now, EXPIRE_LEASES_MAX));
     match due {

@@ -274,3 +274,21 @@ async fn no_lease_is_proposed_to_end_in_a_closed_shard() {
     propose(&group, command(Command::Load(LoadStep::End { load: Some(load) }))).await.unwrap();
     assert!(wait_gone(&cluster, "a").await - opened >= TTL);
 }
+
+/// An interrupted restore keeps its shards closed until an operator runs it again.
+#[tokio::test]
+async fn no_lease_is_proposed_to_end_during_a_restore() {
+    let cluster = Cluster::new(1, options()).await;
+    let group = cluster.group(1);
+    let lease = grant(&cluster, TTL_MS).await;
+    attach(&cluster, lease, &["a"]).await;
+    let (load, range) = (LoadId::new(1), KeyRange::prefix("restored/"));
+    let begin = LoadStep::Begin { load, range, revision: Revision::ZERO };
+    let begun = propose(&group, command(Command::Load(begin))).await.unwrap();
+    assert!(matches!(begun, Reply::Loaded { .. }), "{begun:?}");
+    let end = cluster.end(1);
+    runtime::sleep(2 * TTL).await;
+    assert_eq!((cluster.end(1), group.lease_count()), (end, Some(1)));
+    propose(&group, command(Command::Load(LoadStep::End { load: Some(load) }))).await.unwrap();
+    wait_gone(&cluster, "a").await;
+}
