@@ -3,13 +3,16 @@
 //! `testbed route HOSTS RTT_US` prints one line with the measured round trip in microseconds and
 //! the path of each host's network namespace. It then routes packets until its input is closed.
 //! `testbed sync FILE` prints the time of one write and sync in microseconds.
+//! `testbed slow-sync DELAY_US PROGRAM [ARGUMENT...]` becomes the program, with slower syncs.
 #![allow(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
 mod host;
 mod probe;
 mod router;
+mod slow_sync;
 
 use std::error::Error;
+use std::process::Command;
 use std::time::Duration;
 
 use host::Host;
@@ -22,7 +25,14 @@ fn main() -> Result<(), Box<dyn Error>> {
             println!("{}", probe::sync(file.as_ref())?.as_micros());
             Ok(())
         }
-        _ => Err("usage: testbed route HOSTS RTT_US | testbed sync FILE".into()),
+        ["slow-sync", delay_us, program, ref arguments @ ..] => {
+            let Err(error) = slow_sync::exec(delay_us, Command::new(program).args(arguments));
+            Err(format!("cannot run {program} with slow syncs: {error}").into())
+        }
+        ["supervise", delay_us] => {
+            Ok(slow_sync::supervise(&std::io::stdin(), Duration::from_micros(delay_us.parse()?))?)
+        }
+        _ => Err("usage: testbed route HOSTS RTT_US | sync FILE | slow-sync US PROGRAM".into()),
     }
 }
 

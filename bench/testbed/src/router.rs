@@ -26,12 +26,17 @@ struct Packet<'a> {
     bytes: Vec<u8>,
 }
 
+/// Makes the calling thread wake up on time.
+pub fn prioritize() -> io::Result<()> {
+    if let Err(error) = rustix::process::setpriority_process(None, PRIORITY) {
+        eprintln!("cannot raise the testbed's priority, so load adds to the delay: {error}");
+    }
+    Ok(rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?)
+}
+
 /// Routes until a device fails. `devices[n - 1]` belongs to host `n`.
 pub fn run(devices: &[File], delay: Duration) -> io::Result<Infallible> {
-    rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
-    if let Err(error) = rustix::process::setpriority_process(None, PRIORITY) {
-        eprintln!("cannot raise the router's priority, so load adds to the delay: {error}");
-    }
+    prioritize()?;
     let mut polled: Vec<_> = devices.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
     let mut queue = VecDeque::<Packet<'_>>::new();
     let mut buffer = [0; MTU];

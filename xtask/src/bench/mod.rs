@@ -62,7 +62,7 @@ pub(crate) struct BenchArguments {
     /// milliseconds between any two. Needs Linux and root.
     #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
     rtt: Option<Duration>,
-    /// Add this many milliseconds to every sync of every node. Needs Linux, root and `strace`.
+    /// Add this many milliseconds to every sync of every node. Needs Linux 5.19 and root.
     #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
     sync_delay: Option<Duration>,
     /// How long each row is measured. Longer evens out background work; 5 is enough for a look.

@@ -34,9 +34,6 @@ impl Testbed {
         scratch: &Path,
     ) -> Outcome<Self> {
         require("nsenter", "util-linux provides it")?;
-        if !sync_delay.is_zero() {
-            require("strace", "--sync-delay uses it to delay syncs")?;
-        }
         let program = build()?;
         let mut router = Command::new(&program)
             .args(["route", &(nodes + 1).to_string(), &rtt.as_micros().to_string()])
@@ -49,7 +46,8 @@ impl Testbed {
         let rtt_us = words.next().and_then(|word| word.parse().ok()).ok_or_else(|| {
             Failure::new("cannot create network namespaces; this needs root, `ip` and /dev/net/tun")
         })?;
-        let hosts = Hosts { namespaces: words.map(String::from).collect(), sync_delay };
+        let slow_sync = slow_sync(&program, sync_delay);
+        let hosts = Hosts { namespaces: words.map(String::from).collect(), slow_sync };
         let sync_us = measure_sync(&hosts, &program, scratch)?;
         eprintln!("a bare round trip takes {rtt_us} µs, and a bare sync {sync_us} µs");
         Ok(Self { hosts, bare_us: Some((rtt_us, sync_us)), _router: Some(router) })
@@ -80,6 +78,11 @@ fn build() -> Outcome<PathBuf> {
     let mut build = cargo(["build", "--release", "--locked", "--manifest-path"]);
     run(build.arg(package.join("Cargo.toml")).arg("--target-dir").arg(&target))?;
     Ok(target.join("release/testbed"))
+}
+
+fn slow_sync(program: &Path, delay: Duration) -> Vec<String> {
+    let (program, delay_us) = (program.display().to_string(), delay.as_micros().to_string());
+    if delay.is_zero() { Vec::new() } else { vec![program, "slow-sync".to_owned(), delay_us] }
 }
 
 fn measure_sync(hosts: &Hosts, program: &Path, scratch: &Path) -> Outcome<u64> {

@@ -72,7 +72,7 @@ fn etcd_is_measured() {
 }
 
 #[test]
-#[ignore = "builds the testbed, and needs root and strace"]
+#[ignore = "builds the testbed, and needs root"]
 fn rows_on_a_slow_network_have_their_limits() {
     let fixture = Fixture::new("bench-testbed", NODE);
     let mut report = Report::new(None);

@@ -3,15 +3,14 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 /// The network and the disks of a cluster. By default, those of this machine.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts {
     /// One namespace for each node and a last one for the clients; empty on loopback.
     pub(crate) namespaces: Vec<String>,
-    /// The time that is added to each sync of a node.
-    pub(crate) sync_delay: Duration,
+    /// The words before a node's program that slow down its syncs.
+    pub(crate) slow_sync: Vec<String>,
 }
 
 impl Hosts {
@@ -32,12 +31,7 @@ impl Hosts {
     pub(crate) fn on_node(&self, node: u64, program: &Path) -> Command {
         let index = usize::try_from(node - 1).unwrap_or(usize::MAX);
         let mut wrappers = enter(self.namespaces.get(index));
-        if !self.sync_delay.is_zero() {
-            let strace = "strace -D -f -qq -o /dev/null --seccomp-bpf -e signal=none \
-                          -e trace=fsync,fdatasync -e inject=fsync,fdatasync:delay_exit=";
-            let strace = format!("{strace}{}", self.sync_delay.as_micros());
-            wrappers.extend(strace.split(' ').map(String::from));
-        }
+        wrappers.extend_from_slice(&self.slow_sync);
         wrapped(wrappers, program)
     }
 
@@ -68,10 +62,8 @@ mod tests {
         let program = Path::new("program");
         assert_eq!(printable(&Hosts::default().on_node(1, program)), "program");
         let namespaces = ["a", "b", "c"].map(String::from).to_vec();
-        let hosts = Hosts { namespaces, sync_delay: Duration::from_millis(2) };
-        let node = printable(&hosts.on_node(2, program));
-        assert!(node.starts_with("nsenter --net=b strace "), "{node}");
-        assert!(node.ends_with("delay_exit=2000 program"), "{node}");
+        let hosts = Hosts { namespaces, slow_sync: vec!["slow".to_owned()] };
+        assert_eq!(printable(&hosts.on_node(2, program)), "nsenter --net=b slow program");
         assert_eq!(printable(&hosts.on_client(program)), "nsenter --net=c program");
     }
 }
