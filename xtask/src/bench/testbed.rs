@@ -113,4 +113,11 @@ mod tests {
             assert!(parse_delay(refused).is_err(), "{refused}");
         }
     }
+
+    #[test]
+    fn a_sync_delay_is_passed_in_microseconds_and_zero_needs_no_wrapper() {
+        let words = |ms| slow_sync(Path::new("testbed"), Duration::from_millis(ms));
+        assert_eq!(words(2), ["testbed", "slow-sync", "2000"]);
+        assert!(words(0).is_empty());
+    }
 }
