@@ -16,12 +16,23 @@ use tokio::task::coop::has_budget_remaining;
 /// Too little for any packet. The library does not expect 0.
 const CLOSED_WINDOW_BYTES: u64 = 1;
 
+/// The window of a new connection. The library's 12 kB would cost a batch of requests several
+/// round trips.
+const INITIAL_WINDOW_BYTES: u64 = 64 * 1024;
+
+/// Packets are paced as if the window were at least this large. Pacing spreads a window over a
+/// round trip, and the window of a lightly used connection never grows, so a batch would be delayed
+/// by much of a round trip. The real window still limits the bytes in flight.
+const PACING_WINDOW_BYTES_MIN: u64 = 1024 * 1024;
+
 /// Builds the controller of each path.
 pub(super) struct CooperativeCubicFactory;
 
 impl ControllerFactory for CooperativeCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(CooperativeCubic(Arc::new(CubicConfig::default()).build(now, mtu)))
+        let mut config = CubicConfig::default();
+        config.initial_window(INITIAL_WINDOW_BYTES);
+        Box::new(CooperativeCubic(Arc::new(config).build(now, mtu)))
     }
 }
 
@@ -67,7 +78,9 @@ impl Controller for CooperativeCubic {
     }
 
     fn metrics(&self) -> ControllerMetrics {
-        self.0.metrics()
+        let mut metrics = self.0.metrics();
+        metrics.congestion_window = metrics.congestion_window.max(PACING_WINDOW_BYTES_MIN);
+        metrics
     }
 
     fn initial_window(&self) -> u64 {
@@ -88,6 +101,15 @@ mod tests {
     use aspen_core::runtime;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_loss_shrinks_the_window_but_does_not_slow_the_pacing() {
+        let now = runtime::now().into_std();
+        let mut controller = Arc::new(CooperativeCubicFactory).build(now, 1_200);
+        controller.on_congestion_event(now, now, false, false, 1_200, 0);
+        assert!(controller.window() < INITIAL_WINDOW_BYTES);
+        assert_eq!(controller.metrics().congestion_window, PACING_WINDOW_BYTES_MIN);
+    }
 
     #[tokio::test]
     async fn the_window_is_closed_until_a_task_without_budget_is_polled_again() {
