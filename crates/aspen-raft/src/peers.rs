@@ -1,6 +1,7 @@
 //! Messages between the replicas of a group: appends, votes, heartbeats and snapshots.
 
 pub(crate) mod append_stream;
+pub(crate) mod chunk_window;
 pub(crate) mod commit_notices;
 pub(crate) mod election_clock;
 pub(crate) mod follower_acks;

@@ -101,6 +101,7 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
             RPCTypes::AppendEntries
         }
         MessageKind::SnapshotBegin
+        | MessageKind::SnapshotAnyOrder
         | MessageKind::SnapshotChunk
         | MessageKind::SnapshotFinish
         | MessageKind::Digest

@@ -3,7 +3,9 @@
 //! The replica keeps its log and its vote, so it loses no promise that it has made to the group.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use super::{POLL_INTERVAL, call};
 use crate::adapter::log::LogAdapter;
 use crate::adapter::types::{LogId, Vote};
 use crate::adapter::wire;
+use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
 use crate::peers::message::MessageKind;
 
 /// Fetches a snapshot for a replica that is closed. Nothing else may use its log meanwhile.
@@ -73,17 +76,16 @@ impl SnapshotFetch {
             }
         };
         let path = self.path.clone();
-        let mut file = runtime::spawn_blocking(move || create(&path)).await??;
-        let mut offset = 0;
-        while offset < len_bytes {
+        let file = &Arc::new(runtime::spawn_blocking(move || create(&path)).await??);
+        let fetch = |Range { start: offset, end }| async move {
             let chunk = match self.ask(node, RepairMessage::Read { index, offset }).await? {
-                RepairReply::Chunk(chunk) if !chunk.is_empty() => chunk,
+                RepairReply::Chunk(chunk) if chunk.len() as u64 == end - offset => chunk,
                 _ => return Err(unexpected()),
             };
-            offset += chunk.len() as u64;
-            file = runtime::spawn_blocking(move || file.write_all(&chunk).map(|()| file)).await??;
-        }
-        Ok(())
+            let file = file.clone();
+            runtime::spawn_blocking(move || file.write_all_at(&chunk, offset)).await?
+        };
+        transfer_chunks(len_bytes, CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, fetch).await
     }
 
     async fn ask(&self, node: NodeId, message: RepairMessage) -> io::Result<RepairReply> {
@@ -99,6 +101,8 @@ impl std::fmt::Debug for SnapshotFetch {
 }
 
 fn create(path: &Path) -> io::Result<File> {
+    // A write of a failed download may still be running, and must not reach the new file.
+    let _ = std::fs::remove_file(path);
     File::create(path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 

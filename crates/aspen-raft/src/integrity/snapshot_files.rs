@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::peers::snapshot_sender::CHUNK_BYTES_MAX;
+use crate::peers::chunk_window::CHUNK_BYTES_MAX;
 use crate::replica::Replica;
 
 /// How long a file is kept for further transfers. It may hold data that has been deleted since.

@@ -37,6 +37,9 @@ pub(crate) enum MessageKind {
     /// Like `Append`, but sent before the previous append was answered, which it may overtake.
     /// Versions before 0.1.2 reject it.
     PipelinedAppend = 12,
+    /// The id of a transfer whose chunks may arrive in any order → nothing. Versions before 0.1.2
+    /// reject it.
+    SnapshotAnyOrder = 13,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -55,6 +58,7 @@ impl TryFrom<u8> for MessageKind {
             Self::Digest,
             Self::Repair,
             Self::PipelinedAppend,
+            Self::SnapshotAnyOrder,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))

@@ -80,6 +80,9 @@ async fn answer(
         MessageKind::TransferLeader => reply(&transfer(group, from, decode(payload)?).await?),
         MessageKind::ReadIndex => reply(&answer_read_index(replica, from, decode(payload)?).await),
         MessageKind::SnapshotBegin => reply(&begin_snapshot(group, from, decode(payload)?).await?),
+        MessageKind::SnapshotAnyOrder => {
+            reply(&group.snapshots.allow_any_order(decode(payload)?).await?)
+        }
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
         MessageKind::SnapshotFinish => reply(&install(group, decode(payload)?).await?),
         MessageKind::Digest => reply(&replica.digests.handle(&replica.state, &decode(payload)?)),

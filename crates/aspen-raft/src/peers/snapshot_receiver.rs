@@ -1,7 +1,7 @@
 //! Reception of a snapshot file from the leader, chunk by chunk, before it is installed.
 
 use std::fs::File;
-use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use aspen_core::{GroupId, PeerRejection, runtime};
@@ -30,6 +30,8 @@ struct IncomingSnapshot {
     meta: SnapshotMeta,
     len_bytes: u64,
     received_bytes: u64,
+    /// Whether chunks may overtake each other. The file's checksums reveal any gap.
+    is_any_order: bool,
     /// Declared before the path's guard: it is closed before the file is removed.
     file: File,
     path: ReceivedFile,
@@ -60,23 +62,33 @@ impl SnapshotReceiver {
             meta,
             len_bytes: begin.len_bytes,
             received_bytes: 0,
+            is_any_order: false,
             file: file.and_then(|file| file).map_err(unavailable)?,
             path,
         });
         Ok(())
     }
 
-    /// Adds the next piece. Anything unexpected discards the transfer.
+    /// Accepts the chunks of a transfer in any order from now on.
+    pub(crate) async fn allow_any_order(&self, transfer: u64) -> Result<(), PeerRejection> {
+        let mut slot = self.incoming.lock().await;
+        *slot = Some(IncomingSnapshot { is_any_order: true, ..take(&mut slot, transfer)? });
+        Ok(())
+    }
+
+    /// Adds a chunk. Anything unexpected discards the transfer.
     pub(crate) async fn chunk(&self, chunk: SnapshotChunk) -> Result<(), PeerRejection> {
         let mut slot = self.incoming.lock().await;
         let mut incoming = take(&mut slot, chunk.transfer)?;
-        let end = incoming.received_bytes.saturating_add(chunk.bytes.len() as u64);
-        if chunk.offset != incoming.received_bytes || end > incoming.len_bytes {
+        let len = chunk.bytes.len() as u64;
+        let end = chunk.offset.max(incoming.received_bytes).saturating_add(len);
+        let is_expected = incoming.is_any_order || chunk.offset == incoming.received_bytes;
+        if !is_expected || end > incoming.len_bytes {
             return Err(malformed("a chunk is out of place"));
         }
         let written = runtime::spawn_blocking(move || {
-            incoming.file.write_all(&chunk.bytes)?;
-            incoming.received_bytes = end;
+            incoming.file.write_all_at(&chunk.bytes, chunk.offset)?;
+            incoming.received_bytes += len;
             Ok::<_, std::io::Error>(incoming)
         });
         *slot = Some(written.await.and_then(|written| written).map_err(unavailable)?);
@@ -222,6 +234,19 @@ mod tests {
         assert_eq!(std::fs::read(&receiving.path).unwrap(), file);
         drop(snapshot);
         assert!(!receiving.path.exists());
+    }
+
+    #[tokio::test]
+    async fn chunks_in_any_order_make_the_file_unless_they_leave_a_gap() {
+        let (receiving, file) = (Receiving::new(), file());
+        for (last, is_whole) in [(10, true), (0, false)] {
+            receiving.begin(1, file.len()).await.unwrap();
+            receiving.receiver.allow_any_order(1).await.unwrap();
+            for part in [20..file.len(), 0..10, last..last + 10] {
+                receiving.receiver.chunk(chunk(1, part.start, &file[part])).await.unwrap();
+            }
+            assert_eq!(receiving.finish(1, GroupId::META).await.is_ok(), is_whole);
+        }
     }
 
     #[tokio::test]

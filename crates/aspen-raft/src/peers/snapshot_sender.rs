@@ -1,7 +1,8 @@
 //! Transfer of a snapshot file to a follower that the log no longer reaches, chunk by chunk.
 
 use std::fs::File;
-use std::io::Read;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use aspen_core::{Lane, LogIndex, runtime};
@@ -15,17 +16,13 @@ use crate::adapter::snapshot_data::{SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{LogId, Snapshot, TypeConfig, Vote};
 use crate::adapter::wire::WireVote;
 use crate::options::RaftOptions;
+use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
 use crate::peers::message::{MessageKind, SnapshotBegin, SnapshotChunk, SnapshotFinish};
 use crate::peers::message_checks::check_answered_vote;
 use crate::upkeep::retained_log::RetainedLog;
 
-/// How many bytes of the file one message carries.
-pub(crate) const CHUNK_BYTES_MAX: usize = 1024 * 1024;
-
-/// A chunk that a simulation cuts short: even a small snapshot then takes several.
-const CHUNK_BYTES_SMALL: usize = 512;
-
-const _: () = assert!(CHUNK_BYTES_MAX + 1024 < aspen_core::MESSAGE_BYTES_MAX);
+/// A simulation may cut even a small file into this many chunks.
+const SIMULATED_CHUNKS: u64 = 12;
 
 type SendResult<T> = Result<T, StreamingError<TypeConfig>>;
 
@@ -85,26 +82,30 @@ impl SnapshotSender {
     async fn send_chunks(&self, file: &SnapshotFile, needed: Option<LogIndex>) -> SendResult<()> {
         let path = file.path.clone();
         let opened = runtime::spawn_blocking(move || File::open(path)).await;
-        let mut source = opened.and_then(|file| file).map_err(storage_error)?;
-        let mut offset = 0;
-        while offset < file.len_bytes {
-            if runtime::buggify("raft-snapshot-interrupted") {
+        let source = &Arc::new(opened.flatten().map_err(storage_error)?);
+        let mut chunk_bytes = CHUNK_BYTES_MAX;
+        if runtime::buggify("raft-snapshot-small-chunk") {
+            chunk_bytes = chunk_bytes.min((file.len_bytes / SIMULATED_CHUNKS) as usize + 1);
+        }
+        let overlaps = file.len_bytes > chunk_bytes as u64 && self.allow_any_order().await;
+        let window_max = if overlaps { CHUNKS_IN_FLIGHT_MAX } else { 1 };
+        let send = |chunk: Range<u64>| async move {
+            let offset = chunk.start;
+            if chunk.end == file.len_bytes && runtime::buggify("raft-snapshot-interrupted") {
                 return Err(storage_error("interrupted"));
             }
-            let few = runtime::buggify("raft-snapshot-small-chunk");
-            let bytes_max = if few { CHUNK_BYTES_SMALL } else { CHUNK_BYTES_MAX };
-            let (rest, bytes) = read_chunk(source, bytes_max).await.map_err(storage_error)?;
-            source = rest;
-            if bytes.is_empty() {
-                return Err(storage_error("the snapshot file is shorter than it was"));
-            }
-            let end = offset + bytes.len() as u64;
+            let bytes = read_chunk(source.clone(), chunk).await.map_err(storage_error)?;
             let question = SnapshotChunk { transfer: self.transfer, offset, bytes };
             self.ask::<_, ()>(MessageKind::SnapshotChunk, &question).await?;
             self.retained_log.retain_after(self.link.target(), needed);
-            offset = end;
-        }
-        Ok(())
+            Ok(())
+        };
+        transfer_chunks(file.len_bytes, chunk_bytes, window_max, send).await
+    }
+
+    /// Returns whether the follower accepts chunks in any order. Older versions do not.
+    async fn allow_any_order(&self) -> bool {
+        self.ask::<_, ()>(MessageKind::SnapshotAnyOrder, &self.transfer).await.is_ok()
     }
 
     async fn finish(&self, sent: &Vote) -> SendResult<Vote> {
@@ -146,11 +147,11 @@ async fn valid_file(
     }
 }
 
-async fn read_chunk(mut file: File, bytes_max: usize) -> std::io::Result<(File, Bytes)> {
+async fn read_chunk(file: Arc<File>, chunk: Range<u64>) -> std::io::Result<Bytes> {
     runtime::spawn_blocking(move || {
-        let mut bytes = Vec::with_capacity(bytes_max);
-        (&mut file).take(bytes_max as u64).read_to_end(&mut bytes)?;
-        Ok((file, Bytes::from(bytes)))
+        let mut bytes = vec![0; (chunk.end - chunk.start) as usize];
+        file.read_exact_at(&mut bytes, chunk.start)?;
+        Ok(Bytes::from(bytes))
     })
     .await?
 }

@@ -16,6 +16,7 @@ pub(crate) const SNAPSHOT_BEGIN: u8 = 6;
 pub(crate) const SNAPSHOT_CHUNK: u8 = 7;
 pub(crate) const SNAPSHOT_FINISH: u8 = 8;
 pub(crate) const PIPELINED_APPEND: u8 = 12;
+pub(crate) const SNAPSHOT_ANY_ORDER: u8 = 13;
 
 /// Term, leader, index.
 pub(crate) type LogId = (u64, u64, u64);
