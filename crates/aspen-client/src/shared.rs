@@ -7,10 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use aspen_core::{GroupId, Moved};
 use aspen_net::Ticket;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::group::ClientGroup;
 use crate::refresh::RefreshGate;
 use crate::routes::Routes;
+use crate::watching::poll_window::QUEUED_POLLS_MAX;
 use crate::{Channel, ClientOptions};
 
 pub(crate) struct Shared {
@@ -18,6 +20,8 @@ pub(crate) struct Shared {
     pub(crate) options: ClientOptions,
     pub(crate) routes: Routes,
     pub(crate) refresh: RefreshGate,
+    /// One permit for each watch poll that is queued behind another.
+    pub(crate) queued_polls: Semaphore,
     /// The groups that were used so far: one for each shard, and for each that there was before the
     /// number of shards changed.
     groups: Mutex<BTreeMap<GroupId, Arc<ClientGroup>>>,
@@ -32,6 +36,7 @@ impl Shared {
             channel,
             routes: Routes::new(ticket),
             refresh: RefreshGate::default(),
+            queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             groups: Mutex::default(),
             latest_epoch: AtomicU64::default(),
             options,

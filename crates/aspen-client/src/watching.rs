@@ -12,6 +12,7 @@ mod feed;
 mod hub;
 mod log;
 mod pace;
+pub(crate) mod poll_window;
 mod serve;
 mod session;
 

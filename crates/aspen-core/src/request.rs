@@ -10,6 +10,7 @@ pub mod backup;
 pub mod integrity;
 pub mod replication;
 pub mod upgrade;
+pub mod watch;
 
 mod error;
 

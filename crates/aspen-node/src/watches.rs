@@ -17,11 +17,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use aspen_core::{EndpointKey, GroupId, ReadError, WatchPoll, WatchPollError, WatchReply, runtime};
+use aspen_core::request::RequestError;
+use aspen_core::request::watch::QueuePolls;
+use aspen_core::{
+    Caller, EndpointKey, GroupId, ReadError, WatchPoll, WatchPollError, WatchReply, runtime,
+};
 use aspen_raft::Group;
 use parking_lot::Mutex;
 
 use self::session::Session;
+use crate::core::Core;
 
 /// How long a session is kept without a poll. Above the longest wait of a poll, so that a client
 /// that keeps polling keeps its session.
@@ -105,4 +110,14 @@ impl Watches {
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
+}
+
+/// Handles [`QueuePolls`].
+pub(crate) async fn queue_polls(
+    core: &Core,
+    caller: Caller,
+    request: QueuePolls,
+) -> Result<bool, RequestError> {
+    let session = core.watches.find((request.group, caller.endpoint, request.session));
+    Ok(session.inspect(|session| session.queue_polls()).is_ok())
 }

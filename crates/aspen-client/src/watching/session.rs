@@ -1,21 +1,26 @@
 //! Watch session with one node: polls, and the distribution of their answers to the feeds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::watch::QueuePolls;
+use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     ClientRequest, ClientResponse, Moved, ReadError, Revision, WATCH_SESSION_ADDS_MAX, WatchError,
     WatchId, WatchPoll, WatchPollError, WatchReply,
 };
 use aspen_net::{CallError, PeerAddress};
-use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::SemaphorePermit;
 
 use super::feed::Feed;
 use super::hub::FeedChanges;
 use super::pace;
+use super::poll_window::PollWindow;
 use crate::ShardClient;
 use crate::group::ClientGroup;
 use crate::shared::Shared;
@@ -33,8 +38,8 @@ const PROGRESS_WAIT_MS: u64 = 1_000;
 /// poll, so that every answer without changes brings one.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(PROGRESS_WAIT_MS / 2);
 
-/// How many polls may be in flight: one waits for changes, and another can add or remove feeds
-/// meanwhile.
+/// How many polls may be in flight beside the queued ones: one waits for changes, and another can
+/// add or remove feeds meanwhile.
 const POLLS_MAX: usize = 2;
 
 /// The end of a session.
@@ -78,11 +83,17 @@ struct WatchSession<'a> {
     position: Revision,
     /// The end of the pause between polls, by which many readers are woken less often.
     paused_until: Option<Instant>,
+    window: PollWindow,
     served: bool,
     refused: Option<WatchError>,
 }
 
-type PollResult = Result<ClientResponse, CallError>;
+struct PollAnswer<'a> {
+    result: Result<ClientResponse, CallError>,
+    took: Duration,
+    /// Present if the poll was queued behind another.
+    permit: Option<SemaphorePermit<'a>>,
+}
 
 /// Serves the feeds through one node until it fails or none is left.
 pub(super) async fn run(shard: &ShardClient, peer: &Arc<PeerAddress>) -> SessionEnd {
@@ -100,6 +111,7 @@ pub(super) async fn run(shard: &ShardClient, peer: &Arc<PeerAddress>) -> Session
         last_progress: None,
         position: Revision::ZERO,
         paused_until: None,
+        window: PollWindow::new(),
         served: false,
         refused: None,
     };
@@ -114,39 +126,67 @@ pub(super) async fn run(shard: &ShardClient, peer: &Arc<PeerAddress>) -> Session
     SessionEnd { served: session.served, fatal, refused: session.refused }
 }
 
-impl WatchSession<'_> {
+impl<'a> WatchSession<'a> {
     /// Polls until the session ends; with an error only when another node would not avoid it.
     async fn serve(&mut self) -> Result<(), WatchError> {
-        let mut polls = FuturesOrdered::new();
+        let shared = self.shared;
+        let (mut polls, mut queued) = (FuturesOrdered::new(), 0);
+        let mut queueing = pin!(self.ask_to_queue().fuse());
         loop {
             let has_changes = (self.served || polls.is_empty()) && self.group.hub.has_changes();
             let pause = self.pause();
             let is_due = has_changes || (polls.is_empty() && pause.is_none());
             let pause_ends = pause.unwrap_or_else(runtime::now);
-            if polls.len() < POLLS_MAX && is_due {
+            let has_room = polls.len() - queued < POLLS_MAX;
+            if has_room && is_due {
                 let FeedChanges { add, remove } =
                     self.group.hub.take_changes(WATCH_SESSION_ADDS_MAX);
                 self.update_feeds(&add, &remove);
                 if self.feeds.is_empty() && polls.is_empty() {
                     return Ok(());
                 }
-                polls.push_back(self.poll(&add, remove));
+                // If the changes were withdrawn, an empty poll would only block the next ones.
+                if polls.is_empty() || !add.is_empty() || !remove.is_empty() {
+                    polls.push_back(self.poll(&add, remove, None));
+                }
                 continue;
             }
-            let may_poll = polls.len() < POLLS_MAX && self.served;
+            while polls.len() < self.window.size()
+                && pause.is_none()
+                && !self.feeds.is_empty()
+                && let Ok(permit) = shared.queued_polls.try_acquire()
+            {
+                polls.push_back(self.poll(&[], Vec::new(), Some(permit)));
+                queued += 1;
+            }
             tokio::select! {
                 biased;
+                took = &mut queueing, if self.window.wants_queue() => {
+                    took.into_iter().for_each(|took| self.window.enable_queue(took));
+                }
                 Some(answer) = polls.next() => {
+                    queued -= usize::from(answer.permit.is_some());
                     if !self.answered(answer)? {
                         return Ok(());
                     }
                 }
-                () = self.group.hub.changed(), if may_poll => {}
+                () = self.group.hub.changed(), if has_room && self.served => {}
                 () = runtime::sleep_until(pause_ends), if polls.is_empty() => {}
             }
-            if self.shared.is_closed() {
+            if shared.is_closed() {
                 return Ok(());
             }
+        }
+    }
+
+    /// Asks the node to queue polls. Returns how long that took, or `None` if it did not agree.
+    fn ask_to_queue(&self) -> impl Future<Output = Option<Duration>> + use<'a> {
+        let (shared, peer) = (self.shared, self.peer);
+        let request = QueuePolls { group: self.group.id, session: self.session };
+        async move {
+            let (request, began) = (EncodedRequest::new(&request).ok()?, runtime::now());
+            let response = shared.channel.request(peer, request, shared.options.attempt_timeout());
+            decode_response::<QueuePolls>(response.await.ok()?).ok()?.then(|| began.elapsed())
         }
     }
 
@@ -179,7 +219,8 @@ impl WatchSession<'_> {
         &mut self,
         add: &[Arc<Feed>],
         remove: Vec<WatchId>,
-    ) -> impl Future<Output = PollResult> + use<> {
+        permit: Option<SemaphorePermit<'a>>,
+    ) -> impl Future<Output = PollAnswer<'a>> + use<'a> {
         let add = add.iter().map(|feed| feed.to_add()).collect();
         let (session, sequence) = (self.session, self.sequence);
         self.sequence += 1;
@@ -187,17 +228,22 @@ impl WatchSession<'_> {
         let poll = WatchPoll { session, sequence, add, remove, wait_ms };
         let request = ClientRequest::Watch { group: self.group.id, poll };
         let timeout = Duration::from_millis(POLL_WAIT_MS) + self.shared.options.attempt_timeout();
-        let (channel, peer) = (self.shared.channel.clone(), self.peer.clone());
-        async move { channel.call(&peer, request, timeout).await }
+        let (shared, peer, began) = (self.shared, self.peer, runtime::now());
+        async move {
+            let result = shared.channel.call(peer, request, timeout).await;
+            PollAnswer { result, took: began.elapsed(), permit }
+        }
     }
 
     /// Handles an answer; `false` ends the session.
-    fn answered(&mut self, answer: PollResult) -> Result<bool, WatchError> {
+    fn answered(&mut self, answer: PollAnswer<'_>) -> Result<bool, WatchError> {
         let poll = self.answers;
         self.answers += 1;
-        let error = match answer {
+        let error = match answer.result {
             Ok(ClientResponse::Watch(Ok(reply))) => {
                 self.served = true;
+                let bytes = reply.events.iter().map(|watched| watched.event.len_bytes()).sum();
+                self.window.record(answer.took, bytes);
                 self.distribute(reply);
                 return Ok(true);
             }

@@ -84,6 +84,12 @@ fn integrity_requests_are_pinned() {
 }
 
 #[test]
+fn watch_requests_are_pinned() {
+    let request = super::watch::QueuePolls { group: GroupId::from_raw(1), session: 7 };
+    pin(&request, &[12, 2, 1, 7], &true, &[1]);
+}
+
+#[test]
 fn errors_are_pinned_and_unknown_causes_decode() {
     let error = RequestError::not_enabled("m").maybe_applied();
     assert_eq!(codec::encode(&error).unwrap(), &b"\x05\x02\x01\x00\x01m"[..]);

@@ -1,7 +1,7 @@
 //! The long polls by which clients watch the keys of a replica.
 //!
 //! A session of watches lives in the memory of one replica and may be lost at any time. The client
-//! keeps the position of each watch, sends one poll at a time, and opens a new session with any
+//! keeps the position of each watch, numbers its polls, and opens a new session with any
 //! replica when a poll gets no answer; the new session starts from the client's positions. So no
 //! change is lost or delivered twice, and a replica never waits for a slow client, which polls less
 //! often.
@@ -78,7 +78,7 @@ pub struct WatchPoll {
     /// The session, drawn at random by its client.
     pub session: u64,
     /// The number of the poll in its session, from 0, which opens it. A poll ends the one before,
-    /// should that still wait.
+    /// should that still wait, unless [`crate::request::watch::QueuePolls`] was sent.
     pub sequence: u64,
     /// Watches to begin.
     #[serde(with = "adds_bound")]

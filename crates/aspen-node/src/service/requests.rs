@@ -7,12 +7,13 @@ use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
 };
+use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
 use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
 
 use super::{backup, replication, rights};
 use crate::core::Core;
-use crate::{integrity, upgrade};
+use crate::{integrity, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -47,6 +48,7 @@ handlers! {
     GetGrantedTtls => backup::granted_ttls,
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
+    QueuePolls => watches::queue_polls,
 }
 
 async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(

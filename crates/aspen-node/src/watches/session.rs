@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Elapsed, Instant};
@@ -19,14 +19,19 @@ use super::index::{WatchIndex, Watcher};
 use super::reply::ReplyBuilder;
 use super::round;
 
-/// How long a poll waits for those before it. When one of them is lost, so is the session.
+/// How long a poll waits for those before it, once they are due. When one of them is lost, so is
+/// the session.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session of one client with one group.
 pub(super) struct Session {
     /// The number of the latest poll that arrived.
     latest: AtomicU64,
-    /// Notifies the waiting poll that a later one has arrived.
+    /// Polls with a lower number do not wait for changes.
+    waits_from: AtomicU64,
+    /// Whether a poll that changes no watches lets the earlier ones wait.
+    queues: AtomicBool,
+    /// Notifies the waiting poll that `waits_from` has changed.
     arrived: Notify,
     /// Notifies polls that arrived too early that another has begun.
     begun: Notify,
@@ -62,6 +67,8 @@ impl Session {
         };
         Self {
             latest: AtomicU64::new(0),
+            waits_from: AtomicU64::new(0),
+            queues: AtomicBool::new(false),
             arrived: Notify::new(),
             begun: Notify::new(),
             polled: Mutex::new(runtime::now()),
@@ -72,7 +79,11 @@ impl Session {
     /// The state, when it is a poll's turn. Polls are answered in the order of their numbers, each
     /// once: the network may reorder or duplicate them, and an answer out of turn would deliver
     /// changes in another order, or lose them.
-    async fn turn(&self, sequence: u64) -> Result<MutexGuard<'_, SessionState>, WatchPollError> {
+    async fn turn(
+        &self,
+        sequence: u64,
+        due_in: Duration,
+    ) -> Result<MutexGuard<'_, SessionState>, WatchPollError> {
         let in_turn = async {
             loop {
                 let begun = self.begun.notified();
@@ -89,7 +100,7 @@ impl Session {
                 begun.await;
             }
         };
-        let waited = runtime::timeout(TURN_TIMEOUT, in_turn).await;
+        let waited = runtime::timeout(due_in + TURN_TIMEOUT, in_turn).await;
         waited.ok().flatten().ok_or(WatchPollError::UnknownSession)
     }
 
@@ -98,9 +109,18 @@ impl Session {
         now.saturating_duration_since(*self.polled.lock()) > limit
     }
 
-    /// Ends the poll that waits.
+    /// Lets polls queue from now on.
+    pub(super) fn queue_polls(&self) {
+        self.queues.store(true, Ordering::Release);
+    }
+
+    /// Ends the polls that wait.
     pub(super) fn close(&self) {
-        self.latest.store(u64::MAX, Ordering::Release);
+        self.end_polls_before(u64::MAX);
+    }
+
+    fn end_polls_before(&self, sequence: u64) {
+        self.waits_from.fetch_max(sequence, Ordering::AcqRel);
         self.arrived.notify_waiters();
     }
 
@@ -113,13 +133,18 @@ impl Session {
         *self.polled.lock() = runtime::now();
         let _listener = group.listen();
         self.latest.fetch_max(poll.sequence, Ordering::AcqRel);
-        self.arrived.notify_waiters();
-        let mut state = self.turn(poll.sequence).await?;
+        let wait = Duration::from_millis(poll.wait_ms.min(WATCH_WAIT_MS_MAX));
+        let deadline = runtime::now() + wait;
+        let is_plain = poll.add.is_empty() && poll.remove.is_empty() && !wait.is_zero();
+        let mut state = if is_plain && self.queues.load(Ordering::Acquire) {
+            self.turn(poll.sequence, wait).await?
+        } else {
+            self.end_polls_before(poll.sequence);
+            self.turn(poll.sequence, Duration::ZERO).await?
+        };
         let mut reply = ReplyBuilder::default();
         poll.remove.iter().for_each(|id| state.remove(*id));
         state.add_all(group, poll.add, &mut reply).await?;
-        let wait = Duration::from_millis(poll.wait_ms.min(WATCH_WAIT_MS_MAX));
-        let deadline = runtime::now() + wait;
         let mut quiet = true;
         loop {
             let mut revisions = group.state().revisions();
@@ -127,7 +152,7 @@ impl Session {
             tokio::pin!(later);
             later.as_mut().enable();
             round::run(group, &mut state, &mut reply).await?;
-            if !reply.is_empty() || self.latest.load(Ordering::Acquire) != poll.sequence {
+            if !reply.is_empty() || poll.sequence < self.waits_from.load(Ordering::Acquire) {
                 break;
             }
             let left = deadline.saturating_duration_since(runtime::now());
@@ -136,8 +161,8 @@ impl Session {
                 Ok(true) => quiet = false,
                 Ok(false) => break,
                 // Without any change, this replica may be cut off. Then this read fails, and the
-                // client goes to another node.
-                Err(Elapsed) if quiet => {
+                // client goes to another node. Of several queued polls, only the last one checks.
+                Err(Elapsed) if quiet && self.latest.load(Ordering::Acquire) == poll.sequence => {
                     group.read_revision().await?;
                     break;
                 }

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::request::watch::QueuePolls;
+use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, EndpointKey, ErrorKind, GroupId, Key, KeyRange,
     KeyValueStore, MESSAGE_BYTES_MAX, MemoryStore, Operation, Position, Revision, Rights, ShardId,
-    VALUE_BYTES_MAX, Value, WATCH_SESSION_ADDS_MAX, WATCH_SESSION_WATCHES_MAX, Watch, WatchAdd,
-    WatchChange, WatchError, WatchEvent, WatchEvents, WatchFilter, WatchId, WatchPoll,
-    WatchPollError, WatchPosition, WatchReply, WatchRequest, WatchStream, WatchUpdate,
+    VALUE_BYTES_MAX, Value, WATCH_SESSION_ADDS_MAX, WATCH_SESSION_WATCHES_MAX, WATCH_WAIT_MS_MAX,
+    Watch, WatchAdd, WatchChange, WatchError, WatchEvent, WatchEvents, WatchFilter, WatchId,
+    WatchPoll, WatchPollError, WatchPosition, WatchReply, WatchRequest, WatchStream, WatchUpdate,
     WatchedEvent, WriteCommand, runtime,
 };
 
@@ -328,6 +330,33 @@ async fn polls_are_answered_in_their_order_and_once() {
     cluster.stop().await;
 }
 
+#[cfg_attr(not(madsim), tokio::test(flavor = "multi_thread"))]
+#[cfg_attr(madsim, madsim::test)]
+async fn polls_queue_only_on_request_and_until_a_watch_is_added() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let send = |sequence, add| {
+        let reply = runtime::spawn(poll_waiting(node, sequence, add, WATCH_WAIT_MS_MAX));
+        async { runtime::timeout(PATIENCE, reply).await.unwrap().unwrap().unwrap().events.len() }
+    };
+    send(0, vec![add(1)]).await;
+    let [first, second] = [1, 2].map(|sequence| send(sequence, Vec::new()));
+    assert_eq!(first.await, 0, "the second poll ends it");
+
+    let request = QueuePolls { group: GroupId::shard(ShardId::new(0)), session: SESSION };
+    let request = EncodedRequest::new(&request).unwrap();
+    let response = node.node.requests().handle_encoded(caller(), request).await;
+    assert!(decode_response::<QueuePolls>(response).unwrap());
+    let [third, fourth, fifth] = [3, 4, 5].map(|sequence| send(sequence, Vec::new()));
+    for queued in [second, third] {
+        node.node.client().set(key("k"), value("v")).await.unwrap();
+        assert_eq!(queued.await, 1);
+    }
+    send(6, vec![add(2)]).await;
+    assert_eq!((fourth.await, fifth.await), (0, 0));
+    cluster.stop().await;
+}
+
 /// About one shard, as every session: the previous values count towards the size of an answer.
 /// Otherwise a dozen deletes of large
 /// values exceed the limit of a message, and the session delivers nothing.
@@ -397,20 +426,33 @@ fn add(id: u64) -> WatchAdd {
     WatchAdd { id: WatchId(id), range, filter, previous: false, after: None }
 }
 
+const SESSION: u64 = 7;
+
+fn caller() -> Caller {
+    Caller { endpoint: EndpointKey::new([9; 32]), rights: Rights::Read, expires_ms: None }
+}
+
 /// Polls a session of a node, as a client does.
 fn poll(
     node: &Running,
     sequence: u64,
     add: Vec<WatchAdd>,
 ) -> impl Future<Output = Result<WatchReply, WatchPollError>> + use<> {
-    let poll = WatchPoll { session: 7, sequence, add, remove: Vec::new(), wait_ms: 0 };
+    poll_waiting(node, sequence, add, 0)
+}
+
+fn poll_waiting(
+    node: &Running,
+    sequence: u64,
+    add: Vec<WatchAdd>,
+    wait_ms: u64,
+) -> impl Future<Output = Result<WatchReply, WatchPollError>> + use<> {
+    let poll = WatchPoll { session: SESSION, sequence, add, remove: Vec::new(), wait_ms };
     let group = GroupId::shard(ShardId::new(0));
-    let endpoint = EndpointKey::new([9; 32]);
-    let caller = Caller { endpoint, rights: Rights::Read, expires_ms: None };
     let handler = node.node.requests();
     async move {
         let request = ClientRequest::Watch { group, poll };
-        match handler.handle(caller, vec![request]).await.pop() {
+        match handler.handle(caller(), vec![request]).await.pop() {
             Some(ClientResponse::Watch(answer)) => answer,
             other => panic!("{other:?}"),
         }
