@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The number of clients that load the keys.
 pub(super) const LOADERS: u64 = 64;
 /// How long loading the keys may take.
-const LOADS_WITHIN: Duration = Duration::from_secs(600);
+pub(super) const LOADS_WITHIN: Duration = Duration::from_secs(600);
 /// The limit of a measurement beyond its own seconds.
 const PREPARES_WITHIN: Duration = Duration::from_secs(60);
 

@@ -12,11 +12,13 @@ mod report;
 mod restart;
 mod row;
 mod rows;
+mod scaling;
 mod scratch;
 mod table;
 mod testbed;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod workload;
 
 use crate::cluster::{Binaries, Interrupt, Profile};
@@ -28,6 +30,8 @@ use std::time::Duration;
 use testbed::Testbed;
 use workload::{Measurement, Workload};
 
+const CLIENTS_DEFAULT: [u64; 4] = [1, 16, 64, 256];
+
 /// Arguments of `cargo xtask bench`.
 #[derive(clap::Args)]
 pub(crate) struct BenchArguments {
@@ -36,7 +40,7 @@ pub(crate) struct BenchArguments {
     #[arg(default_values_if("guard", IsPresent, ["put", "get-linearizable", "scan-100"]))]
     workload: Vec<Measurement>,
     /// How many clients, each with one request in flight; one row for each of the numbers given.
-    #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
+    #[arg(long, value_delimiter = ',', default_values_t = CLIENTS_DEFAULT)]
     #[arg(default_values_if("guard", IsPresent, ["1", "64"]))]
     clients: Vec<u64>,
     /// Compare the working tree with this commit, and fail when an operation has become dearer.
@@ -123,13 +127,16 @@ struct Load {
 
 /// Runs the measurements that `arguments` select.
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
+    arguments.check_cluster()?;
     let workloads: Vec<Workload> = arguments.rows();
     let load = arguments.load();
     let testbed = &arguments.testbed()?;
     let plan = Plan { workloads: &workloads, clients: &arguments.clients, load, testbed };
     if let Some(commit) = &arguments.guard {
         if workloads.len() < arguments.workload.len() {
-            return Err(Failure::new("--guard compares neither `restart` nor `index-vs-scan`"));
+            return Err(Failure::new(
+                "--guard does not compare `restart`, `index-vs-scan`, `scaling` or `transfer`",
+            ));
         }
         let base = guard::build(commit, arguments.profile())?;
         return guard::compare(&BenchRun::prepare(arguments)?, &base, plan, arguments.margin);
@@ -146,6 +153,12 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     }
     if arguments.workload.contains(&Measurement::Restart) {
         run.restarts(load.value_bytes)?;
+    }
+    if arguments.workload.contains(&Measurement::Scaling) {
+        scaling::measure(&run, load)?;
+    }
+    if arguments.workload.contains(&Measurement::Transfer) {
+        transfer::measure(&run, load, &testbed.hosts)?;
     }
     Ok(())
 }
@@ -214,12 +227,29 @@ impl BenchArguments {
         self.dir.clone().unwrap_or_else(scratch::default_dir)
     }
 
+    /// Refuses options that a measurement with its own clusters would ignore.
+    fn check_cluster(&self) -> Outcome {
+        let own = [Measurement::Scaling, Measurement::Transfer];
+        if !own.iter().any(|measurement| self.workload.contains(measurement)) {
+            return Ok(());
+        }
+        let is_for_rows = self.peer.is_some() || self.clients != CLIENTS_DEFAULT;
+        if self.nodes != 3 || self.shards.is_some() || (is_for_rows && self.rows().is_empty()) {
+            return Err(Failure::new(
+                "--nodes, --shards, --clients and --peer do not apply to `scaling` or `transfer`",
+            ));
+        }
+        Ok(())
+    }
+
     fn testbed(&self) -> Outcome<Testbed> {
         if self.rtt.is_none() && self.sync_delay.is_none() {
             return Ok(Testbed::default());
         }
-        if self.rows().len() < self.workload.len() {
-            let refusal = "--rtt and --sync-delay apply to neither `restart` nor `index-vs-scan`";
+        let transfers = self.workload.iter().filter(|it| **it == Measurement::Transfer).count();
+        if self.rows().len() + transfers < self.workload.len() {
+            let refusal =
+                "--rtt and --sync-delay do not apply to `restart`, `index-vs-scan` or `scaling`";
             return Err(Failure::new(refusal));
         }
         let (rtt, sync_delay) = (self.rtt.unwrap_or_default(), self.sync_delay.unwrap_or_default());
@@ -234,7 +264,10 @@ impl BenchArguments {
     /// The workloads that have rows in the table.
     fn rows(&self) -> Vec<Workload> {
         let rows = self.workload.iter().filter_map(|measurement| match measurement {
-            Measurement::Clients(Workload::IndexVsScan) | Measurement::Restart => None,
+            Measurement::Clients(Workload::IndexVsScan)
+            | Measurement::Restart
+            | Measurement::Scaling
+            | Measurement::Transfer => None,
             Measurement::Clients(workload) => Some(*workload),
         });
         rows.collect()

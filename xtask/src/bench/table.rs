@@ -24,12 +24,17 @@ const HEAD: [&str; 14] = [
 pub(super) fn table(rows: &[Row]) -> String {
     let aspen = rows.iter().filter(|row| row.system == "aspen");
     let lines: Vec<_> = aspen.map(|row| cells(row, peer_of(row, rows))).collect();
+    render(HEAD, &lines)
+}
+
+/// Aligns cells under their headings.
+pub(super) fn render<const N: usize>(head: [&str; N], lines: &[[String; N]]) -> String {
     let width = |column: usize| {
         let cells = lines.iter().map(|line| line[column].len());
-        cells.chain([HEAD[column].len()]).max().unwrap_or(0)
+        cells.chain([head[column].len()]).max().unwrap_or(0)
     };
-    let widths: Vec<usize> = (0..HEAD.len()).map(width).collect();
-    let head = line(&HEAD.map(String::from), &widths);
+    let widths: Vec<usize> = (0..N).map(width).collect();
+    let head = line(&head.map(String::from), &widths);
     let rule: Vec<_> =
         widths.iter().map(|width| format!("{:->width$}:", "", width = width + 1)).collect();
     let rule = format!("|{}|", rule.join("|"));
@@ -44,11 +49,10 @@ fn peer_of<'r>(row: &Row, rows: &'r [Row]) -> Option<&'r Row> {
 fn cells(row: &Row, peer: Option<&Row>) -> [String; HEAD.len()] {
     let dash = || "-".to_string();
     let of_peer = |value: fn(&Row) -> String| peer.map_or_else(dash, value);
-    let errors = if row.errors == 0 { String::new() } else { format!(" ({} errors)", row.errors) };
     [
         row.workload.clone(),
         row.clients.to_string(),
-        format!("{:.0}{errors}", row.ops_per_s),
+        rate(row),
         ms(row.p50_us),
         ms(row.p99_us),
         of_peer(|peer| format!("{:.0}", peer.ops_per_s)),
@@ -61,6 +65,12 @@ fn cells(row: &Row, peer: Option<&Row>) -> [String; HEAD.len()] {
         row.busiest_cpu_us_per_op.map_or_else(dash, |us| us.to_string()),
         row.limit_us.map_or_else(dash, ms),
     ]
+}
+
+/// Formats a row's operations per second, with its errors if it has any.
+pub(super) fn rate(row: &Row) -> String {
+    let errors = if row.errors == 0 { String::new() } else { format!(" ({} errors)", row.errors) };
+    format!("{:.0}{errors}", row.ops_per_s)
 }
 
 fn cpu_us(row: &Row) -> String {

@@ -1,4 +1,4 @@
-//! The workloads of the measurements: those of `aspen bench`, and restarts.
+//! The workloads of the measurements: those of `aspen bench`, and those of this program.
 
 #[path = "../../../crates/aspen-cli/src/args/bench/workload.rs"]
 mod of_clients;
@@ -15,13 +15,18 @@ pub(super) enum Measurement {
     Clients(Workload),
     /// The restart of a node, which this program measures.
     Restart,
+    /// Puts on clusters of several sizes.
+    Scaling,
+    /// A snapshot transfer and a backup.
+    Transfer,
 }
 
 /// Every measurement, in the order of the help text. Keys are loaded before each, so that loading
 /// them is none.
 static ALL: LazyLock<Vec<Measurement>> = LazyLock::new(|| {
     let workloads = Workload::value_variants().iter().filter(|it| **it != Workload::Load);
-    workloads.copied().map(Measurement::Clients).chain([Measurement::Restart]).collect()
+    let own = [Measurement::Restart, Measurement::Scaling, Measurement::Transfer];
+    workloads.copied().map(Measurement::Clients).chain(own).collect()
 });
 
 impl ValueEnum for Measurement {
@@ -32,9 +37,13 @@ impl ValueEnum for Measurement {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let restart =
             "Load a million keys on one node, kill it, and measure the time until it serves again";
+        let scaling = "Put keys on 3 to 12 nodes, and project their capacity on separate machines";
+        let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
         match self {
             Self::Clients(workload) => workload.to_possible_value(),
             Self::Restart => Some(PossibleValue::new("restart").help(restart)),
+            Self::Scaling => Some(PossibleValue::new("scaling").help(scaling)),
+            Self::Transfer => Some(PossibleValue::new("transfer").help(transfer)),
         }
     }
 }
