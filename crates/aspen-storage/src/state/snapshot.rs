@@ -28,7 +28,7 @@ mod lost_key;
 mod reader;
 mod writer;
 
-use aspen_core::{Revision, TransactionPart};
+use aspen_core::Revision;
 
 pub use header::SnapshotHeader;
 pub use reader::SnapshotReader;
@@ -43,12 +43,7 @@ pub const SNAPSHOT_FORMAT: u32 = 5;
 
 /// The format of a snapshot that lists nothing of transactions over several shards. A node that is
 /// not upgraded yet can read it.
-const FORMAT_WITHOUT_PARTS: u32 = 4;
-
-/// The format of a snapshot with these parts.
-pub(in crate::state) fn format_with(parts: &[TransactionPart]) -> u32 {
-    if parts.is_empty() { FORMAT_WITHOUT_PARTS } else { SNAPSHOT_FORMAT }
-}
+pub(in crate::state) const FORMAT_WITHOUT_PARTS: u32 = 4;
 
 /// The floor of the list of parts after a snapshot that has none: those of its history are unknown.
 pub(in crate::state) fn parts_floor_of(header: &SnapshotHeader) -> Revision {

@@ -5,12 +5,12 @@ use rusqlite::{Connection, Row, params};
 
 use super::row::{RowState, SnapshotRow};
 use crate::state::fault_point::FaultPoint;
-use crate::state::snapshot::{self, LostKey};
+use crate::state::snapshot::{FORMAT_WITHOUT_PARTS, LostKey, SNAPSHOT_FORMAT};
 use crate::state::sqlite::body::key_state::{COLUMNS, Content, StoredVersion};
 use crate::state::sqlite::body::lease_rows::each_lease;
 use crate::state::sqlite::body::part_rows::load_parts;
 use crate::state::sqlite::body::registers::{Registers, each_session};
-use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::body::schema::{self, Checksums, Role};
 use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
 use crate::state::sqlite::body::transaction_rows::each_transaction;
 use crate::state::sqlite::core::StateCore;
@@ -37,7 +37,10 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
         lease_grants: registers.lease_grants,
     };
     let parts = load_parts(&connection)?;
-    let format = snapshot::format_with(&parts);
+    // Without the floor, the receiver cannot serve cross-shard watches from its history. It is left
+    // out only while a node of 0.1.0 may need the file; checksums imply a finished upgrade.
+    let lists_parts = !parts.is_empty() || Checksums::of(&connection) == Checksums::On;
+    let format = if lists_parts { SNAPSHOT_FORMAT } else { FORMAT_WITHOUT_PARTS };
     let path = core.files.snapshot(index);
     let mut writer = SnapshotWriter::create_in_format(&path, &header, format)?;
     current_rows(&connection, &mut view, &mut writer)?;
@@ -56,7 +59,7 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     })?;
     let floor_ms = registers.abort_floor_ms;
     writer.row(&SnapshotRow::AbortFloor { floor_ms }.encode()?)?;
-    if !parts.is_empty() {
+    if lists_parts {
         for part in parts {
             writer.row(&SnapshotRow::Part(part).encode()?)?;
         }

@@ -207,6 +207,24 @@ async fn a_state_of_format_4_lists_parts_from_its_upgrade_on() {
     assert_eq!(installed.check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
+/// A rebuilt replica ended cross-shard watches as compacted, although it had their history.
+#[tokio::test]
+async fn after_the_upgrade_a_snapshot_shows_that_its_history_has_no_parts() {
+    for is_upgraded in [true, false] {
+        let open = if is_upgraded { super::support::open } else { open };
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (source, target) = (open(from.path()), open(to.path()));
+        source.apply(vec![entry(1, vec![transaction(vec![put(1, "a")])])]).await.unwrap();
+        let (snapshot, incoming) = (source.build_snapshot().await.unwrap(), target.incoming_path());
+        std::fs::copy(&snapshot.path, &incoming).unwrap();
+        target.install_snapshot(incoming).await.unwrap();
+        let (after, through, range) = (Revision::ZERO, Revision::new(1), KeyRange::all());
+        let request = PartsRequest { after, through, transactions: Vec::new(), range };
+        let listed = target.parts(request).await;
+        assert_eq!(listed.is_ok(), is_upgraded, "{listed:?}");
+    }
+}
+
 #[tokio::test]
 async fn what_is_wrong_with_leases_on_disk_is_found() {
     let lease = LeaseId::new(7);
