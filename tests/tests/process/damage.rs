@@ -255,6 +255,8 @@ async fn process_a_comparison_without_a_quorum_ends() {
     let mut cluster = ProcessCluster::start(2).await;
     wait_until_sound(&cluster);
     eventually(|| run(&cluster, "cluster transfer --to 1"));
+    let unknown = run(&cluster, "cluster verify --group shard-9").unwrap_err();
+    assert!(unknown.contains("the cluster has no shard-9"), "{unknown}");
     let client = cluster.client().await;
     cluster.kill(2);
     let request = VerifyGroup { group: GroupId::shard(ShardId::new(0)), id: 1, pace: Pace::Full };

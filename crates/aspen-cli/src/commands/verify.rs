@@ -6,7 +6,6 @@ use aspen_core::request::integrity::{Pace, ReplicaCheck, Verdict, Verification, 
 use aspen_core::{ErrorKind, GroupId, runtime};
 use serde_json::{Value as Json, json};
 
-use super::cluster::present_group;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -40,13 +39,17 @@ pub(super) async fn run(
 }
 
 async fn groups(client: &Client, only: Option<GroupId>) -> Result<Vec<GroupId>, CliError> {
-    if let Some(group) = only {
-        return Ok(vec![present_group(client, group).await?]);
+    if let Some(group) = only.filter(|group| *group == GroupId::META || group.generation() > 0) {
+        return Ok(vec![group]);
     }
-    let shards = client.status().await?.shards;
     let unknown = || RequestError::new(ErrorKind::Unavailable, "no node knows the shards yet");
-    let shards = shards.ok_or_else(unknown)?.shards.into_iter().map(|shard| shard.group);
-    Ok([GroupId::META].into_iter().chain(shards).collect())
+    let shards = client.status().await?.shards.ok_or_else(unknown)?.shards;
+    let Some(named) = only else {
+        return Ok([GroupId::META].into_iter().chain(shards.iter().map(|it| it.group)).collect());
+    };
+    let found = shards.iter().find(|shard| Some(shard.shard) == named.shard_id());
+    let missing = || format!("the cluster has no {named}; `aspen shard list` shows its shards");
+    Ok(vec![found.ok_or_else(|| CliError::Invalid(missing()))?.group])
 }
 
 async fn verify(client: &Client, group: GroupId) -> Result<Verification, RequestError> {

@@ -154,6 +154,7 @@ const INVARIANTS: &[(&str, &str)] = &[
 ];
 
 fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
+    let bad_checksum = format!("error code={}", rusqlite::ffi::SQLITE_IOERR_DATA);
     let sql = format!("PRAGMA integrity_check({FAULTS_MAX})");
     let mut check = connection.prepare(&sql).map_err(from_sql)?;
     let rows = check.query_map([], |row| row.get::<_, String>(0)).map_err(from_sql)?;
@@ -161,6 +162,9 @@ fn own_check(connection: &Connection) -> Result<Vec<String>, StateError> {
     for row in rows {
         match row {
             Ok(line) if line == "ok" => {}
+            Ok(line) if line.contains(&bad_checksum) => {
+                return Ok(vec!["database: a page does not match its checksum".to_owned()]);
+            }
             Ok(line) => faults.push(format!("database: {}", line.replace('\n', "; "))),
             // The lines before an unreadable page only list what follows from it.
             Err(error) => {
