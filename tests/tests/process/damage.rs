@@ -344,6 +344,23 @@ async fn process_a_resize_does_not_copy_from_a_replica_that_differs() {
     client.close().await;
 }
 
+/// Stops a node with all keys in its database file. A release sometimes leaves its WAL behind, and
+/// does not start if that is damaged.
+async fn stop_without_wal(cluster: &mut ProcessCluster, id: u64) {
+    for _ in 0..20 {
+        // A follower may lag. Once it has taken a snapshot, the keys are in its state files.
+        eventually(|| run(cluster, &format!("cluster transfer --to {id}")));
+        eventually(|| run(cluster, "cluster snapshot"));
+        cluster.terminate(id).await;
+        let files = files(&cluster.node_directory(id).join("shard-0"));
+        if !files.iter().any(|path| path.to_string_lossy().ends_with("-wal")) {
+            return;
+        }
+        cluster.restart(id);
+    }
+    panic!("node {id} always leaves its WAL");
+}
+
 /// The files of a release have no checksums, so only the comparison can find the flipped bit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_checksums() {
@@ -352,10 +369,7 @@ async fn process_a_released_cluster_repairs_a_replica_that_differs_and_gains_che
     let mut cluster = ProcessCluster::of_program(program);
     cluster.launch(3).await;
     let client = fill(&cluster).await;
-    // A follower may lag. Once it has taken a snapshot, the keys are in its state file.
-    eventually(|| run(&cluster, "cluster transfer --to 3"));
-    eventually(|| run(&cluster, "cluster snapshot"));
-    cluster.terminate(3).await;
+    stop_without_wal(&mut cluster, 3).await;
     flip(&cluster, 3, "shard-0", BALANCE);
     cluster.restart(3);
     for id in cluster.ids() {
