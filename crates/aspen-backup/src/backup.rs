@@ -2,13 +2,13 @@
 
 use std::io::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{
-    Consistency, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection, ReadError, Revision,
-    SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
+    Consistency, Key, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection, ReadError,
+    ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
 };
-use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::file::BackupWriter;
@@ -19,13 +19,17 @@ use crate::{BackupError, FileBlock, Moment, Progress, StoreShard, StoreShards};
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
 /// leave more of the nodes to others, and need less memory.
-const READERS: usize = 4;
+const READERS_MIN: usize = 4;
+const READERS_MAX: usize = 20;
+
+/// A slow network needs more pages in flight: one more reader for this much of its round trip.
+const ROUND_TRIP_PER_READER: Duration = Duration::from_millis(3);
 
 /// How many bytes of keys and values a reader asks for at a time. Each is held a few times over.
 const PAGE_BYTES: usize = 1024 * 1024;
 
 /// How many blocks wait for the writer.
-const BLOCKS_WAITING_MAX: usize = 2 * READERS;
+const BLOCKS_WAITING_MAX: usize = 2 * READERS_MIN;
 
 /// What a backup holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,12 +70,27 @@ pub async fn back_up<W: Write + Send + 'static>(
     });
     // Readers end when nobody waits for them any more.
     let _abandoned = CloseOnDrop(reading.clone());
-    let readers = (0..READERS).map(|_| runtime::spawn(reading.clone().run()));
+    let readers =
+        (0..readers(round_trip(store).await)).map(|_| runtime::spawn(reading.clone().run()));
     for ended in join_all(readers).await {
         ended.map_err(|error| BackupError::Bug(error.to_string()))??;
     }
     let (sink, len_bytes) = writer.finish().await?;
     Ok((sink, BackupSummary { keys: progress.keys() - before, leases, len_bytes }))
+}
+
+fn readers(round_trip: Duration) -> usize {
+    (READERS_MIN + round_trip.div_duration_f64(ROUND_TRIP_PER_READER) as usize).min(READERS_MAX)
+}
+
+/// Times a read of no keys. Errors are left for the readers to report.
+async fn round_trip(store: &StoreShards) -> Duration {
+    let (started, limit) = (runtime::now(), ROUND_TRIP_PER_READER * READERS_MAX as u32);
+    if let Some((_, shard)) = store.iter().next() {
+        let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Stale };
+        let _ = runtime::timeout(limit, shard.read(request)).await;
+    }
+    started.elapsed()
 }
 
 /// A request to the thread that writes the backup.
@@ -172,7 +191,8 @@ impl<W: Send + 'static> Reading<W> {
         let missing = || BackupError::Bug(format!("there is no shard {}", part.shard));
         let shard = self.store.sharded.shard(part.shard).ok_or_else(missing)?;
         loop {
-            let page = shard.scan(self.page(&part, SCAN_RESULTS_MAX, ScanOrder::Forward)).await?;
+            let page = shard.scan(self.page(&part, SCAN_RESULTS_MAX, ScanOrder::Forward));
+            let (last, page) = try_join(self.last_key_if_wanted(&**shard, &part), page).await?;
             let rest = page.cursor.map(|cursor| cursor.last_key.successor());
             let keys = page.entries.len();
             if keys > 0 {
@@ -184,8 +204,8 @@ impl<W: Send + 'static> Reading<W> {
             if self.parts.is_closed() {
                 return Ok(());
             }
-            if self.parts.is_wanted() {
-                self.split(&**shard, &mut part).await?;
+            if let Some(last) = last {
+                self.split(&mut part, &last);
             }
         }
     }
@@ -205,17 +225,26 @@ impl<W: Send + 'static> Reading<W> {
         with_ttls(shard, keys, revision).await?.ok_or_else(unknown)
     }
 
-    /// Gives half of a part to another reader.
-    async fn split(&self, shard: &dyn StoreShard, part: &mut Part) -> Result<(), BackupError> {
+    /// Returns the part's last key, which a split needs, if another reader is idle.
+    async fn last_key_if_wanted(
+        &self,
+        shard: &dyn StoreShard,
+        part: &Part,
+    ) -> Result<Option<Key>, ReadError> {
+        if !self.parts.is_wanted() {
+            return Ok(None);
+        }
         let last = self.page(part, 1, ScanOrder::Reverse);
-        let last = shard.scan(ScanRequest { projection: Projection::KeysOnly, ..last }).await?;
-        let Some(last) = last.entries.first() else { return Ok(()) };
-        let middle: Option<Bytes> = midpoint(&part.range.start, last.key.as_bytes());
-        if let Some(middle) = middle {
+        let mut last = shard.scan(ScanRequest { projection: Projection::KeysOnly, ..last }).await?;
+        Ok(last.entries.pop().map(|entry| entry.key))
+    }
+
+    /// Gives half of a part to another reader.
+    fn split(&self, part: &mut Part, last: &Key) {
+        if let Some(middle) = midpoint(&part.range.start, last.as_bytes()) {
             let end = part.range.end.replace(middle.clone());
             self.parts.add(Part { shard: part.shard, range: KeyRange { start: middle, end } });
         }
-        Ok(())
     }
 
     fn page(&self, part: &Part, limit: u32, order: ScanOrder) -> ScanRequest {
@@ -227,5 +256,15 @@ impl<W: Send + 'static> Reading<W> {
             consistency: Consistency::AtRevision(at),
             ..ScanRequest::new(part.range.clone())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_network_gets_more_readers_up_to_a_limit() {
+        assert_eq!([0, 10, 5_000].map(|ms| readers(Duration::from_millis(ms))), [4, 7, 20]);
     }
 }
