@@ -17,10 +17,18 @@ const DIGITS: u8 = 3;
 pub struct Measured {
     /// Latencies of the operations that succeeded, in microseconds.
     pub latencies_us: Histogram<u64>,
+    /// Operations that succeeded. One at an edge of the measured time counts in part.
+    pub operations: f64,
     /// Operations that failed.
     pub errors: u64,
     /// How long was measured.
     pub took: Duration,
+}
+
+impl Measured {
+    fn new(took: Duration) -> Result<Self, CreationError> {
+        Ok(Self { latencies_us: Histogram::new(DIGITS)?, operations: 0.0, errors: 0, took })
+    }
 }
 
 /// Runs one loop per client for `measure` after a warm-up.
@@ -45,11 +53,12 @@ pub async fn drive(
             window,
         ));
     }
-    let mut all = Measured { latencies_us: Histogram::new(DIGITS)?, errors: 0, took: measure };
+    let mut all = Measured::new(measure)?;
     while let Some(one) = loops.join_next().await {
         let one = one.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?;
         // Both histograms grow on their own, so adding cannot fail.
         let _ = all.latencies_us.add(&one.latencies_us);
+        all.operations += one.operations;
         all.errors += one.errors;
     }
     Ok(all)
@@ -70,8 +79,7 @@ async fn closed_loop(
     mut random: Random,
     window: Window,
 ) -> Result<Measured, CreationError> {
-    let took = window.end - window.begin;
-    let mut measured = Measured { latencies_us: Histogram::new(DIGITS)?, errors: 0, took };
+    let mut measured = Measured::new(window.end - window.begin)?;
     loop {
         let start = Instant::now();
         if start >= window.end {
@@ -82,6 +90,10 @@ async fn closed_loop(
             _ => workload.run(&mut client, &keys, &mut random).await,
         };
         let now = Instant::now();
+        if result.is_ok() {
+            let inside = now.min(window.end).duration_since(start.max(window.begin));
+            measured.operations += inside.div_duration_f64(now - start);
+        }
         if now < window.begin || now >= window.end {
             continue;
         }

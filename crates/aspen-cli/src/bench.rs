@@ -116,7 +116,7 @@ fn figures(args: &BenchArgs, nodes: usize, measured: &Measured) -> Json {
         "clients": args.clients,
         "rate": args.rate,
         "nodes": nodes,
-        "ops_per_s": measured.operations_per_second().round(),
+        "ops_per_s": (measured.operations_per_second() * 100.0).round() / 100.0,
         "p50_us": micros(0.5),
         "p99_us": micros(0.99),
         "max_us": measured.latencies.max(),

@@ -6,6 +6,7 @@
 use super::aspen::MeasuredAspen;
 use super::instructions::Counter;
 use super::processor::wait_until_quiet;
+use super::row::median;
 use super::workload::Workload;
 use super::{BenchRun, Plan};
 use crate::cluster::{Binaries, Profile};
@@ -122,12 +123,6 @@ fn judge(turns: &[[Spending; 2]], margin_percent: u32) -> (String, bool) {
         None => format!("{:>17}", "-"),
     });
     (cells.concat(), columns[1..].iter().flatten().all(|(_, ratio)| *ratio <= limit))
-}
-
-fn median(values: impl Iterator<Item = Option<f64>>) -> Option<f64> {
-    let mut values: Vec<f64> = values.collect::<Option<_>>()?;
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied()
 }
 
 #[cfg(test)]

@@ -73,6 +73,10 @@ pub(crate) struct BenchArguments {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     #[arg(default_value_if("guard", IsPresent, "5"))]
     seconds: u64,
+    /// How often each row is measured. The table shows medians, and the range of the ratios.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
+    #[arg(conflicts_with = "guard")]
+    runs: u16,
     /// How many keys are loaded before and picked from, each as likely as any other.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
@@ -131,7 +135,8 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     let workloads: Vec<Workload> = arguments.rows();
     let load = arguments.load();
     let testbed = &arguments.testbed()?;
-    let plan = Plan { workloads: &workloads, clients: &arguments.clients, load, testbed };
+    let (clients, runs) = (&arguments.clients, arguments.runs);
+    let plan = Plan { workloads: &workloads, clients, runs, load, testbed };
     if let Some(commit) = &arguments.guard {
         if workloads.len() < arguments.workload.len() {
             return Err(Failure::new(
@@ -148,17 +153,19 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
         println!("{}", table::table(run.report.rows()));
         measured?;
     }
-    if arguments.workload.contains(&Measurement::Clients(Workload::IndexVsScan)) {
-        run.index_vs_scan(load, arguments.records)?;
-    }
-    if arguments.workload.contains(&Measurement::Restart) {
-        run.restarts(load.value_bytes)?;
+    for _ in 0..runs {
+        if arguments.workload.contains(&Measurement::Clients(Workload::IndexVsScan)) {
+            run.index_vs_scan(load, arguments.records)?;
+        }
+        if arguments.workload.contains(&Measurement::Restart) {
+            run.restarts(load.value_bytes)?;
+        }
+        if arguments.workload.contains(&Measurement::Transfer) {
+            transfer::measure(&run, load, &testbed.hosts)?;
+        }
     }
     if arguments.workload.contains(&Measurement::Scaling) {
-        scaling::measure(&run, load)?;
-    }
-    if arguments.workload.contains(&Measurement::Transfer) {
-        transfer::measure(&run, load, &testbed.hosts)?;
+        scaling::measure(&run, load, runs)?;
     }
     Ok(())
 }
@@ -206,6 +213,7 @@ impl BenchRun {
 struct Plan<'a> {
     workloads: &'a [Workload],
     clients: &'a [u64],
+    runs: u16,
     load: Load,
     testbed: &'a Testbed,
 }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 /// Longer than any measured system gathers changes before it writes them to its database: 5 s.
 const QUIET_FOR: Duration = Duration::from_secs(6);
-/// The share of a core below which processes count as idle, over [`SAMPLE_TIME`]. Nodes with many
-/// shards have some work every second.
-const QUIET_CORES: f64 = 0.15;
+/// The share of a core per process below which they count as idle, over [`SAMPLE_TIME`]. Nodes with
+/// many shards have some work every second.
+const QUIET_CORES: f64 = 0.05;
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
 /// The longest wait for idle processes; then they are measured anyway.
 const QUIET_WITHIN: Duration = Duration::from_secs(60);
@@ -25,7 +25,7 @@ pub(super) fn wait_until_quiet(pids: &[u32], interrupt: &Interrupt) -> Outcome {
         interrupt.check()?;
         let meter = Meter::start(pids);
         std::thread::sleep(SAMPLE_TIME);
-        if meter.cores().is_some_and(|cores| cores > QUIET_CORES) {
+        if meter.cores().is_some_and(|cores| cores > QUIET_CORES * pids.len().max(3) as f64) {
             quiet_since = Instant::now();
         }
     }

@@ -55,10 +55,33 @@ impl Row {
         }
     }
 
+    /// Combines runs of one row: the medians of their figures, and all of their errors.
+    pub(super) fn median_of(runs: &[&Self]) -> Option<Self> {
+        let of = |figure: fn(&Self) -> Option<f64>| median(runs.iter().map(|run| figure(run)));
+        Some(Self {
+            ops_per_s: of(|run| Some(run.ops_per_s))?,
+            p50_us: of(|run| Some(run.p50_us as f64))? as u64,
+            p99_us: of(|run| Some(run.p99_us as f64))? as u64,
+            max_us: runs.iter().map(|run| run.max_us).max()?,
+            errors: runs.iter().map(|run| run.errors).sum(),
+            rss_mib_max: runs.iter().map(|run| run.rss_mib_max).max()?,
+            cpu_us_per_op: of(|run| run.cpu_us_per_op),
+            busiest_cpu_us_per_op: of(|run| run.busiest_cpu_us_per_op),
+            ..(*runs.first()?).clone()
+        })
+    }
+
     /// Whether both rows measure the same thing, on different systems or not.
     pub(super) fn matches(&self, other: &Self) -> bool {
         (&self.workload, self.clients, self.nodes) == (&other.workload, other.clients, other.nodes)
     }
+}
+
+/// Returns `None` if any value is missing.
+pub(super) fn median(values: impl Iterator<Item = Option<f64>>) -> Option<f64> {
+    let mut values: Vec<f64> = values.collect::<Option<_>>()?;
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::row::Row;
 use super::{Plan, aspen, etcd, memory};
 use crate::cluster::{Binaries, Interrupt};
 use crate::failure::Outcome;
+use std::iter::repeat_n;
 use std::path::Path;
 
 /// Measures every row of `plan`, and the peer's after it when there is a driver for it.
@@ -26,9 +27,9 @@ pub(super) fn measure(
     let wanted = plan.workloads.iter().any(|workload| workload.has_peer());
     let start = |driver| etcd::MeasuredEtcd::start(driver, scratch, plan.load, hosts);
     let etcd = peer.filter(|_| wanted).map(start).transpose()?;
-    wait_until_quiet(aspen.pids(), interrupt)?;
-    etcd.iter().try_for_each(|etcd| wait_until_quiet(etcd.pids(), interrupt))?;
-    for (workload, clients) in plan.pairs() {
+    let pids = [aspen.pids(), etcd.as_ref().map_or(&[], |etcd| etcd.pids())].concat();
+    wait_until_quiet(&pids, interrupt)?;
+    for (workload, clients) in plan.pairs().flat_map(|pair| repeat_n(pair, plan.runs.into())) {
         interrupt.check()?;
         report.add(plan.testbed.annotate(aspen.row(workload, clients)?, workload))?;
         if let Some(etcd) = etcd.as_ref().filter(|_| workload.has_peer()) {

@@ -1,6 +1,6 @@
 //! The table of measured rows: one line for each workload and number of clients.
 
-use super::row::Row;
+use super::row::{Row, median};
 
 const HEAD: [&str; 14] = [
     "workload",
@@ -22,8 +22,7 @@ const HEAD: [&str; 14] = [
 /// A Markdown table that also reads well as text. The ratio is Aspen's operations per second over
 /// the peer's; a cell without a figure is a dash.
 pub(super) fn table(rows: &[Row]) -> String {
-    let aspen = rows.iter().filter(|row| row.system == "aspen");
-    let lines: Vec<_> = aspen.map(|row| cells(row, peer_of(row, rows))).collect();
+    let lines: Vec<_> = rows.chunk_by(Row::matches).filter_map(cells).collect();
     render(HEAD, &lines)
 }
 
@@ -42,35 +41,44 @@ pub(super) fn render<const N: usize>(head: [&str; N], lines: &[[String; N]]) -> 
     [head, rule].into_iter().chain(body).collect::<Vec<_>>().join("\n")
 }
 
-fn peer_of<'r>(row: &Row, rows: &'r [Row]) -> Option<&'r Row> {
-    rows.iter().find(|other| other.system != row.system && other.matches(row))
+/// Formats the median of paired runs' ratios, and their range if there are several.
+pub(super) fn ratios(ratios: impl Iterator<Item = Option<f64>> + Clone) -> String {
+    let Some(median) = median(ratios.clone()) else { return "-".to_owned() };
+    let extreme = |pick: fn(f64, f64) -> f64| ratios.clone().flatten().fold(median, pick);
+    match ratios.clone().count() {
+        1 => format!("{median:.2}"),
+        _ => format!("{median:.2} ({:.2}-{:.2})", extreme(f64::min), extreme(f64::max)),
+    }
 }
 
-fn cells(row: &Row, peer: Option<&Row>) -> [String; HEAD.len()] {
+/// Formats both systems' runs of one row.
+fn cells(runs: &[Row]) -> Option<[String; HEAD.len()]> {
+    let (ours, theirs): (Vec<_>, Vec<_>) = runs.iter().partition(|row| row.system == "aspen");
+    let (row, peer) = (&Row::median_of(&ours)?, Row::median_of(&theirs));
     let dash = || "-".to_string();
-    let of_peer = |value: fn(&Row) -> String| peer.map_or_else(dash, value);
-    [
+    let of_peer = |value: fn(&Row) -> String| peer.as_ref().map_or_else(dash, value);
+    Some([
         row.workload.clone(),
         row.clients.to_string(),
         rate(row),
         ms(row.p50_us),
         ms(row.p99_us),
-        of_peer(|peer| format!("{:.0}", peer.ops_per_s)),
+        of_peer(rate),
         of_peer(|peer| ms(peer.p50_us)),
         of_peer(|peer| ms(peer.p99_us)),
-        peer.map_or_else(dash, |peer| format!("{:.2}", row.ops_per_s / peer.ops_per_s)),
+        ratios(ours.iter().zip(&theirs).map(|(row, peer)| Some(row.ops_per_s / peer.ops_per_s))),
         row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
         cpu_us(row),
         of_peer(cpu_us),
         row.busiest_cpu_us_per_op.map_or_else(dash, |us| us.to_string()),
         row.limit_us.map_or_else(dash, ms),
-    ]
+    ])
 }
 
 /// Formats a row's operations per second, with its errors if it has any.
 pub(super) fn rate(row: &Row) -> String {
     let errors = if row.errors == 0 { String::new() } else { format!(" ({} errors)", row.errors) };
-    format!("{:.0}{errors}", row.ops_per_s)
+    format!("{:.*}{errors}", usize::from(row.ops_per_s < 100.0), row.ops_per_s)
 }
 
 fn cpu_us(row: &Row) -> String {
@@ -97,6 +105,14 @@ mod tests {
                 "ops_per_s":{ops_per_s},"p50_us":1500,"p99_us":20000,"max_us":1,"errors":0}}"#
         );
         serde_json::from_str(&json).unwrap()
+    }
+
+    #[test]
+    fn ratios_compare_the_runs_of_a_pair() {
+        let pair = |(ours, theirs)| [row("aspen", 1, ours), row("etcd", 1, theirs)];
+        let text = table([(100.0, 50.0), (900.0, 300.0), (200.0, 400.0)].map(pair).as_flattened());
+        assert_eq!(text.lines().count(), 3, "{text}");
+        assert!(text.contains(" 2.00 (0.50-3.00) ") && text.contains(" 200 "), "{text}");
     }
 
     #[test]

@@ -20,7 +20,8 @@ const LOAD: Load = Load {
 };
 
 fn plan(testbed: &Testbed) -> Plan<'_> {
-    Plan { workloads: &[Workload::Put, Workload::Scan100], clients: &[1, 4], load: LOAD, testbed }
+    let workloads = &[Workload::Put, Workload::Scan100];
+    Plan { workloads, clients: &[1, 4], runs: 1, load: LOAD, testbed }
 }
 
 #[test]

@@ -27,6 +27,8 @@ pub(super) struct Measured {
     pub(super) latencies: Histogram<u64>,
     /// Operations that succeeded.
     pub(super) operations: u64,
+    /// Corrects `operations` for those that were only partly inside the measured time.
+    partial: f64,
     /// Operations that failed.
     pub(super) errors: u64,
     /// Of the successful ones, those that lost a race.
@@ -46,6 +48,7 @@ impl Measured {
         Self {
             latencies,
             operations: 0,
+            partial: 0.0,
             errors: 0,
             conflicts: 0,
             events: 0,
@@ -69,6 +72,7 @@ impl Measured {
         // Both have the same bounds, so adding cannot fail.
         let _ = self.latencies.add(&other.latencies);
         self.operations += other.operations;
+        self.partial += other.partial;
         self.errors += other.errors;
         self.conflicts += other.conflicts;
         if self.first_error.is_none() {
@@ -77,7 +81,7 @@ impl Measured {
     }
 
     pub(super) fn operations_per_second(&self) -> f64 {
-        self.operations as f64 / self.elapsed.as_secs_f64().max(1e-9)
+        (self.operations as f64 + self.partial) / self.elapsed.as_secs_f64().max(1e-9)
     }
 }
 
@@ -117,6 +121,18 @@ struct Window {
     until: Instant,
 }
 
+impl Window {
+    /// Returns the share of an operation that lies inside. Counting only whole operations would
+    /// make the rate of slow ones jump by several percent.
+    fn share(self, started: Instant, ended: Instant) -> f64 {
+        if started >= self.from && ended <= self.until {
+            return 1.0;
+        }
+        let inside = ended.min(self.until).duration_since(started.max(self.from));
+        inside.as_secs_f64() / ended.duration_since(started).as_secs_f64().max(1e-9)
+    }
+}
+
 async fn run_client(
     store: Arc<dyn Target>,
     client: usize,
@@ -129,7 +145,9 @@ async fn run_client(
     let mut pace = Pace::new(&args, client);
     loop {
         let started = pace.next(window.until).await;
-        if runtime::now() >= window.until {
+        // Later than `started` if a paced client is behind its schedule.
+        let sent = runtime::now();
+        if sent >= window.until {
             return measured;
         }
         let result = match args.workload {
@@ -142,6 +160,9 @@ async fn run_client(
         };
         let ended = runtime::now();
         let counts = ended >= window.from && ended <= window.until;
+        if let Ok((_, operations)) = result {
+            measured.partial += (window.share(sent, ended) - f64::from(counts)) * operations as f64;
+        }
         match result {
             Ok((outcome, operations)) if counts => {
                 let micros = ended.duration_since(started).as_micros();
@@ -157,5 +178,19 @@ async fn run_client(
                 runtime::sleep(ERROR_PAUSE).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operation_at_an_edge_counts_in_part() {
+        let start = runtime::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let window = Window { from: at(3), until: at(9) };
+        let shares = [(0, 2), (0, 4), (4, 4), (8, 10)].map(|(a, b)| window.share(at(a), at(b)));
+        assert_eq!(shares, [0.0, 0.25, 1.0, 0.5]);
     }
 }
