@@ -394,7 +394,8 @@ impl ProcessCluster {
         };
         let at_rest = status.placement.as_ref().is_some_and(|placement| placement.at_rest);
         let converged = at_rest
-            && status.groups.len() == shards.len() + 1
+            && status.groups.iter().filter(|it| it.metrics.group != GroupId::ETCD).count()
+                == shards.len() + 1
             && !shards.is_empty()
             && status.groups.iter().all(|group| {
                 let metrics = &group.metrics;

@@ -161,7 +161,17 @@ pub fn mixed(before: &str) -> Arc<dyn Workload> {
 
 /// A new instance of the workload of this name; `None` when there is none.
 pub fn named(name: &str) -> Option<Arc<dyn Workload>> {
-    all().into_iter().find(|workload| workload.name() == name)
+    all().into_iter().chain([etcd()]).find(|workload| workload.name() == name)
+}
+
+/// The checks that the simulator also runs through etcd gateways.
+fn etcd() -> Arc<dyn Workload> {
+    let parts: [Arc<dyn Workload>; 3] = [
+        Arc::new(Register::new("")),
+        Arc::new(WatchWorkload::new("")),
+        Arc::new(LeaseWorkload::new("")),
+    ];
+    Arc::new(Mixed::new("etcd", parts.into()))
 }
 
 /// Every workload that does not combine others, with `before` in front of its key prefix.

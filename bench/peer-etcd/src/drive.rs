@@ -1,6 +1,7 @@
 //! The closed loops and what they measure.
 
 use crate::keys::{Keys, Random};
+use crate::kubernetes::ApiServer;
 use crate::watched::Watched;
 use crate::workload::Workload;
 use etcd_client::{Client, KvClient};
@@ -42,14 +43,13 @@ pub async fn drive(
     let window = Window { begin, end: begin + measure };
     let mut loops = JoinSet::new();
     for (index, client) in clients.iter().enumerate() {
-        let random = Random::new(index as u64 + 1);
         let watched = Watched::new(client.watch_client(), index);
         loops.spawn(closed_loop(
             client.kv_client(),
             watched,
             workload,
             keys.clone(),
-            random,
+            index as u64,
             window,
         ));
     }
@@ -76,10 +76,11 @@ async fn closed_loop(
     mut watched: Watched,
     workload: Workload,
     keys: Keys,
-    mut random: Random,
+    index: u64,
     window: Window,
 ) -> Result<Measured, CreationError> {
     let mut measured = Measured::new(window.end - window.begin)?;
+    let (mut random, mut api_server) = (Random::new(index + 1), ApiServer::default());
     loop {
         let start = Instant::now();
         if start >= window.end {
@@ -87,6 +88,8 @@ async fn closed_loop(
         }
         let result = match workload {
             Workload::Watch => watched.run(&mut client, &keys).await,
+            Workload::Update => api_server.update(&mut client, &keys, index).await,
+            Workload::List => api_server.list(&mut client, &keys).await,
             _ => workload.run(&mut client, &keys, &mut random).await,
         };
         let now = Instant::now();

@@ -8,6 +8,7 @@
 mod connections;
 mod drive;
 mod keys;
+mod kubernetes;
 mod load;
 mod probe;
 mod row;
@@ -41,6 +42,9 @@ struct Arguments {
     /// How long to measure.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
+    /// How many watches of other keys stay open.
+    #[arg(long, default_value_t = 0)]
+    idle_watches: usize,
     /// How many keys there are.
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
@@ -85,6 +89,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 false => arguments.endpoints,
             };
             let clients = connections::open(&endpoints, arguments.clients).await?;
+            let mut idle = Vec::new();
+            for (index, client) in clients.iter().cycle().take(arguments.idle_watches).enumerate() {
+                let prefix = Some(etcd_client::WatchOptions::new().with_prefix());
+                idle.push(client.watch_client().watch(format!("idle/{index}/"), prefix).await?);
+            }
             let seconds = Duration::from_secs(arguments.seconds);
             let measured = drive::drive(&clients, workload, &keys, seconds).await?;
             println!("{}", row::row(&measured, workload, arguments.clients, arguments.nodes));

@@ -25,9 +25,13 @@ pub enum Workload {
     Mixed,
     /// Write one key and wait until a watch of it tells.
     Watch,
+    /// Kubernetes' update transaction.
+    Update,
+    /// One page of a list of all keys.
+    List,
 }
 
-const NAMES: [(&str, Workload); 7] = [
+const NAMES: [(&str, Workload); 9] = [
     ("put", Workload::Put),
     ("get-linearizable", Workload::GetLinearizable),
     ("get-stale", Workload::GetStale),
@@ -35,6 +39,8 @@ const NAMES: [(&str, Workload); 7] = [
     ("cas", Workload::Cas),
     ("mixed", Workload::Mixed),
     ("watch", Workload::Watch),
+    ("update", Workload::Update),
+    ("list", Workload::List),
 ];
 
 impl std::str::FromStr for Workload {
@@ -73,8 +79,10 @@ impl Workload {
             Self::Mixed if random.next() % 100 < MIXED_READS => {
                 get(client, keys, index, None).await
             }
-            // A client of the watch workload has a key of its own and runs elsewhere.
-            Self::Mixed | Self::Watch => put(client, keys, index).await,
+            Self::Mixed => put(client, keys, index).await,
+            Self::Watch | Self::Update | Self::List => {
+                Err(Error::InvalidArgs(format!("`{self}` needs a client with state")))
+            }
         }
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{
-    Consistency, Key, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection, ReadError,
-    ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
+    Consistency, InvalidRequest, Key, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection,
+    ReadError, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
 };
 use futures_util::future::{join_all, try_join};
 use tokio::sync::{mpsc, oneshot};
@@ -15,7 +15,7 @@ use crate::file::BackupWriter;
 use crate::frame;
 use crate::lease_ttls::{with_known_ttls, with_ttls};
 use crate::parts::{Part, PartQueue, midpoint};
-use crate::{BackupError, FileBlock, Moment, Progress, StoreShard, StoreShards};
+use crate::{BackupError, ETCD_SHARD, FileBlock, Moment, Progress, StoreShard, StoreShards};
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
 /// leave more of the nodes to others, and need less memory.
@@ -56,7 +56,25 @@ pub async fn back_up<W: Write + Send + 'static>(
     let before = progress.keys();
     let writer = BackupWriter::new(sink, &moment.header)?;
     let writer = BlockSink { jobs: start_writer(writer)?, progress: progress.clone() };
-    let leases = moment.leases.len() as u64;
+    let mut leases = moment.leases.len() as u64;
+    write_keyspace(store, moment, &writer, None).await?;
+    if let Some(moment) = &moment.etcd {
+        let missing = || InvalidRequest::new("the moment has an etcd keyspace, but the store none");
+        let store = store.etcd.as_ref().ok_or_else(missing)?;
+        writer.write(&FileBlock::Keys { shard: ETCD_SHARD, entries: Vec::new() }, 0).await?;
+        write_keyspace(store, moment, &writer, Some(ETCD_SHARD)).await?;
+        leases += moment.leases.len() as u64;
+    }
+    let (sink, len_bytes) = writer.finish().await?;
+    Ok((sink, BackupSummary { keys: progress.keys() - before, leases, len_bytes }))
+}
+
+async fn write_keyspace<W: Send + 'static>(
+    store: &StoreShards,
+    moment: &Moment,
+    writer: &BlockSink<W>,
+    label: Option<ShardId>,
+) -> Result<(), BackupError> {
     for leases in moment.leases.chunks(LOAD_LEASES_MAX) {
         writer.write(&FileBlock::Leases(leases.to_vec()), 0).await?;
     }
@@ -66,6 +84,7 @@ pub async fn back_up<W: Write + Send + 'static>(
         revisions: moment.header.revisions.clone(),
         parts: PartQueue::new(parts),
         is_stale: moment.header.is_stale,
+        label,
         writer: writer.clone(),
     });
     // Readers end when nobody waits for them any more.
@@ -75,8 +94,7 @@ pub async fn back_up<W: Write + Send + 'static>(
     for ended in join_all(readers).await {
         ended.map_err(|error| BackupError::Bug(error.to_string()))??;
     }
-    let (sink, len_bytes) = writer.finish().await?;
-    Ok((sink, BackupSummary { keys: progress.keys() - before, leases, len_bytes }))
+    Ok(())
 }
 
 fn readers(round_trip: Duration) -> usize {
@@ -172,6 +190,8 @@ struct Reading<W> {
     revisions: std::collections::BTreeMap<ShardId, Revision>,
     parts: PartQueue,
     is_stale: bool,
+    /// What the file calls the shard, if not by its own number.
+    label: Option<ShardId>,
     writer: BlockSink<W>,
 }
 
@@ -197,7 +217,8 @@ impl<W: Send + 'static> Reading<W> {
             let keys = page.entries.len();
             if keys > 0 {
                 let entries = self.entries(&**shard, page.entries, page.revision).await?;
-                self.writer.write(&FileBlock::Keys { shard: part.shard, entries }, keys).await?;
+                let shard = self.label.unwrap_or(part.shard);
+                self.writer.write(&FileBlock::Keys { shard, entries }, keys).await?;
             }
             let Some(rest) = rest else { return Ok(()) };
             part.range.start = rest;

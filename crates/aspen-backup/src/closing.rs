@@ -56,7 +56,7 @@ async fn try_close(
     // A shard that holds keys refuses, unless they are of an earlier attempt. So it is asked before
     // any other is closed.
     let (mut filled, mut empty) = (Vec::new(), Vec::new());
-    for (_, shard) in store.iter() {
+    for shard in store.groups() {
         match is_empty(&**shard, range, Consistency::Stale).await? {
             true => empty.push(shard),
             false => filled.push(shard),
@@ -98,7 +98,7 @@ async fn end_if_empty(
 /// restore was not refused, so that they renew all leases.
 pub(crate) async fn open(store: &StoreShards, load: LoadId) -> Result<(), BackupError> {
     mark(store, load, loaded_mark(load)).await?;
-    let shards = || store.iter().map(|(_, shard)| shard);
+    let shards = || store.groups().into_iter();
     try_join_all(shards().map(|shard| shard.load(LoadStep::End { load: Some(load) }))).await?;
     for lease in [loaded_mark(load), LeaseId::WHOLE_RESTORE] {
         // If this fails, the lease expires.
@@ -111,13 +111,13 @@ pub(crate) async fn open(store: &StoreShards, load: LoadId) -> Result<(), Backup
 async fn mark(store: &StoreShards, load: LoadId, lease: LeaseId) -> Result<(), WriteError> {
     let leases = vec![LeaseGrant { lease, ttl_ms: LEASE_TTL_MS_MIN }];
     let step = LoadStep::Add { load, leases, entries: Vec::new() };
-    let granted = join_all(store.iter().map(|(_, shard)| shard.load(step.clone()))).await;
+    let granted = join_all(store.groups().into_iter().map(|shard| shard.load(step.clone()))).await;
     granted.into_iter().filter_map(Result::err).find(|it| !is_refused(it)).map_or(Ok(()), Err)
 }
 
 /// Returns whether an earlier attempt was interrupted while it opened the shards.
 pub(crate) async fn is_loaded(store: &StoreShards, load: LoadId) -> Result<bool, BackupError> {
-    let asked = store.iter().map(|(_, shard)| async move {
+    let asked = store.groups().into_iter().map(|shard| async move {
         if ttl_of(&**shard, loaded_mark(load)).await?.is_none() {
             return Ok(false);
         }

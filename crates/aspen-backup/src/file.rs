@@ -5,7 +5,7 @@
 //! | bytes | what |
 //! |---|---|
 //! | 8 | magic `ASPENBAK` |
-//! | 4 | format version, 1 |
+//! | 4 | format version: 1, or 2 with an etcd keyspace |
 //! | 4 | length `H` of the header |
 //! | `H` | the header ([`BackupHeader`]) in the codec of `aspen_core::codec` |
 //! | 4 | CRC-32 of everything before |
@@ -35,6 +35,13 @@ const MAGIC: &[u8; 8] = b"ASPENBAK";
 /// The format that this program writes and reads.
 const FORMAT: u32 = 1;
 
+/// Earlier releases must refuse such a file: they would restore etcd's keys into the shards.
+const FORMAT_WITH_ETCD: u32 = 2;
+
+/// Stands for the etcd keyspace in a backup. Its blocks come last. The first is an empty block of
+/// keys, so that all leases after that one are the keyspace's.
+pub const ETCD_SHARD: ShardId = ShardId::new(u16::MAX);
+
 /// The longest header, in bytes: far above that of a store with as many shards as there can be.
 const BACKUP_HEADER_BYTES_MAX: usize = 64 * 1024;
 
@@ -54,6 +61,14 @@ pub enum FileBlock {
         #[serde(with = "entries_bound")]
         entries: Vec<LoadEntry>,
     },
+}
+
+impl FileBlock {
+    /// Returns whether this block holds keys of the etcd keyspace. If so, all later blocks belong
+    /// to that keyspace too.
+    pub fn has_etcd_keys(&self) -> bool {
+        matches!(self, Self::Keys { shard: ETCD_SHARD, .. })
+    }
 }
 
 #[cfg(test)]

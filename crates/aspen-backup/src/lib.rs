@@ -40,7 +40,7 @@ mod transfer;
 
 pub use backup::{BackupSummary, back_up};
 pub use error::BackupError;
-pub use file::{BackupHeader, BackupReader, FileBlock, NewFile};
+pub use file::{BackupHeader, BackupReader, ETCD_SHARD, FileBlock, NewFile};
 pub use follow::{
     FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect,
     last_recorded_ms, restore_past,
@@ -48,7 +48,9 @@ pub use follow::{
 pub use lease_ttls::LEASE_TTL_MS_UNKNOWN;
 pub use moment::Moment;
 pub use progress::Progress;
-pub use restore::{REVISION_MARGIN, RestoreOptions, RestoreSummary, give_up_restore, restore};
+pub use restore::{
+    REVISION_MARGIN, RestoreOptions, RestoreSummary, give_up_restore, restore, restore_blocks,
+};
 pub use store_shards::{StoreShard, StoreShards};
 pub use transfer::{Transfer, TransferStart};
 

@@ -83,6 +83,12 @@ impl Loader {
         Ok(Arc::new(Self { is_continued, reached: Mutex::new(revision), ..loader }))
     }
 
+    /// Returns a loader for the store's etcd keyspace, which was closed with the shards.
+    pub(crate) fn for_etcd(&self) -> Option<Arc<Self>> {
+        let loader = Self::new(self.store.etcd.as_ref()?, self.load, self.purpose, &self.progress);
+        Some(Arc::new(Self { is_continued: self.is_continued, ..loader }))
+    }
+
     /// Takes all shards over from loads with lower numbers.
     pub(crate) async fn begin_resize(
         store: &StoreShards,

@@ -10,7 +10,7 @@ use aspen_txn::{Database, Snapshot, TransactionError};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::lease_ttls::{ASKED_AT_ONCE, ttl_of};
-use crate::{BackupError, BackupHeader, StoreShards};
+use crate::{BackupError, BackupHeader, ETCD_SHARD, StoreShards};
 
 /// A state of a store that can be backed up. It stays readable while this value lives.
 #[doc(alias = "ConsistentSnapshot")]
@@ -19,6 +19,8 @@ pub struct Moment {
     /// Every lease that clients had then, with or without keys.
     pub(crate) leases: Vec<LeaseGrant>,
     snapshot: Option<Snapshot>,
+    /// No transaction spans both keyspaces, so this one has a moment of its own.
+    pub(crate) etcd: Option<Box<Moment>>,
 }
 
 impl Moment {
@@ -32,6 +34,17 @@ impl Moment {
     /// # Errors
     /// When a shard cannot be reached.
     pub async fn newest(store: &StoreShards) -> Result<Self, BackupError> {
+        let shards = Self::newest_of_shards(store).await?;
+        let Some(etcd) = &store.etcd else { return Ok(shards) };
+        Ok(shards.with_etcd(Self::newest_of_shards(etcd).await?))
+    }
+
+    fn with_etcd(mut self, etcd: Self) -> Self {
+        self.header.revisions.extend(etcd.header.revisions.values().map(|at| (ETCD_SHARD, *at)));
+        Self { etcd: Some(Box::new(etcd)), ..self }
+    }
+
+    async fn newest_of_shards(store: &StoreShards) -> Result<Self, BackupError> {
         let leases = leases(store).await?;
         let database = Database::new(store.whole.clone());
         let snapshot = match database.pinned_snapshot(store.whole.clone()).await {
@@ -45,7 +58,7 @@ impl Moment {
             Position::OfShards(revisions) => revisions.iter().collect(),
         };
         let header = header(revisions, false);
-        Ok(Self { header, leases, snapshot: Some(snapshot) })
+        Ok(Self { header, leases, snapshot: Some(snapshot), etcd: None })
     }
 
     /// The state that single nodes have, without a majority. The last writes may be missing, and
@@ -54,12 +67,18 @@ impl Moment {
     /// # Errors
     /// When no node answers for a shard.
     pub async fn stale(store: &StoreShards) -> Result<Self, BackupError> {
+        let shards = Self::stale_of_shards(store).await?;
+        let Some(etcd) = &store.etcd else { return Ok(shards) };
+        Ok(shards.with_etcd(Self::stale_of_shards(etcd).await?))
+    }
+
+    async fn stale_of_shards(store: &StoreShards) -> Result<Self, BackupError> {
         let mut revisions = BTreeMap::new();
         for (shard, replica) in store.iter() {
             let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Stale };
             revisions.insert(shard, replica.read(request).await?.revision);
         }
-        Ok(Self { header: header(revisions, true), leases: Vec::new(), snapshot: None })
+        Ok(Self { header: header(revisions, true), leases: Vec::new(), snapshot: None, etcd: None })
     }
 
     /// What a backup of it says of itself.
@@ -70,11 +89,12 @@ impl Moment {
     /// Whether the state stays readable for as long as it takes.
     pub fn is_pinned(&self) -> bool {
         self.snapshot.as_ref().is_some_and(Snapshot::is_pinned)
+            && self.etcd.as_deref().is_none_or(Self::is_pinned)
     }
 
     /// Lets the store forget the state. If it is only dropped, that happens in the background.
     pub async fn release(self) {
-        if let Some(snapshot) = self.snapshot {
+        for snapshot in self.snapshot.into_iter().chain(self.etcd.and_then(|etcd| etcd.snapshot)) {
             // If it fails, the pin ends with its lease.
             let _ = snapshot.release().await;
         }

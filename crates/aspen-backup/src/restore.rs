@@ -101,7 +101,27 @@ pub async fn restore<R: Read + Send + 'static>(
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
-    let header = reader.header();
+    let header = reader.header().clone();
+    restore_blocks(store, &header, blocks_of(reader, progress.clone()), options, progress).await
+}
+
+/// Like [`restore`], from any source of blocks. The iterator may block.
+///
+/// # Errors
+/// As [`restore`].
+pub async fn restore_blocks(
+    store: &StoreShards,
+    header: &BackupHeader,
+    blocks: Blocks,
+    options: &RestoreOptions,
+    progress: &Arc<Progress>,
+) -> Result<RestoreSummary, BackupError> {
+    let needs_etcd = header.has_etcd() && options.range == KeyRange::all();
+    if needs_etcd && store.etcd.is_none() {
+        let detail = "the backup has an etcd keyspace; add one with `StoreShards::with_etcd`";
+        return Err(aspen_core::InvalidRequest::new(detail).into());
+    }
+    let store = &StoreShards { etcd: store.etcd.clone().filter(|_| needs_etcd), ..store.clone() };
     let revision = options.revision(&header.revisions)?;
     let load = options.load_id(header, &header.revisions);
     if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
@@ -110,7 +130,7 @@ pub async fn restore<R: Read + Send + 'static>(
     let before = progress.keys();
     let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
     let mut writer = RestoreWriter::new(loader);
-    load_blocks(&mut writer, reader, &options.range, progress).await?;
+    load_blocks(&mut writer, blocks, &options.range).await?;
     let is_continued = writer.end().await?;
     Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
 }
@@ -126,7 +146,10 @@ pub(crate) async fn finish_if_loaded(
         return Ok(None);
     }
     closing::open(store, load).await?;
-    let keys = count_keys(store, &options.range).await?;
+    let mut keys = count_keys(store, &options.range).await?;
+    if let Some(etcd) = &store.etcd {
+        keys += count_keys(etcd, &options.range).await?;
+    }
     Ok(Some(RestoreSummary { keys, revision, is_continued: true }))
 }
 
@@ -147,28 +170,36 @@ pub(crate) async fn count_keys(store: &StoreShards, range: &KeyRange) -> Result<
 }
 
 /// Loads what a backup holds of a range.
-pub(crate) async fn load_blocks<R: Read + Send + 'static>(
-    writer: &mut RestoreWriter,
-    mut reader: BackupReader<R>,
+pub(crate) async fn load_blocks(
+    shards: &mut RestoreWriter,
+    mut blocks: Blocks,
     range: &KeyRange,
-    progress: &Progress,
 ) -> Result<(), BackupError> {
+    let (mut etcd, mut is_etcd) = (shards.for_etcd(), false);
     loop {
-        let (next, block) = next_block(reader).await?;
-        reader = next;
-        progress.set_bytes(reader.len_bytes());
+        let read = runtime::spawn_blocking(move || (blocks.next(), blocks)).await;
+        let (block, rest) = read.map_err(BackupError::io("cannot read the backup"))?;
+        blocks = rest;
+        let Some(block) = block.transpose()? else { break };
+        is_etcd |= block.has_etcd_keys();
+        let Some(writer) = (if is_etcd { etcd.as_mut() } else { Some(&mut *shards) }) else {
+            continue;
+        };
         match block {
-            Some(FileBlock::Leases(leases)) if *range == KeyRange::all() => {
+            FileBlock::Leases(leases) if *range == KeyRange::all() => {
                 writer.leases(leases).await?;
             }
             // The store may have revoked them since. Restored keys bring their own leases along.
-            Some(FileBlock::Leases(_)) => {}
-            Some(FileBlock::Keys { mut entries, .. }) => {
+            FileBlock::Leases(_) => {}
+            FileBlock::Keys { mut entries, .. } => {
                 entries.retain(|entry| range.contains(entry.key().as_bytes()));
                 writer.keys(entries).await?;
             }
-            None => return Ok(()),
         }
+    }
+    match etcd {
+        Some(mut etcd) => etcd.flush().await,
+        None => Ok(()),
     }
 }
 
@@ -177,20 +208,21 @@ pub(crate) async fn load_blocks<R: Read + Send + 'static>(
 /// # Errors
 /// When a shard cannot be reached.
 pub async fn give_up_restore(store: &StoreShards) -> Result<(), BackupError> {
-    for (_, shard) in store.iter() {
+    for shard in store.groups() {
         shard.load(LoadStep::End { load: None }).await?;
     }
     Ok(())
 }
 
-/// Reads on a thread that may wait for a disk.
-async fn next_block<R: Read + Send + 'static>(
+type Blocks = Box<dyn Iterator<Item = Result<FileBlock, BackupError>> + Send>;
+
+pub(crate) fn blocks_of<R: Read + Send + 'static>(
     mut reader: BackupReader<R>,
-) -> Result<(BackupReader<R>, Option<FileBlock>), BackupError> {
-    let read = runtime::spawn_blocking(move || {
-        let block = reader.next_block();
-        (reader, block)
-    });
-    let (reader, block) = read.await.map_err(BackupError::io("cannot read the backup"))?;
-    Ok((reader, block?))
+    progress: Arc<Progress>,
+) -> Blocks {
+    Box::new(std::iter::from_fn(move || {
+        let block = reader.next_block().transpose();
+        progress.set_bytes(reader.len_bytes());
+        block
+    }))
 }

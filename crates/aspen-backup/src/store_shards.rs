@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Participant, ShardId, Watch};
+use aspen_core::{InvalidRequest, Participant, ShardId, Watch};
 use aspen_sharding::{Router, ShardedStore};
 use aspen_txn::CrossShardStore;
 
@@ -16,6 +16,7 @@ impl<S: Participant + Watch> StoreShard for S {}
 pub struct StoreShards {
     pub(crate) sharded: ShardedStore<dyn StoreShard>,
     pub(crate) whole: Arc<CrossShardStore<dyn StoreShard>>,
+    pub(crate) etcd: Option<Arc<StoreShards>>,
 }
 
 impl std::fmt::Debug for StoreShards {
@@ -29,7 +30,30 @@ impl StoreShards {
     pub fn new<S: Participant + Watch + 'static>(store: &ShardedStore<S>) -> Self {
         let sharded = store.map(|_, shard| -> Arc<dyn StoreShard> { shard.clone() });
         let whole = Arc::new(CrossShardStore::over(&sharded));
-        Self { sharded, whole }
+        Self { sharded, whole, etcd: None }
+    }
+
+    /// A store of one group, such as the etcd keyspace.
+    pub fn single(group: impl Participant + Watch + 'static) -> Self {
+        Self::new(&ShardedStore::new(vec![Arc::new(group)]).expect("one is a valid shard count"))
+    }
+
+    /// Adds the cluster's etcd keyspace, for [`crate::back_up`] and [`crate::restore`]. For a
+    /// continuous backup, follow it as a [single](Self::single) store instead.
+    #[must_use]
+    pub fn with_etcd(self, keyspace: Option<impl Participant + Watch + 'static>) -> Self {
+        Self { etcd: keyspace.map(|keyspace| Arc::new(Self::single(keyspace))), ..self }
+    }
+
+    pub(crate) fn require_one_keyspace(&self) -> Result<(), InvalidRequest> {
+        let detail = "the etcd keyspace has its own continuous backup; use `StoreShards::single`";
+        if self.etcd.is_some() { Err(InvalidRequest::new(detail)) } else { Ok(()) }
+    }
+
+    /// Returns every shard, and the etcd keyspace.
+    pub(crate) fn groups(&self) -> Vec<&Arc<dyn StoreShard>> {
+        let etcd = self.etcd.iter().flat_map(|etcd| etcd.iter());
+        self.iter().chain(etcd).map(|(_, group)| group).collect()
     }
 
     /// Says which shard owns a key.

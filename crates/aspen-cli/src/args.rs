@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod coordination;
 pub(crate) mod data;
 pub(crate) mod document;
+pub(crate) mod import_format;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod operator;
@@ -98,8 +99,13 @@ pub(crate) struct GlobalArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Read and write keys.
-    #[command(subcommand)]
-    Kv(KvCommand),
+    Kv {
+        /// Read the etcd keyspace instead. It is written only through an etcd gateway.
+        #[arg(long, global = true)]
+        etcd: bool,
+        #[command(subcommand)]
+        command: KvCommand,
+    },
     /// Run a transaction from a script or JSON. Exits with 3 if a comparison fails.
     #[command(after_help = crate::txn::HELP)]
     Txn {

@@ -143,10 +143,13 @@ impl ClusterSample {
         self.reports.iter().flat_map(|report| &report.groups).copied()
     }
 
-    /// Returns the meta group and the groups of the current shards.
+    /// Returns the meta group, the groups of the current shards, and the etcd keyspace.
     pub(crate) fn groups_in_use(&self) -> impl Iterator<Item = GroupId> {
         let shards = self.status.shards.iter().flat_map(|map| &map.shards).map(|it| it.group);
-        [GroupId::META].into_iter().chain(shards)
+        [GroupId::META]
+            .into_iter()
+            .chain(shards)
+            .chain(self.group(GroupId::ETCD).map(|it| it.group))
     }
 
     /// Returns the groups in use that have no leader, or of which no replica responds.

@@ -69,6 +69,7 @@ mod compaction;
 mod control;
 mod deadline;
 mod error;
+mod etcd_keyspace;
 mod fixed_shards;
 mod group;
 mod lease;

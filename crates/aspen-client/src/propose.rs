@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
+use aspen_core::etcd::EtcdCommand;
+use aspen_core::request::etcd::ProposeEtcd;
+use aspen_core::request::{EncodedRequest, RequestError, decode_response};
 use aspen_core::{
-    Applied, ClientRequest, ClientResponse, Command, InvalidRequest, Moved, Rejection, Reply,
-    SessionStamp, WriteError, WriteFailure,
+    Applied, ClientRequest, ClientResponse, Command, ErrorKind, InvalidRequest, Moved, Rejection,
+    Reply, SessionStamp, WriteError, WriteFailure,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -22,11 +25,22 @@ pub(crate) struct ProposalAnswer {
     pub(crate) sent_before: bool,
 }
 
+#[derive(Clone)]
+pub(crate) enum AnyCommand {
+    Native(Command),
+    Etcd(EtcdCommand),
+}
+
+enum AnyRequest {
+    Native(ClientRequest),
+    Etcd(EncodedRequest),
+}
+
 /// One command with its retries. Every attempt repeats the same stamp.
 pub(crate) struct ProposeCall<'a> {
     shared: &'a Shared,
     attempts: Attempts<'a>,
-    request: ClientRequest,
+    request: AnyRequest,
     bytes: usize,
     sent_before: bool,
 }
@@ -45,8 +59,33 @@ impl<'a> ProposeCall<'a> {
             Command::Load(step) => step.len_bytes(),
             _ => 0,
         };
-        let request = ClientRequest::Propose { group, session, command };
+        let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
         Self { shared, attempts, request, bytes, sent_before: false }
+    }
+
+    pub(crate) fn etcd(
+        shard: &'a ShardClient,
+        session: SessionStamp,
+        command: EtcdCommand,
+        deadline: Deadline,
+    ) -> Result<Self, WriteError> {
+        let request =
+            EncodedRequest::new(&ProposeEtcd { session, command }).map_err(write_error)?;
+        let attempts = Attempts::new(&shard.shared, shard.group(), Affinity::Leader, deadline);
+        let (bytes, request) = (request.len_bytes(), AnyRequest::Etcd(request));
+        Ok(Self { shared: &shard.shared, attempts, request, bytes, sent_before: false })
+    }
+
+    async fn send(&self, peer: &PeerAddress) -> Result<ClientResponse, CallError> {
+        let (channel, timeout) = (&self.shared.channel, self.attempts.timeout(self.bytes));
+        match &self.request {
+            AnyRequest::Native(request) => channel.call(peer, request.clone(), timeout).await,
+            AnyRequest::Etcd(request) => {
+                let response = channel.request(peer, request.clone(), timeout).await?;
+                let reply = decode_response::<ProposeEtcd>(response).map_err(write_error);
+                Ok(ClientResponse::Propose(reply.flatten()))
+            }
+        }
     }
 
     /// Retries until the group answers, the deadline passes or another attempt cannot help.
@@ -65,8 +104,7 @@ impl<'a> ProposeCall<'a> {
 
     /// One attempt: an answer, `None` to retry, or an error that ends the request.
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
-        let timeout = self.attempts.timeout(self.bytes);
-        match self.shared.channel.call(peer, self.request.clone(), timeout).await {
+        match self.send(peer).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
                 rejection @ (Rejection::TooManySessions { .. } | Rejection::TooManyResults { .. }),
             )))) => {
@@ -147,4 +185,16 @@ impl<'a> ProposeCall<'a> {
         let applied = if self.sent_before { Applied::Maybe } else { Applied::No };
         WriteError { failure, applied }
     }
+}
+
+fn write_error(error: RequestError) -> WriteError {
+    let detail = error.message().to_owned();
+    let failure = match error.kind() {
+        ErrorKind::Invalid => InvalidRequest::new(detail).into(),
+        ErrorKind::Denied => WriteFailure::Denied(detail),
+        ErrorKind::Bug => WriteFailure::Bug(detail),
+        _ => WriteFailure::Unavailable(detail),
+    };
+    let applied = if error.may_have_happened() { Applied::Maybe } else { Applied::No };
+    WriteError { failure, applied }
 }

@@ -9,7 +9,7 @@ use aspen_core::{
 
 use crate::ShardClient;
 use crate::deadline::Deadline;
-use crate::propose::{ProposalAnswer, ProposeCall};
+use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall};
 use crate::session::Session;
 
 impl ShardClient {
@@ -27,6 +27,10 @@ impl ShardClient {
 
     /// Runs a command exactly once; returns its reply, which is no rejection.
     pub(crate) async fn propose_once(&self, command: Command) -> Result<Reply, WriteError> {
+        self.propose_any_once(AnyCommand::Native(command)).await
+    }
+
+    pub(crate) async fn propose_any_once(&self, command: AnyCommand) -> Result<Reply, WriteError> {
         let options = &self.shared.options;
         let deadline = Deadline::after(options.request_timeout());
         let _permit = deadline.limit(self.group.writes.acquire()).await.map_err(|_| {
@@ -50,7 +54,7 @@ impl ShardClient {
     /// session before it can have seen this one.
     async fn propose_in_session(
         &self,
-        command: Command,
+        command: AnyCommand,
         deadline: Deadline,
     ) -> Result<Reply, WriteError> {
         loop {
@@ -58,8 +62,10 @@ impl ShardClient {
             let write = deadline.limit(session.begin()).await.map_err(|_| {
                 overloaded("an older write is stuck and holds the session's window")
             })?;
-            let stamp = Some(write.stamp);
-            let proposing = ProposeCall::new(self, stamp, command.clone(), deadline);
+            let proposing = match command.clone() {
+                AnyCommand::Native(it) => ProposeCall::new(self, Some(write.stamp), it, deadline),
+                AnyCommand::Etcd(it) => ProposeCall::etcd(self, write.stamp, it, deadline)?,
+            };
             let answer = proposing.run().await?;
             if answer.reply != Reply::Rejected(Rejection::SessionExpired) {
                 return outcome(answer);

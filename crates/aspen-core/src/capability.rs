@@ -30,6 +30,8 @@ capabilities! {
     EXTENDED_COMMANDS = "extended-commands";
     /// Page checksums in state files, and the comparison of replicas.
     INTEGRITY = "integrity";
+    /// The etcd keyspace: its group, its commands and its larger values.
+    ETCD_KEYSPACE = "etcd-keyspace";
 }
 
 impl fmt::Display for Capability {

@@ -82,6 +82,9 @@ impl GroupId {
     /// The system group: node registry, topology, grants.
     pub const META: Self = Self(0);
 
+    /// The keyspace that etcd's clients use. It is no shard, so resizes leave it alone.
+    pub const ETCD: Self = Self((1 << SHARD_BITS) - 1);
+
     /// The highest generation of a shard's group.
     pub const GENERATION_MAX: u16 = (u32::MAX >> SHARD_BITS) as u16;
 
@@ -115,7 +118,7 @@ impl GroupId {
         Self(raw)
     }
 
-    /// The shard of this group, or `None` for the meta group.
+    /// The shard of this group, or `None` for the meta group and the etcd keyspace.
     pub fn shard_id(self) -> Option<ShardId> {
         let number = self.0 & ((1 << SHARD_BITS) - 1);
         number.checked_sub(1).and_then(|shard| u16::try_from(shard).ok()).map(ShardId::new)
@@ -126,6 +129,7 @@ impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.shard_id(), self.generation()) {
             (None, _) if self.0 == 0 => f.write_str("meta"),
+            (None, _) if *self == Self::ETCD => f.write_str("etcd"),
             (Some(shard), 0) => write!(f, "shard-{shard}"),
             (Some(shard), generation) => write!(f, "shard-{shard}.{generation}"),
             (None, _) => write!(f, "group-{}", self.0),

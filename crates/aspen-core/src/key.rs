@@ -4,7 +4,10 @@ use std::borrow::Borrow;
 use std::fmt;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::InvalidRequest;
+use crate::etcd::ETCD_VALUE_BYTES_MAX;
 
 /// The longest key, in bytes: long enough for paths and tuples, short enough that a page of keys
 /// fits a message.
@@ -101,9 +104,32 @@ impl fmt::Display for Key {
 }
 
 /// A value: up to [`VALUE_BYTES_MAX`] bytes, possibly none.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "Bytes", into = "Bytes")]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(try_from = "Bytes")]
 pub struct Value(Bytes);
+
+/// Refuses a larger value from the etcd keyspace, which could not be decoded again.
+impl Serialize for Value {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.check_native().map_err(serde::ser::Error::custom)?;
+        self.0.serialize(serializer)
+    }
+}
+
+/// Encodes a value that may be from the etcd keyspace. The bytes are those of any other value.
+pub(crate) mod stored_value {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::{Bytes, Value};
+
+    pub(crate) fn serialize<S: Serializer>(value: &Value, to: S) -> Result<S::Ok, S::Error> {
+        value.0.serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Value, D::Error> {
+        Value::stored(Bytes::deserialize(from)?).map_err(serde::de::Error::custom)
+    }
+}
 
 /// A value longer than [`VALUE_BYTES_MAX`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -121,6 +147,18 @@ impl Value {
             len if len > VALUE_BYTES_MAX => Err(ValueTooLarge { len }),
             _ => Ok(Self(bytes)),
         }
+    }
+
+    /// Wraps bytes that any group may store: up to [`ETCD_VALUE_BYTES_MAX`].
+    pub fn stored(bytes: impl Into<Bytes>) -> Result<Self, InvalidRequest> {
+        let bytes = bytes.into();
+        InvalidRequest::check_limit("ETCD_VALUE_BYTES_MAX", ETCD_VALUE_BYTES_MAX, bytes.len())?;
+        Ok(Self(bytes))
+    }
+
+    /// Checks that the value may be written to a shard. One from the etcd keyspace may be too long.
+    pub fn check_native(&self) -> Result<(), ValueTooLarge> {
+        if self.len() > VALUE_BYTES_MAX { Err(ValueTooLarge { len: self.len() }) } else { Ok(()) }
     }
 
     /// The value's bytes.

@@ -10,6 +10,7 @@ pub struct KeyValue {
     /// The key.
     pub key: Key,
     /// The value; empty in a keys-only scan.
+    #[serde(with = "crate::key::stored_value")]
     pub value: Value,
     /// 1 on creation, +1 per change, from 1 again after a delete.
     pub version: u64,

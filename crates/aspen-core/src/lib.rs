@@ -48,6 +48,7 @@
 
 pub mod capability;
 pub mod codec;
+pub mod etcd;
 pub mod request;
 pub mod runtime;
 pub mod trace;

@@ -7,6 +7,7 @@
 //! released, the encodings of a request and its response are fixed; a change takes a new id.
 
 pub mod backup;
+pub mod etcd;
 pub mod integrity;
 pub mod replication;
 pub mod upgrade;

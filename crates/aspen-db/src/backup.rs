@@ -24,7 +24,9 @@ impl Aspen {
             Ok((new, sink))
         })
         .await?;
-        let store = StoreShards::new(self.if_open()?.client().sharded().await?);
+        let client = self.if_open()?.client();
+        let store = StoreShards::new(client.sharded().await?);
+        let store = store.with_etcd(client.etcd_keyspace().await.map_err(refused)?);
         let moment = Moment::newest(&store).await?;
         let written = back_up(&store, &moment, sink, &Arc::default()).await;
         moment.release().await;
@@ -52,7 +54,11 @@ impl Aspen {
         let in_file =
             |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
         let reader = verified.await?.map_err(in_file)?;
-        let store = StoreShards::new(self.if_open()?.client().sharded().await?);
+        let client = self.if_open()?.client();
+        let mut store = StoreShards::new(client.sharded().await?);
+        if reader.header().has_etcd() {
+            store = store.with_etcd(Some(client.create_etcd_keyspace().await.map_err(refused)?));
+        }
         match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
             Ok(summary) => Ok(summary.keys),
             Err(error) if error.to_string().contains("is not empty") => Err(Error::invalid(
@@ -64,6 +70,10 @@ impl Aspen {
             Err(error) => Err(Error::from(error).applied_if(true)),
         }
     }
+}
+
+fn refused(error: aspen_core::request::RequestError) -> Error {
+    Error::new(error.kind(), error.to_string())
 }
 
 /// Reads one handle of a file to its end, and opens the other.

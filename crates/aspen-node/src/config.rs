@@ -1,6 +1,8 @@
 //! Configuration: one table of settings, filled in layers: defaults, file, environment, flags.
 
 mod error;
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd;
 #[cfg(feature = "program")]
 mod layers;
 #[cfg(feature = "program")]

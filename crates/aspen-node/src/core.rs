@@ -26,6 +26,7 @@ use crate::integrity::IntegrityState;
 use crate::placement::{Downtime, PlacementResult, PlacementSettings};
 use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
+use crate::registry::etcd::GatewayRecord;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
 use crate::upgrade::UpgradeState;
@@ -72,6 +73,8 @@ pub(crate) struct Core {
     /// This node's part in rolling upgrades.
     pub(crate) upgrade: UpgradeState,
     pub(crate) integrity: IntegrityState,
+    /// This node's etcd gateway, if it has one.
+    pub(crate) gateway: OnceLock<GatewayRecord>,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is

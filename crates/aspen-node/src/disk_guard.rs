@@ -153,6 +153,14 @@ impl DiskGuard {
         self.probe.clone()
     }
 
+    /// Returns the size to which the state can grow before puts are refused.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn state_bytes_max(&self, usage: &DiskUsage) -> u64 {
+        let reserve_percent = u64::from(100_u8.saturating_sub(self.limits.refuse_percent));
+        let reserve = usage.size_bytes / 100 * reserve_percent;
+        usage.state_bytes + usage.free_bytes.saturating_sub(reserve)
+    }
+
     /// How full the disk was, in percent; 0 before the first check.
     pub(crate) fn used_percent(&self) -> u8 {
         self.used_percent.load(Ordering::Relaxed)

@@ -53,7 +53,7 @@ impl ShardLeaseHomes {
 impl LeaseHomes for ShardLeaseHomes {
     fn is_home(&self, group: GroupId, lease: LeaseId) -> Option<bool> {
         match group {
-            GroupId::META => Some(true),
+            GroupId::META | GroupId::ETCD => Some(true),
             _ => self.home(lease).map(|home| home == group),
         }
     }

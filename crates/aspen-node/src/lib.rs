@@ -63,6 +63,7 @@ mod directory;
 mod disk_guard;
 mod embedded;
 mod error;
+mod etcd;
 mod integrity;
 mod join;
 mod lease_homes;

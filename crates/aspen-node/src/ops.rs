@@ -2,6 +2,8 @@
 
 mod deprecated;
 mod disk_checks;
+#[cfg(feature = "etcd")]
+mod etcd_metrics;
 mod group_metrics;
 mod http;
 mod integrity_metrics;

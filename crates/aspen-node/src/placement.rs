@@ -25,7 +25,7 @@ use crate::registry::Registry;
 
 pub(crate) use downtime::Downtime;
 pub(crate) use leaders::leaders;
-pub(crate) use report::{PlacementResult, status};
+pub(crate) use report::{PlacementResult, add_etcd_status, placement_name, status};
 
 /// How placement is done by this node, when it leads the meta group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl<'a> PlacementInput<'a> {
         self.plan_with(topology, leaders, &self.registry.moves)
     }
 
-    /// The same for the shards that a resize is filling, to which no move request refers.
+    /// The same without move requests: for the shards of a resize, and for the etcd keyspace.
     pub(crate) fn plan_next(
         &self,
         next: &Topology,

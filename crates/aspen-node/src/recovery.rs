@@ -182,7 +182,7 @@ impl Recovery {
         steps.extend(self.lost.iter().copied().map(Step::Discard));
         steps.extend(shards.map(Step::Separate));
         steps.extend([Step::ReadRevisions, Step::Fill]);
-        steps.extend(groups(&self.generations.present).map(Step::Jump));
+        steps.extend(self.kept_groups().map(Step::Jump));
         steps.extend([
             Step::Separate(GroupId::META),
             Step::RebindLog,
@@ -222,13 +222,18 @@ impl Recovery {
         Ok(())
     }
 
+    /// Returns the groups that hold the new cluster's keys.
+    fn kept_groups(&self) -> impl Iterator<Item = GroupId> {
+        let etcd = self.replicas.contains_key(&GroupId::ETCD).then_some(GroupId::ETCD);
+        groups(&self.generations.present).chain(etcd)
+    }
+
     fn files(&self) -> (&DataDir, &RedbLogStore) {
         (&self.dir, &self.log)
     }
 
     async fn read_revisions(&mut self) -> Result<(), StartError> {
-        let all: Vec<_> =
-            groups(&self.generations.present).chain(self.generations.sources()).collect();
+        let all: Vec<_> = self.kept_groups().chain(self.generations.sources()).collect();
         for group in all {
             let shard = OfflineShard::open(self.files(), group, 1).await?;
             self.revisions.insert(group, shard.state.revision());

@@ -10,6 +10,7 @@
 //! * `placement-move/<shard as 5 digits>`: where an operator wants a replica, a [`MoveRequest`];
 //! * `replication`: the replication factor;
 //! * `resize`: the last change of the number of shards, a [`ResizeRecord`];
+//! * `shards-etcd/…`: the etcd keyspace, see [`etcd`];
 //! * `shards-next`: the topology that comes next, in its own encoding;
 //! * `shards-past/<epoch as 20 digits>`: earlier shards that still answer, [`PastShards`];
 //! * `shards-since`: the revision from which on the present shards count;
@@ -25,6 +26,7 @@
 
 mod change;
 mod eras;
+pub(crate) mod etcd;
 mod keys;
 #[cfg(test)]
 mod tests;
@@ -89,6 +91,7 @@ pub(crate) struct Registry {
     pub(crate) required: Capabilities,
     /// What each node has recorded that it supports. A node without a record supports nothing.
     pub(crate) support: BTreeMap<NodeId, SupportRecord>,
+    pub(crate) etcd: etcd::EtcdRegistry,
 }
 
 impl Registry {
@@ -137,7 +140,11 @@ impl Registry {
     /// The members that a group should have.
     pub(crate) fn desired_members(&self, group: GroupId) -> DesiredMembers {
         let topology = self.topology_of(group).or(self.topology.as_ref());
-        DesiredMembers::new(group, topology.map(|it| &**it), &self.nodes, self.voters())
+        let mut desired =
+            DesiredMembers::new(group, topology.map(|it| &**it), &self.nodes, self.voters());
+        let gateways = self.etcd.gateways.keys().copied();
+        desired.members.extend(gateways.filter(|node| self.serves_gateway(group, *node)));
+        desired
     }
 
     /// An entry of a newer program, or a damaged one, is left out rather than making the rest
@@ -194,7 +201,9 @@ impl Registry {
             Some(keys::RegistryKey::Support(id)) => keys::decode(value).map(|record| {
                 self.support.insert(id, record);
             }),
-            None => None,
+            None => {
+                key.strip_prefix(etcd::PREFIX.as_bytes()).and_then(|it| self.etcd.take(it, value))
+            }
         };
         if taken.is_none() {
             tracing::warn!(key = %key.escape_ascii(), "registry entry is not understood");

@@ -3,6 +3,8 @@
 mod cluster;
 #[cfg(feature = "discovery")]
 mod discovery;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod ignored_settings;
 mod network;
 mod peer_files;
@@ -103,6 +105,8 @@ impl Started {
         &mut self,
         probe: Option<Arc<dyn DiskProbe>>,
     ) -> Result<ComposedNode, StartError> {
+        #[cfg(feature = "etcd")]
+        let etcd = etcd::EtcdListeners::bind(&self.open).await?;
         let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
@@ -141,11 +145,14 @@ impl Started {
             // At once: when all nodes have new addresses, others find this one by its ticket.
             save_ticket(node.core(), files).await;
         }
+        let monitor = Arc::new(ops::Monitor::new(node.core().clone(), log, !is_back));
+        #[cfg(feature = "etcd")]
+        etcd.into_iter().for_each(|listeners| listeners.serve(&node, &monitor));
         node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
-        self.start_ops(&node, log, !is_back).await?;
+        self.start_ops(&node, monitor).await?;
         Ok(node)
     }
 
@@ -236,14 +243,12 @@ impl Started {
     async fn start_ops(
         &self,
         node: &ComposedNode,
-        log: Arc<RedbLogStore>,
-        is_new: bool,
+        monitor: Arc<ops::Monitor>,
     ) -> Result<(), StartError> {
         let Some(address) = self.config.ops_listen else { return Ok(()) };
         let listener = TcpListener::bind(address).await;
         let listener =
             listener.map_err(|error| StartError::Ops { address, detail: error.to_string() })?;
-        let monitor = Arc::new(ops::Monitor::new(node.core().clone(), log, is_new));
         let route = move |path: String| -> BoxFuture<'static, _> {
             let monitor = monitor.clone();
             Box::pin(async move { monitor.answer(&path).await })

@@ -11,7 +11,7 @@ use aspen_core::runtime::{self, Elapsed};
 use aspen_core::{
     Command, GroupId, GroupMetrics, LeaseId, LeaseRequest, LeaseResponse, LogIndex, NodeId,
     NodeRecord, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadReply,
-    ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
+    ReadRequest, Reply, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Term,
     TransactionId, Validation, WriteError, WriteFailure,
 };
 use aspen_storage::StateMachine;
@@ -243,6 +243,16 @@ impl Group {
     /// The group's leader as far as this replica knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.replica.leader()
+    }
+
+    /// Returns how many changes of the leader this replica has seen since it was opened.
+    pub fn leader_changes(&self) -> u64 {
+        self.replica.leader_changes.load(Ordering::Relaxed)
+    }
+
+    /// Returns this replica's term.
+    pub fn term(&self) -> Term {
+        self.replica.with_metrics(|metrics| Term::new(metrics.current_term))
     }
 
     /// Whether this replica leads its group, or has heard from the leader within the longest

@@ -100,6 +100,7 @@ impl ReplicaBuilder {
             snapshot_files: SnapshotFiles::default(),
             leader_commit_end: AtomicU64::new(0),
             lock_contended: Notify::new(),
+            leader_changes: Default::default(),
             keeps_history: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
         });

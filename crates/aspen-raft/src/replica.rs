@@ -60,6 +60,7 @@ pub(crate) struct Replica {
     pub(crate) lock_contended: Notify,
     /// History is not compacted by its age.
     pub(crate) keeps_history: AtomicBool,
+    pub(crate) leader_changes: AtomicU64,
     pub(crate) stopping: AtomicBool,
 }
 
@@ -133,6 +134,7 @@ impl Replica {
         let before = self.led_term.swap(term, Ordering::Relaxed);
         if before != 0 && before != term {
             self.counters.count_leader_change();
+            self.leader_changes.fetch_add(1, Ordering::Relaxed);
         }
     }
 

@@ -80,9 +80,9 @@ mod simulating {
             None => plain,
         };
         let names: Vec<&str> = workload::all().iter().map(|workload| workload.name()).collect();
-        match name == "all" || names.contains(&name.as_str()) {
+        match name == "all" || workload::named(&name).is_some() {
             true => Ok(name),
-            false => Err(format!("there are `all`, {}", names.join(", "))),
+            false => Err(format!("there are `all`, etcd, {}", names.join(", "))),
         }
     }
 

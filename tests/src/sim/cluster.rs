@@ -210,9 +210,10 @@ impl SimCluster {
         nodes.into_iter().filter_map(replica).collect()
     }
 
-    /// The meta group, and those of the present shards.
+    /// The meta group, those of the present shards, and the etcd keyspace.
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        [GroupId::META].into_iter().chain(self.shards())
+        let etcd = self.setup.has_gateways().then_some(GroupId::ETCD);
+        [GroupId::META].into_iter().chain(self.shards()).chain(etcd)
     }
 
     /// The groups of the present shards, in order.
@@ -240,6 +241,12 @@ impl SimCluster {
     pub(crate) fn wanted(&self, group: GroupId) -> Option<BTreeSet<NodeId>> {
         if group == GroupId::META {
             return Some(self.living().iter().map(|machine| machine.node).collect());
+        }
+        if group == GroupId::ETCD {
+            // Nodes do not report its topology. Convergence checks the number of these voters.
+            let leader = self.leader(group)?;
+            let leading = self.metrics(group).into_iter().find(|it| it.node == leader)?;
+            return Some(leading.voters.into_iter().collect());
         }
         let shard = self.newest_map()?.shards.into_iter().find(|shard| shard.group == group)?;
         Some(shard.replicas.into_iter().collect())

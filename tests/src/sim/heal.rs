@@ -240,7 +240,7 @@ pub(crate) fn has_converged(cluster: &SimCluster) -> bool {
         let is_through = |replica: &Arc<Group>| !replica.is_changing_voters();
         leader.is_some()
             && cluster.replicas(*group).iter().all(|(_, replica)| is_through(replica))
-            && by_node.len() == nodes.len()
+            && by_node.len() == if *group == GroupId::ETCD { living.len() } else { nodes.len() }
             && applied.len() == 1
             && by_node.values().all(agrees)
     })

@@ -54,6 +54,8 @@ pub(crate) struct Machine {
     pub(crate) platter: Platter,
     pub(crate) states: Mutex<States>,
     pub(crate) papers: Mutex<Papers>,
+    /// The etcd gateway of the running process.
+    pub(crate) gateway: Mutex<std::sync::Weak<aspen_etcd::Gateway>>,
     status: Mutex<Status>,
 }
 
@@ -88,6 +90,7 @@ impl Machine {
         };
         Arc::new(Self {
             node,
+            gateway: Mutex::default(),
             cell,
             platter: Platter::new(node.get()),
             states: Mutex::new(States::new(kind, node, root)),

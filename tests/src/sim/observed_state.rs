@@ -97,6 +97,10 @@ impl StateMachine for ObservedState {
         self.inner.revision()
     }
 
+    fn horizon(&self) -> Revision {
+        self.inner.horizon()
+    }
+
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
         let digests: Vec<(LogId, u64)> = entries.iter().map(digest).collect();
         let replies = self.inner.apply(entries.clone()).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{GroupId, NodeId, NodeRecord, Transport, runtime};
+use aspen_etcd::{AutoCompaction, GatewayOptions};
 use aspen_net::PeerAddress;
 use aspen_node::compose::{
     ComposedNode, DiskLimits, DiskProbe, Entry, Founding, GroupParts, GroupSource, Links, OpenNode,
@@ -68,6 +69,14 @@ async fn run(machine: &Arc<Machine>, around: &Surroundings) -> Result<ComposedNo
     if machine.papers.lock().stage == Stage::Founding {
         composed.found(&founding(&around.setup)).await.map_err(|error| error.to_string())?;
         machine.papers.lock().stage = Stage::Member;
+    }
+    if around.setup.has_gateways() {
+        let mut options = GatewayOptions::default();
+        let history = Duration::from_millis(around.setup.raft.history_ms);
+        options.auto_compaction = Some(AutoCompaction::Periodic(history));
+        options.progress_interval = Duration::from_millis(700);
+        let gateway = composed.start_etcd_gateway(None, Vec::new(), options);
+        *machine.gateway.lock() = Arc::downgrade(&gateway);
     }
     composed.start_tasks(Some(machine.clone()));
     Ok(composed)

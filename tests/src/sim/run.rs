@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::sim as seam;
+use aspen_core::{KeyValueStore, Pins, Watch};
 use madsim::runtime::{Handle, Runtime};
 use madsim::task::JoinHandle;
 use madsim::time::TimeHandle;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::cluster::SimCluster;
+use super::etcd_client::EtcdClient;
 use super::heal::{has_converged, heal};
 use super::nemesis::Schedule;
 use super::replicas::{compare, verify};
@@ -218,7 +220,7 @@ pub(super) async fn play(
 type Clients = Vec<JoinHandle<Result<(), Violation>>>;
 
 fn start_clients(
-    cluster: &SimCluster,
+    cluster: &Arc<SimCluster>,
     workload: &Arc<dyn Workload>,
     recorder: &Recorder,
     stop: &Stop,
@@ -247,12 +249,16 @@ async fn end_clients(clients: Clients) -> Result<(), Violation> {
     Ok(())
 }
 
-fn context(cluster: &SimCluster, recorder: &Recorder, stop: &Stop, client: u64) -> Context {
+fn context(cluster: &Arc<SimCluster>, recorder: &Recorder, stop: &Stop, client: u64) -> Context {
     let setup = &cluster.setup;
     let random = SeededRandom::new(setup.seed ^ (client + 1).wrapping_mul(0x9e37_79b9));
     let reached = cluster.client(client);
+    let target: Arc<dyn Target> = match setup.has_gateways() {
+        true => Arc::new(EtcdClient { cluster: cluster.clone(), random: random.fork() }),
+        false => Arc::new(reached.clone()),
+    };
     let store = ThinkingStore {
-        store: Arc::new(reached.clone()),
+        store: target.clone(),
         number: client,
         think_ms_max: setup.think_ms_max,
         random: random.fork(),
@@ -261,8 +267,8 @@ fn context(cluster: &SimCluster, recorder: &Recorder, stop: &Stop, client: u64) 
         client: ClientId(client),
         clients: setup.clients,
         store: Arc::new(store),
-        watch: Arc::new(reached.clone()),
-        leases: Arc::new(reached.clone()),
+        watch: target.clone(),
+        leases: target,
         connection: reached,
         history: Duration::from_millis(setup.raft.history_ms),
         recorder: recorder.clone(),
@@ -270,3 +276,7 @@ fn context(cluster: &SimCluster, recorder: &Recorder, stop: &Stop, client: u64) 
         stop: stop.clone(),
     }
 }
+
+trait Target: KeyValueStore + Watch + Pins {}
+
+impl<T: KeyValueStore + Watch + Pins> Target for T {}

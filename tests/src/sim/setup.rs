@@ -115,6 +115,11 @@ impl Setup {
         self.workload == "lifecycle"
     }
 
+    /// Returns whether every node has an etcd gateway, and clients use only those.
+    pub(crate) fn has_gateways(&self) -> bool {
+        self.workload == "etcd"
+    }
+
     /// Whether clients read by the leader's lease, and so rely on clocks that run alike.
     pub(crate) fn trusts_leases(&self) -> bool {
         matches!(self.workload.as_str(), "lease_register" | "mixed")

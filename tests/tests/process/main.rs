@@ -19,6 +19,7 @@ mod containers;
 mod damage;
 mod discovery;
 mod disk_full;
+mod etcd;
 mod host_names;
 mod import_export;
 mod installation;

@@ -9,6 +9,7 @@ mod determinism;
 mod disk;
 mod divergence;
 mod draws;
+mod etcd;
 mod files;
 mod oracle;
 mod planted;

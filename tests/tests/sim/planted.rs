@@ -138,3 +138,8 @@ fn slow_a_backup_that_forgets_the_ttls_of_rewritten_keys_is_found() {
 fn slow_a_recovery_that_reuses_revisions_is_found() {
     is_found("recover-reuses-revisions", "lifecycle", 20);
 }
+
+#[test]
+fn slow_a_stale_read_through_an_etcd_gateway_is_found() {
+    is_found("etcd-read-skips-quorum", "etcd", 20);
+}

@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// How long a new cluster may take to elect and answer.
@@ -47,11 +47,17 @@ impl Driver {
         load: Load,
         limit: Duration,
     ) -> Outcome<String> {
-        let mut command = cluster.hosts.on_client(&self.program);
-        // A request through a follower takes one more round trip.
-        command.args((!cluster.hosts.is_loopback()).then_some("--leader-only"));
-        command.args(["--workload", task, "--endpoints", &cluster.endpoints.join(",")]);
+        let mut command = self.command(&cluster.hosts, &cluster.endpoints, task);
         output_within(command.args(load.arguments(clients)), limit)
+    }
+
+    /// Returns the command for one task, against any server of etcd's protocol.
+    pub(super) fn command(&self, hosts: &Hosts, endpoints: &[String], task: &str) -> Command {
+        let mut command = hosts.on_client(&self.program);
+        // A request through a follower takes one more round trip.
+        command.args((!hosts.is_loopback()).then_some("--leader-only"));
+        command.args(["--workload", task, "--endpoints", &endpoints.join(",")]);
+        command
     }
 }
 
@@ -196,6 +202,11 @@ impl<'d> MeasuredEtcd<'d> {
     /// The members' processes.
     pub(super) fn pids(&self) -> &[u32] {
         &self.pids
+    }
+
+    /// The members' client URLs.
+    pub(super) fn endpoints(&self) -> &[String] {
+        &self.cluster.endpoints
     }
 
     /// Measures one row.

@@ -3,6 +3,7 @@
 mod aspen;
 mod etcd;
 mod free_port;
+mod gateway;
 mod guard;
 mod index_vs_scan;
 mod instructions;
@@ -93,6 +94,12 @@ pub(crate) struct BenchArguments {
     /// Measure this system too, where it has the same workload, and print the ratios.
     #[arg(long, value_enum)]
     peer: Option<Peer>,
+    /// Drive Aspen through its gateway, with the same etcd client as the peer.
+    #[arg(long, value_enum, requires = "peer", conflicts_with = "partition_keys")]
+    protocol: Option<Peer>,
+    /// With --protocol: keep this many watches of other keys open.
+    #[arg(long, default_value_t = 0, requires = "protocol")]
+    idle_watches: u32,
     /// Measure programs that are optimized across crates, as they are best installed; they take
     /// longer to build.
     #[arg(long)]
@@ -137,6 +144,12 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     let testbed = &arguments.testbed()?;
     let (clients, runs) = (&arguments.clients, arguments.runs);
     let plan = Plan { workloads: &workloads, clients, runs, load, testbed };
+    if arguments.protocol.is_some() {
+        return gateway::measure(arguments, plan);
+    }
+    if arguments.workload.iter().any(|it| matches!(it, Measurement::Etcd(..))) {
+        return Err(Failure::new("`update` and `list` need --peer etcd --protocol etcd"));
+    }
     if let Some(commit) = &arguments.guard {
         if workloads.len() < arguments.workload.len() {
             return Err(Failure::new(
@@ -185,6 +198,8 @@ impl BenchRun {
         let interrupt = Interrupt::install()?;
         let peer = arguments.peer.map(|Peer::Etcd| etcd::Driver::build()).transpose()?;
         let binaries = Binaries::build(arguments.profile())?;
+        // The build's dirty pages would be written during the first rows.
+        crate::exec::run(&mut std::process::Command::new("sync"))?;
         let scratch = arguments.scratch();
         let report = Report::new(arguments.json.clone());
         Ok(Self { binaries, peer, scratch, report, interrupt })
@@ -254,8 +269,12 @@ impl BenchArguments {
         if self.rtt.is_none() && self.sync_delay.is_none() {
             return Ok(Testbed::default());
         }
-        let transfers = self.workload.iter().filter(|it| **it == Measurement::Transfer).count();
-        if self.rows().len() + transfers < self.workload.len() {
+        let others = self
+            .workload
+            .iter()
+            .filter(|it| matches!(it, Measurement::Transfer | Measurement::Etcd(..)))
+            .count();
+        if self.rows().len() + others < self.workload.len() {
             let refusal =
                 "--rtt and --sync-delay do not apply to `restart`, `index-vs-scan` or `scaling`";
             return Err(Failure::new(refusal));
@@ -273,6 +292,7 @@ impl BenchArguments {
     fn rows(&self) -> Vec<Workload> {
         let rows = self.workload.iter().filter_map(|measurement| match measurement {
             Measurement::Clients(Workload::IndexVsScan)
+            | Measurement::Etcd(..)
             | Measurement::Restart
             | Measurement::Scaling
             | Measurement::Transfer => None,

@@ -13,6 +13,8 @@ use std::sync::LazyLock;
 pub(super) enum Measurement {
     /// A workload of `aspen bench`.
     Clients(Workload),
+    /// A workload that only the etcd client has, with its name and its help text.
+    Etcd(&'static str, &'static str),
     /// The restart of a node, which this program measures.
     Restart,
     /// Puts on clusters of several sizes.
@@ -26,7 +28,11 @@ pub(super) enum Measurement {
 static ALL: LazyLock<Vec<Measurement>> = LazyLock::new(|| {
     let workloads = Workload::value_variants().iter().filter(|it| **it != Workload::Load);
     let own = [Measurement::Restart, Measurement::Scaling, Measurement::Transfer];
-    workloads.copied().map(Measurement::Clients).chain(own).collect()
+    let etcd = [
+        Measurement::Etcd("update", "Kubernetes' update transaction (--protocol etcd)"),
+        Measurement::Etcd("list", "List all keys in pages of 500, with counts (--protocol etcd)"),
+    ];
+    workloads.copied().map(Measurement::Clients).chain(own).chain(etcd).collect()
 });
 
 impl ValueEnum for Measurement {
@@ -41,6 +47,7 @@ impl ValueEnum for Measurement {
         let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
         match self {
             Self::Clients(workload) => workload.to_possible_value(),
+            Self::Etcd(name, help) => Some(PossibleValue::new(name).help(*help)),
             Self::Restart => Some(PossibleValue::new("restart").help(restart)),
             Self::Scaling => Some(PossibleValue::new("scaling").help(scaling)),
             Self::Transfer => Some(PossibleValue::new("transfer").help(transfer)),

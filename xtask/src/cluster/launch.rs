@@ -20,6 +20,10 @@ pub(crate) struct LaunchArguments {
     /// Number of shards (default: 1 for a new cluster, unchanged for an existing one).
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=256))]
     shards: Option<u16>,
+    /// Serve etcd's protocol too: node 1 on this port, and the others on the following ones.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "23791")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    etcd: Option<u16>,
     /// The cluster directory. Existing data in it is reused.
     #[arg(long, default_value = "cluster")]
     dir: PathBuf,
@@ -46,7 +50,8 @@ pub(super) fn run(arguments: &LaunchArguments) -> Outcome {
     let created = !arguments.dir.exists();
     std::fs::create_dir_all(&arguments.dir)
         .map_err(|error| Failure::of(arguments.dir.display(), error))?;
-    let layout = Layout::at(&arguments.dir)?;
+    let ports = arguments.etcd.into_iter().flat_map(|first| (first..).take(nodes as usize));
+    let layout = Layout::at(&arguments.dir)?.with_etcd(ports);
     let result = run_in(&layout, &binaries, (nodes, arguments.shards), &interrupt);
     let _ = std::fs::remove_file(layout.launcher_pid_file());
     // The directory of a cluster that failed is kept, for its logs.

@@ -12,6 +12,8 @@ pub(crate) struct Layout {
     dir: PathBuf,
     /// Where the processes that use these files run.
     pub(crate) hosts: Hosts,
+    /// The URL of each node's etcd gateway; empty without gateways.
+    pub(crate) etcd_urls: Vec<String>,
 }
 
 impl Layout {
@@ -19,12 +21,22 @@ impl Layout {
     pub(crate) fn at(dir: &Path) -> Outcome<Self> {
         let dir = std::path::absolute(dir).map_err(|error| Failure::of(dir.display(), error))?;
         // A `..` is resolved where possible, since a node's path also identifies its process.
-        Ok(Self { dir: dir.canonicalize().unwrap_or(dir), hosts: Hosts::default() })
+        Ok(Self {
+            dir: dir.canonicalize().unwrap_or(dir),
+            hosts: Hosts::default(),
+            etcd_urls: Vec::new(),
+        })
     }
 
     /// The same files, for a cluster on other hosts than loopback.
     pub(crate) fn on(self, hosts: &Hosts) -> Self {
         Self { hosts: hosts.clone(), ..self }
+    }
+
+    /// Gives the nodes etcd gateways on these ports.
+    pub(crate) fn with_etcd(self, ports: impl IntoIterator<Item = u16>) -> Self {
+        let url = |(node, port)| format!("http://{}:{port}", self.hosts.address(node));
+        Self { etcd_urls: (1..).zip(ports).map(url).collect(), ..self }
     }
 
     pub(crate) fn dir(&self) -> &Path {

@@ -9,6 +9,10 @@ pub(super) fn next_steps(running: &Running, client: &Client) -> String {
     let dir = near(running.layout.dir());
     let ticket_file = near(&running.layout.ticket());
     let ticket = client.ticket();
+    let etcd = match running.layout.etcd_urls.join(",") {
+        urls if urls.is_empty() => urls,
+        urls => format!("\n  export ETCDCTL_ENDPOINTS={urls}\n  etcdctl put greeting hello"),
+    };
     format!(
         "
 The cluster serves. Its ticket, also in {ticket_file}:
@@ -20,7 +24,7 @@ Try, in another terminal in this directory:
   export ASPEN_TICKET=$(cat {ticket_file})
   {aspen} cluster status
   {aspen} kv set greeting hello
-  {aspen} kv get greeting
+  {aspen} kv get greeting{etcd}
   cargo xtask cluster kill-node 2 --dir {dir}
   cargo xtask cluster restart-node 2 --dir {dir}
 

@@ -35,6 +35,12 @@ impl NodeCommand {
         if !layout.hosts.is_loopback() {
             arguments.extend(["--reach", "lan"]);
         }
+        if let Some(url) = layout.etcd_urls.get((node - FIRST_NODE) as usize) {
+            arguments.extend(["--etcd-listen-client-urls", url]);
+            // Other hosts are the namespaces of a benchmark, which nothing else can reach.
+            arguments
+                .extend((!layout.hosts.is_loopback()).then_some("--etcd-allow-unauthenticated"));
+        }
         let first_ticket = layout.node_ticket(FIRST_NODE).display().to_string();
         let shards = shards.map(|count| count.to_string());
         if node == FIRST_NODE {

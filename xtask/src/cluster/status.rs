@@ -63,7 +63,8 @@ impl Status {
     pub(crate) fn serves(&self, nodes: usize) -> bool {
         let shards: &[ShardStatus] = self.shards.as_ref().map_or(&[], |shards| &shards.list);
         let ready = |group: &GroupStatus| {
-            let shard = shards.iter().find(|shard| shard.group == group.group);
+            // The etcd keyspace has as many voters as any shard.
+            let shard = shards.iter().find(|it| it.group == group.group || group.group == "etcd");
             let wanted = shard.map_or(nodes, |shard| shard.replicas.len());
             group.leader.is_some() && group.voters.len() == wanted
         };

@@ -15,6 +15,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("aspen-layers", &["aspen-core", "aspen-txn", "aspen-layers-derive"]),
     ("aspen-storage", &["aspen-core"]),
     ("aspen-raft", &["aspen-core", "aspen-storage"]),
+    ("aspen-etcd", &["aspen-core"]),
     ("aspen-net", &["aspen-core"]),
     ("aspen-client", &["aspen-core", "aspen-sharding", "aspen-txn", "aspen-net"]),
     (
@@ -29,6 +30,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-raft",
             "aspen-net",
             "aspen-client",
+            "aspen-etcd",
         ],
     ),
     (
@@ -45,7 +47,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
-    ("aspen-cli", &["aspen-core", "aspen-backup", "aspen-client", "aspen-layers"]),
+    ("aspen-cli", &["aspen-core", "aspen-backup", "aspen-client", "aspen-etcd", "aspen-layers"]),
     ("xtask", &[]),
     // It measures another system and must not be able to borrow from this one.
     ("peer-etcd", &[]),
@@ -61,6 +63,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-layers",
             "aspen-node",
             "aspen-cli",
+            "aspen-etcd",
         ],
     ),
 ];

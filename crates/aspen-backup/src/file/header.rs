@@ -18,3 +18,10 @@ pub struct BackupHeader {
     /// The revision of each shard at which it was read.
     pub revisions: BTreeMap<ShardId, Revision>,
 }
+
+impl BackupHeader {
+    /// Returns whether the backup includes an etcd keyspace.
+    pub fn has_etcd(&self) -> bool {
+        self.revisions.contains_key(&super::ETCD_SHARD)
+    }
+}

@@ -4,7 +4,7 @@ use std::io::{BufReader, Read};
 
 use aspen_core::codec;
 
-use super::{BACKUP_HEADER_BYTES_MAX, BackupHeader, FORMAT, FileBlock, MAGIC};
+use super::{BACKUP_HEADER_BYTES_MAX, BackupHeader, FORMAT, FORMAT_WITH_ETCD, FileBlock, MAGIC};
 use crate::BackupError;
 use crate::frame::{self, FrameRead};
 
@@ -115,9 +115,9 @@ fn read_header(source: &mut impl Read) -> Result<BackupHeader, BackupError> {
     }
     let [.., a, b, c, d, e, f, g, h] = fixed;
     let format = u32::from_le_bytes([a, b, c, d]);
-    if format != FORMAT {
+    if format != FORMAT && format != FORMAT_WITH_ETCD {
         return Err(damaged(&format!(
-            "it has format {format}, and this program reads format {FORMAT}"
+            "it has format {format}, and this program reads format {FORMAT} or {FORMAT_WITH_ETCD}"
         )));
     }
     let len = u32::from_le_bytes([e, f, g, h]) as usize;

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use aspen_core::codec;
 
-use super::{BackupHeader, FORMAT, MAGIC};
+use super::{BackupHeader, FORMAT, FORMAT_WITH_ETCD, MAGIC};
 use crate::BackupError;
 
 /// Writes a backup, block by block.
@@ -19,9 +19,10 @@ impl<W: Write> BackupWriter<W> {
     /// Begins a backup.
     pub(crate) fn new(sink: W, header: &BackupHeader) -> Result<Self, BackupError> {
         let mut writer = Self { sink, digest: blake3::Hasher::new(), keys: 0, len_bytes: 0 };
+        let format = if header.has_etcd() { FORMAT_WITH_ETCD } else { FORMAT };
         let header = codec::encode(header).map_err(|error| BackupError::Bug(error.to_string()))?;
         let mut bytes = MAGIC.to_vec();
-        bytes.extend_from_slice(&FORMAT.to_le_bytes());
+        bytes.extend_from_slice(&format.to_le_bytes());
         bytes.extend_from_slice(&(header.len() as u32).to_le_bytes());
         bytes.extend_from_slice(&header);
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());

@@ -52,6 +52,7 @@ pub async fn follow(
     options: &FollowOptions,
     observe: &mut (dyn FnMut(&FollowStatus) + Send),
 ) -> Result<Infallible, BackupError> {
+    store.require_one_keyspace()?;
     let directory = FollowDirectory::new(directory);
     let _lock = directory.lock()?;
     let liveness = Liveness::new();

@@ -11,7 +11,7 @@ use super::past_leases::leases_with_keys;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
 use super::utc;
 use crate::loader::Loader;
-use crate::restore::{RestoreWriter, count_keys, finish_if_loaded, load_blocks};
+use crate::restore::{RestoreWriter, blocks_of, count_keys, finish_if_loaded, load_blocks};
 use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
 
 /// A moment to go back to.
@@ -165,6 +165,7 @@ pub async fn restore_past(
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
+    store.require_one_keyspace()?;
     let reader = state.base.open()?;
     let revision = options.revision(&state.revisions)?;
     let load = options.load_id(&state.base.header, &state.revisions);
@@ -176,7 +177,7 @@ pub async fn restore_past(
     let leases = leases.map_err(BackupError::io("cannot read the backup"))??;
     let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
     let mut writer = RestoreWriter::new(loader).with_only(leases);
-    load_blocks(&mut writer, reader, &options.range, progress).await?;
+    load_blocks(&mut writer, blocks_of(reader, progress.clone()), &options.range).await?;
     for (path, len_bytes) in &state.segments {
         load_changes(&mut writer, path, *len_bytes, state, options).await?;
     }

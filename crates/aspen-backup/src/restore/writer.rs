@@ -36,6 +36,11 @@ impl RestoreWriter {
         Self { wanted: Some(leases), ..self }
     }
 
+    /// Returns a writer for the store's etcd keyspace, if it has one.
+    pub(crate) fn for_etcd(&self) -> Option<Self> {
+        self.loader.for_etcd().map(Self::new)
+    }
+
     fn is_wanted(&self, lease: LeaseId) -> bool {
         self.wanted.as_ref().is_none_or(|wanted| wanted.contains(&lease))
     }
@@ -85,7 +90,7 @@ impl RestoreWriter {
     }
 
     /// Writes what is still waiting, and waits for everything.
-    async fn flush(&mut self) -> Result<(), BackupError> {
+    pub(crate) async fn flush(&mut self) -> Result<(), BackupError> {
         self.write_round().await?;
         let homeless = std::mem::take(&mut self.homeless);
         try_join_all(homeless.iter().map(|(home, it)| self.loader.grant(*home, it))).await?;

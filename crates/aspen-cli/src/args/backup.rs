@@ -80,6 +80,9 @@ pub(crate) struct RestoreArgs {
     /// other collections. Needs a backup file, not a `--follow` directory.
     #[arg(long, value_name = "COLLECTION", conflicts_with = "prefix")]
     pub(crate) collection: Option<String>,
+    /// Restore only the etcd keyspace. The cluster may contain other keys.
+    #[arg(long, conflicts_with_all = ["collection", "give_up"])]
+    pub(crate) etcd: bool,
     /// Abandon an interrupted restore and reopen the cluster. Data that was already restored is
     /// kept.
     #[arg(long, conflicts_with_all = ["from", "above", "at", "prefix", "collection"])]

@@ -168,6 +168,6 @@ fn parse_group(text: &str) -> Result<GroupId, String> {
         let (shard, generation) = name.split_once('.').unwrap_or((name, "0"));
         GroupId::of_generation(generation.parse().ok()?, ShardId::new(shard.parse().ok()?))
     });
-    let meta = (text == "meta").then_some(GroupId::META);
-    meta.or(shard).ok_or_else(|| "expected `meta` or `shard-N`".to_owned())
+    let named = [GroupId::META, GroupId::ETCD].into_iter().find(|it| it.to_string() == text);
+    named.or(shard).ok_or_else(|| "expected `meta` or `shard-N`, or `etcd`".to_owned())
 }

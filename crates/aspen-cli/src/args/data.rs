@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::import_format::ImportFormat;
 use super::kv::{KeyArgs, RangeArgs};
 use crate::format::Format;
 
@@ -25,6 +26,9 @@ Formats (by default, the first column is the key):
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
 Input is UTF-8 or UTF-16. Blank lines are skipped. Duplicate keys are reported; the last one wins.";
 
+pub(crate) const BATCH_DEFAULT: u32 = 500;
+pub(crate) const IN_FLIGHT_DEFAULT: u32 = 8;
+
 /// `import`
 #[derive(Debug, Args)]
 #[command(after_help = FORMATS)]
@@ -34,7 +38,7 @@ pub(crate) struct ImportArgs {
     pub(crate) file: PathBuf,
     /// The file format.
     #[arg(long)]
-    pub(crate) format: Format,
+    pub(crate) format: ImportFormat,
     /// Prepend this prefix to every key.
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
@@ -72,15 +76,26 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "STATEFILE")]
     pub(crate) resume: Option<PathBuf>,
     /// Records per transaction. Larger batches are faster; smaller ones block a node for less time.
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, default_value_t = BATCH_DEFAULT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) batch: u32,
     /// Maximum number of concurrent transactions. Higher values hide network latency; lower values
     /// leave more capacity for other clients.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(long, default_value_t = IN_FLIGHT_DEFAULT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(crate) in_flight: u32,
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
+    /// The certificate authority of the etcd at an https URL (etcd-snapshot).
+    #[arg(long, value_name = "FILE")]
+    pub(crate) etcd_cacert: Option<PathBuf>,
+    /// The client certificate for that etcd.
+    #[arg(long, value_name = "FILE", requires_all = ["etcd_key", "etcd_cacert"])]
+    pub(crate) etcd_cert: Option<PathBuf>,
+    /// The private key of the client certificate.
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    pub(crate) etcd_key: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) key: KeyArgs,
 }

@@ -19,7 +19,8 @@ fn global_options_work_after_the_command() {
     let cli = parse("aspen kv get a b --json --ticket aspenx --timeout 1500ms --meta").unwrap();
     assert!(cli.global.json);
     assert_eq!(cli.global.timeout, Some(Duration::from_millis(1500)));
-    assert!(matches!(cli.command, Command::Kv(KvCommand::Get(args)) if args.keys.len() == 2));
+    let Command::Kv { command, .. } = cli.command else { panic!("another command") };
+    assert!(matches!(command, KvCommand::Get(args) if args.keys.len() == 2));
 }
 
 #[test]

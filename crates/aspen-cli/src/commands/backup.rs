@@ -46,7 +46,7 @@ async fn to_path(
     is_stale: bool,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let store = StoreShards::new(client.sharded().await?);
+    let store = StoreShards::new(client.sharded().await?).with_etcd(client.etcd_keyspace().await?);
     let moment = match is_stale {
         true => Moment::stale(&store).await,
         false => Moment::newest(&store).await,
@@ -64,7 +64,8 @@ async fn to_path(
         );
     }
     let written = write(&store, &moment, to, &mut interrupt::signals()?).await;
-    let header = moment.header().clone();
+    let mut header = moment.header().clone();
+    let etcd_revision = header.revisions.remove(&aspen_backup::ETCD_SHARD);
     moment.release().await;
     let (path, summary) = written?;
     let Some(path) = path else { return Ok(()) };
@@ -74,6 +75,7 @@ async fn to_path(
             "file": path, "keys": keys, "leases": leases, "bytes": len_bytes,
             "taken_ms": header.taken_ms, "stale": header.is_stale,
             "revisions": header.revisions.values().map(|it| it.get()).collect::<Vec<_>>(),
+            "etcd_revision": etcd_revision,
         }));
     }
     let (taken, path) = (utc(header.taken_ms), path.display());

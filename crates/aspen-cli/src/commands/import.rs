@@ -37,7 +37,8 @@ pub(super) async fn run(
     args: ImportArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let mut checkpoint = Checkpoint::new(args.format, &prefix(&args)?).of_cluster(cluster);
+    let mut checkpoint =
+        Checkpoint::new(args.format.records()?, &prefix(&args)?).of_cluster(cluster);
     checkpoint = checkpoint.of_columns(chosen_columns(&args));
     if let Some(collection) = &args.collection {
         checkpoint = checkpoint.of_documents(document_checkpoint(collection, &args)?);
@@ -87,7 +88,7 @@ fn document_checkpoint(
     collection: &str,
     args: &ImportArgs,
 ) -> Result<DocumentCheckpoint, CliError> {
-    if args.format != Format::Jsonl {
+    if args.format.records()? != Format::Jsonl {
         return Err(CliError::Invalid("--collection takes --format jsonl".to_owned()));
     }
     let line_ids = LineIds::generate().to_hex();

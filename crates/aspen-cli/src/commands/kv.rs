@@ -22,5 +22,20 @@ pub(super) async fn run(
     }
 }
 
+/// Runs a command in the shards, or in the etcd keyspace.
+pub(super) async fn run_in(
+    client: &aspen_client::Client,
+    is_etcd: bool,
+    command: KvCommand,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    if !is_etcd {
+        return run(client, command, output).await;
+    }
+    let missing = "the cluster has no etcd keyspace; start a node with --etcd-listen-client-urls";
+    let keyspace = client.etcd_keyspace().await?;
+    run(&keyspace.ok_or_else(|| CliError::Invalid(missing.to_owned()))?, command, output).await
+}
+
 #[cfg(test)]
 mod tests;

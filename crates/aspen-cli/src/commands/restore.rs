@@ -7,18 +7,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aspen_backup::{
-    BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards, give_up_restore, restore,
+    BackupError, ETCD_SHARD, FileBlock, Progress, RestoreOptions, RestoreSummary, StoreShards,
+    give_up_restore, restore, restore_blocks,
 };
 use aspen_client::Client;
 use aspen_client::txn::{Database, RangeQuery, Transaction};
-use aspen_core::{KeyRange, Revision};
+use aspen_core::{KeyRange, Revision, ShardId};
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
 use aspen_layers::document::DocumentError;
 use serde_json::json;
 
 use self::source::{Directories, open, read_all};
 use super::backup::failed;
-use super::backup::shown::{bar, watched};
+use super::backup::shown::{bar, counter, watched};
 use super::doc::names;
 use crate::args::backup::RestoreArgs;
 use crate::exit::CliError;
@@ -31,7 +32,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let store = StoreShards::new(client.sharded().await?);
     let Some(from) = &args.from else {
-        give_up_restore(&store).await.map_err(failed)?;
+        give_up_restore(&store.with_etcd(client.etcd_keyspace().await?)).await.map_err(failed)?;
         return output.line("the cluster accepts writes again");
     };
     let mut options =
@@ -40,7 +41,7 @@ pub(super) async fn run(
         options.range = KeyRange::prefix(args.key.bytes(prefix)?);
     }
     if from.is_dir() {
-        let (restored, moment) = past::restore_at(&store, from, &args, &options).await?;
+        let (restored, moment) = past::restore_at(&client, &store, from, &args, &options).await?;
         return summary(&restored, Some(moment), output);
     }
     if args.at.is_some() {
@@ -53,7 +54,7 @@ pub(super) async fn run(
         adopt(&Database::new(client.clone()), &directory).await?;
         options.range = KeyRange::prefix(directory.subspace().prefix().clone());
     }
-    let restored = from_path(&store, from, &options).await?;
+    let restored = from_path(&client, (!args.etcd).then_some(store), from, &options).await?;
     summary(&restored, None, output)
 }
 
@@ -62,13 +63,9 @@ pub(super) async fn run(
 async fn verify(from: &Path, needs_directories: bool) -> Result<Directories, CliError> {
     let mut directories = Directories::default();
     if from.as_os_str() != "-" {
-        read_all(open(from)?, |block| {
-            if let aspen_backup::FileBlock::Keys { entries, .. } = block {
-                directories.add(entries);
-            }
-        })
-        .await
-        .map_err(|error| error.at(from.display().to_string()))?;
+        read_all(open(from)?, |block| directories.add(block))
+            .await
+            .map_err(|error| error.at(from.display().to_string()))?;
     } else if needs_directories {
         let detail = "--collection reads the backup twice: give a file";
         return Err(CliError::Invalid(detail.to_owned()));
@@ -76,8 +73,10 @@ async fn verify(from: &Path, needs_directories: bool) -> Result<Directories, Cli
     Ok(directories)
 }
 
+/// Without `shards`, only the etcd keyspace is restored.
 async fn from_path(
-    store: &StoreShards,
+    client: &Client,
+    shards: Option<StoreShards>,
     from: &Path,
     options: &RestoreOptions,
 ) -> Result<RestoreSummary, CliError> {
@@ -88,9 +87,33 @@ async fn from_path(
              and cross-shard transactions may be incomplete"
         );
     }
-    let work = restore(store, backup.reader, options, &progress);
-    let restored = watched(&bar(backup.total_bytes), &progress, work).await;
+    let (mut reader, bar) = (backup.reader, bar(backup.total_bytes));
+    let mut header = reader.header().clone();
+    let keyspace = match header.has_etcd() && (shards.is_none() || options.range == KeyRange::all())
+    {
+        true => Some(client.create_etcd_keyspace().await?),
+        false => None,
+    };
+    let restored = if let Some(shards) = shards {
+        let store = shards.with_etcd(keyspace);
+        watched(&bar, &progress, restore(&store, reader, options, &progress)).await
+    } else {
+        let (store, shard) = (StoreShards::single(keyspace.ok_or_else(no_etcd)?), ShardId::new(0));
+        header.revisions = [(shard, header.revisions[&ETCD_SHARD])].into();
+        let blocks = std::iter::from_fn(move || reader.next_block().transpose())
+            .skip_while(|block| block.as_ref().is_ok_and(|block| !block.has_etcd_keys()))
+            .map(move |block| match block {
+                Ok(FileBlock::Keys { entries, .. }) => Ok(FileBlock::Keys { shard, entries }),
+                other => other,
+            });
+        let work = restore_blocks(&store, &header, Box::new(blocks), options, &progress);
+        watched(&counter(), &progress, work).await
+    };
     restored.map_err(restore_failed)
+}
+
+fn no_etcd() -> CliError {
+    CliError::Invalid("the backup has no etcd keyspace".to_owned())
 }
 
 fn restore_failed(error: BackupError) -> CliError {

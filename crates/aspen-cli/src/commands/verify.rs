@@ -44,9 +44,14 @@ async fn groups(client: &Client, only: Option<GroupId>) -> Result<Vec<GroupId>, 
     }
     let unknown = || RequestError::new(ErrorKind::Unavailable, "no node knows the shards yet");
     let shards = client.status().await?.shards.ok_or_else(unknown)?.shards;
+    let etcd = client.etcd_keyspace().await?.map(|keyspace| keyspace.group());
     let Some(named) = only else {
-        return Ok([GroupId::META].into_iter().chain(shards.iter().map(|it| it.group)).collect());
+        let shards = shards.iter().map(|it| it.group);
+        return Ok([GroupId::META].into_iter().chain(shards).chain(etcd).collect());
     };
+    if only == etcd {
+        return Ok(vec![named]);
+    }
     let found = shards.iter().find(|shard| Some(shard.shard) == named.shard_id());
     let missing = || format!("the cluster has no {named}; `aspen shard list` shows its shards");
     Ok(vec![found.ok_or_else(|| CliError::Invalid(missing()))?.group])

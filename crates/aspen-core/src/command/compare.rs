@@ -45,7 +45,7 @@ pub enum CompareOperator {
 }
 
 impl CompareOperator {
-    fn holds<T: Ord>(self, left: &T, right: &T) -> bool {
+    pub(crate) fn holds<T: Ord>(self, left: &T, right: &T) -> bool {
         match self {
             Self::Equal => left == right,
             Self::NotEqual => left != right,

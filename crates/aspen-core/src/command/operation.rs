@@ -91,6 +91,12 @@ impl Operation {
     /// # Errors
     /// Names what is wrong.
     pub(super) fn validate(&self) -> Result<(), InvalidRequest> {
+        if let Self::Put { value, .. }
+        | Self::PutTtl { value, .. }
+        | Self::PutVersionstamped { value, .. } = self
+        {
+            value.check_native()?;
+        }
         match self {
             Self::Scan { limit, .. } => {
                 InvalidRequest::check_limit("SCAN_RESULTS_MAX", SCAN_RESULTS_MAX, *limit)

@@ -90,6 +90,19 @@ fn watch_requests_are_pinned() {
 }
 
 #[test]
+fn etcd_requests_are_pinned() {
+    use super::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace, ProposeEtcd};
+
+    pin(&HasEtcdKeyspace, &[13, 0], &true, &[1]);
+    pin(&CreateEtcdKeyspace, &[14, 0], &(), &[]);
+    let client = crate::ClientId::new([7; 16]);
+    let session = crate::SessionStamp { client, sequence: 2, settled_below: 1 };
+    let request = ProposeEtcd { session, command: crate::etcd::EtcdCommand::Txn(Vec::new()) };
+    let bytes = [&[15, 20][..], &[7; 16], &[2, 1, 0, 0]].concat();
+    pin(&request, &bytes, &Ok(crate::Reply::SessionOpen), &[0, 1]);
+}
+
+#[test]
 fn errors_are_pinned_and_unknown_causes_decode() {
     let error = RequestError::not_enabled("m").maybe_applied();
     assert_eq!(codec::encode(&error).unwrap(), &b"\x05\x02\x01\x00\x01m"[..]);

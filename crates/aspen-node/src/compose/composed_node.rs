@@ -135,6 +135,26 @@ impl ComposedNode {
         self.running.tasks.start_resizes(&self.core, self.client());
     }
 
+    /// Starts the node's etcd gateway, without a listener. Call it once, before
+    /// [`ComposedNode::start_tasks`]. etcd's member list shows `name` and `urls`.
+    #[cfg(feature = "etcd")]
+    pub fn start_etcd_gateway(
+        &self,
+        name: Option<String>,
+        urls: Vec<String>,
+        options: aspen_etcd::GatewayOptions,
+    ) -> Arc<aspen_etcd::Gateway> {
+        use crate::etcd::backend::{NodeBackend, default_name};
+
+        let name = name.unwrap_or_else(|| default_name(self.id()));
+        self.core.gateway.get_or_init(|| crate::registry::etcd::GatewayRecord { name, urls });
+        let backend = NodeBackend::new(self.core.clone(), self.client());
+        let gateway = aspen_etcd::Gateway::new(backend.clone(), options);
+        self.running.tasks.start(backend.run());
+        self.running.tasks.start(gateway.clone().run());
+        gateway
+    }
+
     /// Whether every group that this node is to hold is here, has a leader and has this node as a
     /// member.
     pub fn serves(&self) -> bool {

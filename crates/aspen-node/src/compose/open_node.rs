@@ -166,6 +166,7 @@ impl OpenNode {
             resize: ResizeProgress::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),
+            gateway: std::sync::OnceLock::new(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
         };

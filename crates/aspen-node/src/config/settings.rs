@@ -338,5 +338,34 @@ open {
     /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
     /// two nodes with this setting the same `id`.
     replace_lost: bool = false, Flag;
+    /// Comma-separated URLs on which to serve etcd's v3 protocol, such as `http://127.0.0.1:2379`
+    /// (default: disabled). Requires the `etcd` feature.
+    etcd_listen_client_urls: Option<String> = None, List;
+    /// The URLs that etcd's member list shows for this node (default: those that it listens on).
+    etcd_advertise_client_urls: Option<String> = None, List;
+    /// The name that etcd's member list shows for this node (default: `aspen-` and its id).
+    etcd_name: Option<String> = None, Text;
+    /// The PEM certificate chain for `https` URLs. A renewed file is used without a restart.
+    etcd_cert_file: Option<PathBuf> = None, Text;
+    /// The PEM private key of `etcd_cert_file`.
+    etcd_key_file: Option<PathBuf> = None, Text;
+    /// PEM certificate authorities. If set, every `https` client needs a certificate from one.
+    etcd_trusted_ca_file: Option<PathBuf> = None, Text;
+    /// Require client certificates, and refuse to start without `etcd_trusted_ca_file`.
+    etcd_client_cert_auth: bool = false, Flag;
+    /// Allow a non-loopback etcd URL without client certificates. Anyone who can reach it can read
+    /// and change the etcd keyspace.
+    etcd_allow_unauthenticated: bool = false, Flag;
+    /// The meaning of `etcd_auto_compaction_retention`: `periodic` or `revision`.
+    etcd_auto_compaction_mode: String = "periodic".to_owned(), Text;
+    /// How much history the etcd keyspace keeps: a duration such as `30m`, or a number of hours or
+    /// revisions (0: everything until a client compacts). The shortest of any gateway applies.
+    etcd_auto_compaction_retention: String = "0".to_owned(), Text;
+    /// How often an idle etcd watch with `progress_notify` is told the current revision.
+    etcd_watch_progress_notify_interval: String = "10m".to_owned(), Text;
+    /// The largest write request of an etcd client, in bytes, up to 2 MiB.
+    etcd_max_request_bytes: usize = 1_572_864, Integer;
+    /// The most comparisons, or operations per branch, in an etcd transaction, up to 4,096.
+    etcd_max_txn_ops: usize = 128, Integer;
 }
 }

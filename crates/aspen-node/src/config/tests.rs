@@ -255,6 +255,7 @@ fn every_setting_documents_itself_and_its_kind_fits() {
             Some(toml::Value::Integer(_)) => Kind::Integer,
             Some(toml::Value::Boolean(_)) => Kind::Flag,
             Some(toml::Value::String(_)) if setting.name == "peer" => Kind::List,
+            None if setting.name.ends_with("_urls") => Kind::List,
             _ => Kind::Text,
         };
         assert_eq!(kind, setting.kind, "{}", setting.name);

@@ -58,6 +58,11 @@ impl Config {
             let detail = format!("is {}, which is not a directory", self.dir.display());
             return Err(ConfigError::invalid("dir", detail));
         }
+        if self.dir.join("member/wal").is_dir() && !self.dir.join("identity.json").exists() {
+            let detail = "holds the data of an etcd; choose another directory, and move the data \
+                          with `aspen import --format etcd-snapshot`";
+            return Err(ConfigError::invalid("dir", detail));
+        }
         let parent = self.dir.parent().filter(|parent| !parent.as_os_str().is_empty());
         if !self.dir.exists() && !parent.is_none_or(Path::is_dir) {
             let detail =
@@ -254,6 +259,14 @@ impl Config {
 impl OpenSettings {
     /// Checks the settings that [`Config::validate`] does not know.
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        #[cfg(feature = "etcd")]
+        super::etcd::EtcdSettings::parse(self)?;
+        if !cfg!(feature = "etcd") && self.etcd_listen_client_urls.is_some() {
+            return Err(ConfigError::invalid(
+                "etcd_listen_client_urls",
+                "needs the `etcd` feature",
+            ));
+        }
         let is_address = |seed: &str| {
             is_host_and_port(seed) || seed.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0)
         };

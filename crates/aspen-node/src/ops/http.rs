@@ -1,4 +1,4 @@
-//! Minimal HTTP/1.1 server (RFC 9112) for monitoring systems: one GET or HEAD a connection.
+//! The HTTP/1.1 server for monitoring systems: one GET or HEAD per connection.
 
 #[cfg(test)]
 mod tests;
@@ -7,17 +7,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use futures_util::future::{BoxFuture, FutureExt};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, header};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 /// How many bytes a request's head may have; those of monitoring systems need a tenth of it.
 const REQUEST_HEAD_BYTES_MAX: usize = 8 * 1024;
 
-/// How long a client may take to send its request, and to read the answer. Monitoring systems are
-/// near; a slower client only holds a connection that another needs.
+/// How long a client may take to send its request. Monitoring systems are near; a slower client
+/// only holds a connection that another needs.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+const TOO_SLOW: &[u8] = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n";
+
+/// How much longer the response may take to be computed and read.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many connections are served at once; more are closed unanswered.
 const CONNECTIONS_MAX: usize = 64;
@@ -37,27 +46,11 @@ pub(crate) struct Response {
 /// The status lines in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    Ok,
-    BadRequest,
-    NotFound,
-    MethodNotAllowed,
-    RequestTimeout,
-    HeadTooLarge,
-    Unavailable,
-}
-
-impl Status {
-    fn line(self) -> &'static str {
-        match self {
-            Self::Ok => "200 OK",
-            Self::BadRequest => "400 Bad Request",
-            Self::NotFound => "404 Not Found",
-            Self::MethodNotAllowed => "405 Method Not Allowed",
-            Self::RequestTimeout => "408 Request Timeout",
-            Self::HeadTooLarge => "431 Request Header Fields Too Large",
-            Self::Unavailable => "503 Service Unavailable",
-        }
-    }
+    Ok = 200,
+    BadRequest = 400,
+    NotFound = 404,
+    MethodNotAllowed = 405,
+    Unavailable = 503,
 }
 
 impl Response {
@@ -66,28 +59,16 @@ impl Response {
         Self { status, content_type: "text/plain; charset=utf-8", body: format!("{body}\n") }
     }
 
-    fn into_bytes(self, method: &Method) -> Vec<u8> {
-        let is_refused = self.status == Status::MethodNotAllowed;
-        let allow = if is_refused { "Allow: GET, HEAD\r\n" } else { "" };
-        let body = if *method == Method::Head { "" } else { &self.body };
-        format!(
-            "HTTP/1.1 {}\r\nContent-Type: {}\r\nContent-Length: {}\r\n{allow}\
-             Cache-Control: no-store\r\nConnection: close\r\n\r\n{}",
-            self.status.line(),
-            self.content_type,
-            self.body.len(),
-            body
-        )
-        .into_bytes()
+    fn into_http(self) -> hyper::http::Result<hyper::Response<String>> {
+        let mut response = hyper::Response::builder()
+            .status(self.status as u16)
+            .header(header::CONTENT_TYPE, self.content_type)
+            .header(header::CACHE_CONTROL, "no-store");
+        if self.status == Status::MethodNotAllowed {
+            response = response.header(header::ALLOW, "GET, HEAD");
+        }
+        response.body(self.body)
     }
-}
-
-/// How much of an answer a client wants.
-#[derive(PartialEq, Eq)]
-enum Method {
-    Get,
-    /// All but the body.
-    Head,
 }
 
 /// Answers a path; `None` when there is nothing there.
@@ -120,65 +101,29 @@ async fn serve_connection(
     route: &Route,
     client_timeout: Duration,
 ) {
-    let (method, response) = match runtime::timeout(client_timeout, read_head(&mut stream)).await {
-        Ok(Ok(head)) => match parse(&head) {
-            Ok((method, path)) => (method, answer(path, route).await),
-            Err(refusal) => (Method::Get, refusal),
-        },
-        Ok(Err(Some(refusal))) => (Method::Get, refusal),
-        Ok(Err(None)) => return,
-        Err(_) => {
-            (Method::Get, Response::text(Status::RequestTimeout, "the request took too long"))
+    let service = service_fn(|request| answer(request, route).map(Response::into_http));
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(client_timeout);
+    http.keep_alive(false).half_close(true).title_case_headers(true);
+    http.max_buf_size(REQUEST_HEAD_BYTES_MAX);
+    let serving = async {
+        let served = http.serve_connection(TokioIo::new(&mut stream), service).await;
+        // hyper would close the connection without a response.
+        if served.is_err_and(|error| error.is_timeout()) {
+            let _ = stream.write_all(TOO_SLOW).await;
         }
     };
-    let bytes = response.into_bytes(&method);
-    let write = async {
-        stream.write_all(&bytes).await?;
-        stream.shutdown().await
-    };
-    let _ = runtime::timeout(client_timeout, write).await;
+    let _ = runtime::timeout(client_timeout + RESPONSE_TIMEOUT, serving).await;
 }
 
-/// The bytes up to the empty line; an error without a response when the client went away.
-async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, Option<Response>> {
-    let mut head = Vec::new();
-    let mut chunk = [0; 1024];
-    while !head.windows(4).any(|window| window == b"\r\n\r\n") {
-        match stream.read(&mut chunk).await {
-            Ok(0) | Err(_) => return Err(None),
-            Ok(len) => head.extend_from_slice(&chunk[..len]),
-        }
-        if head.len() > REQUEST_HEAD_BYTES_MAX {
-            let text = format!("more than {REQUEST_HEAD_BYTES_MAX} bytes of request head");
-            return Err(Some(Response::text(Status::HeadTooLarge, &text)));
-        }
+async fn answer(request: Request<Incoming>, route: &Route) -> Response {
+    if request.method() != Method::GET && request.method() != Method::HEAD {
+        return Response::text(Status::MethodNotAllowed, "only GET and HEAD are served here");
     }
-    Ok(head)
-}
-
-/// The method and path of a request, or the refusal of a request that this server does not support.
-fn parse(head: &[u8]) -> Result<(Method, String), Response> {
-    let line = head.split(|byte| *byte == b'\r').next().unwrap_or_default();
-    let words: Vec<&str> = std::str::from_utf8(line).unwrap_or_default().split(' ').collect();
-    let [method, target, version] = words[..] else {
-        return Err(Response::text(Status::BadRequest, "the request line is malformed"));
-    };
-    if !version.starts_with("HTTP/1.") || !target.starts_with('/') {
-        return Err(Response::text(Status::BadRequest, "this is an HTTP/1.1 server"));
+    if !request.uri().path().starts_with('/') {
+        return Response::text(Status::BadRequest, "the request has no path");
     }
-    let method = match method {
-        "GET" => Method::Get,
-        "HEAD" => Method::Head,
-        _ => {
-            let text = "only GET and HEAD are served here";
-            return Err(Response::text(Status::MethodNotAllowed, text));
-        }
-    };
-    Ok((method, target.split('?').next().unwrap_or_default().to_owned()))
-}
-
-async fn answer(path: String, route: &Route) -> Response {
-    route(path).await.unwrap_or_else(|| {
+    route(request.uri().path().to_owned()).await.unwrap_or_else(|| {
         Response::text(Status::NotFound, "there are /health, /ready, /metrics and /peer")
     })
 }

@@ -36,13 +36,22 @@ pub(crate) struct Monitor {
     disk: DiskChecks,
     /// Whether the node started empty and has not yet taken up its replicas.
     is_new: AtomicBool,
+    #[cfg(feature = "etcd")]
+    pub(crate) etcd_calls: Arc<aspen_etcd::server::CallMetrics>,
 }
 
 impl Monitor {
     /// A monitor of a node with this log.
     pub(crate) fn new(core: Arc<Core>, log: Arc<RedbLogStore>, is_new: bool) -> Self {
         let disk = DiskChecks::new(core.guard.probe());
-        Self { core, log, disk, is_new: is_new.into() }
+        Self {
+            core,
+            log,
+            disk,
+            is_new: is_new.into(),
+            #[cfg(feature = "etcd")]
+            etcd_calls: Arc::default(),
+        }
     }
 
     /// Answers a path; `None` when there is nothing there.
@@ -50,6 +59,11 @@ impl Monitor {
         if path == "/peer" {
             return Some(Response::text(Status::Ok, &self.core.record().to_string()));
         }
+        // etcd's names, which kubeadm probes.
+        if path == "/livez" {
+            return Some(Response::text(Status::Ok, "ok"));
+        }
+        let path = if path == "/readyz" { "/ready" } else { path };
         self.report(path).await.answer(path)
     }
 
@@ -138,7 +152,13 @@ impl Monitor {
         families.extend(self.request_metrics());
         families.extend(raft_metrics(core.host.host_metrics()));
         families.extend(self.log_metrics());
-        families.extend(disk_metrics(self.disk.usage().await));
+        let usage = self.disk.usage().await;
+        #[cfg(feature = "etcd")]
+        if core.gateway.get().is_some() {
+            families.extend(super::etcd_metrics::of_node(core, &self.log, usage.as_ref()));
+            families.extend(super::etcd_metrics::of_calls(&self.etcd_calls));
+        }
+        families.extend(disk_metrics(usage));
         families.extend(net_metrics(core.links.metrics()));
         families
     }

@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-use aspen_core::{PLACEMENT_LINES_MAX, PlacementStatus, Revision};
+use aspen_core::{GroupId, PLACEMENT_LINES_MAX, PlacementStatus, Revision};
+use aspen_sharding::ShardPlacement;
 use aspen_sharding::placement::PlacementReport;
 
 /// The last result of placement, on the leader of the meta group.
@@ -31,6 +32,27 @@ pub(crate) fn status(report: &PlacementReport) -> PlacementStatus {
         under_way: lines(&report.under_way),
         blocked: lines(&report.blocked),
     }
+}
+
+/// Returns what the status calls a placed group.
+pub(crate) fn placement_name(placement: &ShardPlacement) -> String {
+    match placement.group {
+        GroupId::ETCD => ETCD_NAME.to_owned(),
+        _ => format!("shard {}", placement.shard),
+    }
+}
+
+const ETCD_NAME: &str = "etcd keyspace";
+
+/// Adds the report of the etcd keyspace, which the planner knows as shard 0 of its own topology.
+pub(crate) fn add_etcd_status(status: &mut PlacementStatus, report: &PlacementReport) {
+    let add = |to: &mut Vec<String>, lines: Vec<String>| {
+        let own = lines.into_iter().filter(|line| line.contains("shard 0"));
+        to.extend(own.map(|line| line.replace("shard 0", ETCD_NAME)));
+        to.truncate(PLACEMENT_LINES_MAX);
+    };
+    add(&mut status.under_way, lines(&report.under_way));
+    add(&mut status.blocked, lines(&report.blocked));
 }
 
 fn lines(items: &[impl Display]) -> Vec<String> {

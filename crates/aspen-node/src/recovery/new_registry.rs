@@ -1,7 +1,7 @@
 //! Registry of the new cluster: the recovered node alone, with every shard.
 
 use aspen_core::{NodeId, NodeRecord, Operation, ResizePhase, Transaction};
-use aspen_sharding::{ShardCount, ShardPlacement, Topology};
+use aspen_sharding::{InvalidTopology, ShardCount, ShardPlacement, Topology};
 
 use super::RecoveryError;
 use crate::placement::replication;
@@ -10,17 +10,17 @@ use crate::registry::{self, Registry};
 /// The topology with every shard on this node alone.
 pub(super) fn new_topology(registry: &Registry, own: NodeId) -> Result<Topology, RecoveryError> {
     let topology = match &registry.topology {
-        Some(known) => {
-            let here = |placement: &ShardPlacement| ShardPlacement {
-                replicas: vec![own],
-                ..placement.clone()
-            };
-            Topology::new(known.epoch().next(), known.shards().iter().map(here).collect())
-        }
+        Some(known) => placed_on(known, own),
         // It was founded by a version without several shards.
         None => Topology::founding(ShardCount::ONE, &[own].into()),
     };
     topology.map_err(|error| RecoveryError::Registry { detail: format!("is damaged: {error}") })
+}
+
+fn placed_on(topology: &Topology, own: NodeId) -> Result<Topology, InvalidTopology> {
+    let here =
+        |placement: &ShardPlacement| ShardPlacement { replicas: vec![own], ..placement.clone() };
+    Topology::new(topology.epoch().next(), topology.shards().iter().map(here).collect())
 }
 
 /// The change that removes all other nodes for good, with what operators asked for them. The number
@@ -40,11 +40,16 @@ pub(super) fn registry_change(
     operations.extend(end_resize(old)?);
     // Their history ends with the jump of the revisions.
     operations.extend(old.past.keys().map(|epoch| registry::set_past(*epoch, None)));
-    let placed = registry::set_topology(topology);
-    operations.push(placed.map_err(|error| RecoveryError::Registry {
-        detail: format!("cannot be written: {error}"),
-    })?);
+    operations.push(registry::set_topology(topology).map_err(unwritable)?);
+    if let Some(etcd) = &old.etcd.topology {
+        let here = placed_on(etcd, own.id).map_err(unwritable)?;
+        operations.push(registry::etcd::set_topology(&here).map_err(unwritable)?);
+    }
     Ok(Transaction { success: operations, ..Transaction::default() })
+}
+
+fn unwritable(error: impl std::fmt::Display) -> RecoveryError {
+    RecoveryError::Registry { detail: format!("cannot be written: {error}") }
 }
 
 /// Gives up a resize that has not switched, whose new groups other nodes may have led.
@@ -54,9 +59,7 @@ fn end_resize(old: &Registry) -> Result<Vec<Operation>, RecoveryError> {
         (ended.number, ended.phase) = (ended.number + 1, ResizePhase::Cancelled);
         ended.reason = Some("the cluster was recovered".to_owned());
     }
-    let next = registry::set_next_topology(None).map_err(|error| RecoveryError::Registry {
-        detail: format!("cannot be written: {error}"),
-    })?;
+    let next = registry::set_next_topology(None).map_err(unwritable)?;
     Ok(vec![next, registry::set_resize(&ended)])
 }
 

@@ -53,7 +53,9 @@ pub(super) async fn survey(
     })?;
     let topology = new_topology(&registry, node)?;
     let of_shards = topology.shards().iter().map(|placement| placement.group);
-    let wanted: BTreeSet<GroupId> = of_shards.chain(held).chain([GroupId::META]).collect();
+    let etcd = registry.etcd.topology.as_ref().map(|_| GroupId::ETCD);
+    let wanted: BTreeSet<GroupId> =
+        of_shards.chain(etcd).chain(held).chain([GroupId::META]).collect();
     let (mut replicas, mut groups, mut is_alone) = (BTreeMap::new(), Vec::new(), true);
     for group in wanted {
         let (replica, stored) = closed_replica(dir, log, group).await?;
@@ -126,5 +128,5 @@ fn report_on(
 /// Whether a shard is on other nodes only.
 fn was_moved(registry: &Registry, group: GroupId, node: NodeId) -> bool {
     let mut placed = registry.placements().filter(|placement| placement.group == group);
-    placed.any(|placement| !placement.replicas.contains(&node))
+    placed.any(|placement| !registry.places_on(placement, node))
 }

@@ -21,7 +21,7 @@ pub(crate) struct PastShards {
 /// What a group is to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GroupEra {
-    /// It has a shard of the present topology, or is the meta group.
+    /// It has a shard of the present topology, or is the meta group or the etcd keyspace.
     Present,
     /// It is being filled.
     Next,
@@ -43,7 +43,7 @@ impl Registry {
         };
         let last = self.resize.as_ref().map(|resize| resize.generation);
         match group {
-            GroupId::META => GroupEra::Present,
+            GroupId::META | GroupId::ETCD => GroupEra::Present,
             _ if names(&self.topology) => GroupEra::Present,
             _ if names(&self.next_topology) => GroupEra::Next,
             _ if self
@@ -73,14 +73,18 @@ impl Registry {
         self.topologies().flat_map(|topology| topology.shards())
     }
 
-    /// The places of the present shards, and of those that a resize is filling.
+    /// Places of present shards, of those that a resize is filling, and of the etcd keyspace.
     pub(crate) fn live_placements(&self) -> impl Iterator<Item = &ShardPlacement> {
-        self.topology.iter().chain(&self.next_topology).flat_map(|topology| topology.shards())
+        self.live_topologies().flat_map(|topology| topology.shards())
+    }
+
+    fn live_topologies(&self) -> impl Iterator<Item = &Arc<Topology>> {
+        self.topology.iter().chain(&self.next_topology).chain(&self.etcd.topology)
     }
 
     fn topologies(&self) -> impl Iterator<Item = &Arc<Topology>> {
         let past = self.past.values().map(|(_, topology)| topology);
-        self.topology.iter().chain(&self.next_topology).chain(past)
+        self.live_topologies().chain(past)
     }
 
     /// The shards of all eras that can be read, the present ones last.

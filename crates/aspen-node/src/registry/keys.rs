@@ -169,8 +169,12 @@ pub(crate) fn set_move_request(shard: ShardId, request: Option<&MoveRequest>) ->
 /// # Errors
 /// Never, as far as we know.
 pub(crate) fn set_topology(topology: &Topology) -> Result<Operation, CodecError> {
+    put_topology(TOPOLOGY, topology)
+}
+
+pub(super) fn put_topology(name: &str, topology: &Topology) -> Result<Operation, CodecError> {
     let value = Value::new(topology.encode()?).expect("256 shards are far below the value limit");
-    Ok(Operation::put(key(TOPOLOGY), value))
+    Ok(Operation::put(key(name), value))
 }
 
 /// Sets the topology that comes next, or removes it.
@@ -178,10 +182,8 @@ pub(crate) fn set_topology(topology: &Topology) -> Result<Operation, CodecError>
 /// # Errors
 /// Never, as far as we know.
 pub(crate) fn set_next_topology(topology: Option<&Topology>) -> Result<Operation, CodecError> {
-    let key = key(NEXT_TOPOLOGY);
-    let Some(topology) = topology else { return Ok(Operation::Delete { key }) };
-    let value = Value::new(topology.encode()?).expect("256 shards are far below the value limit");
-    Ok(Operation::put(key, value))
+    let Some(topology) = topology else { return Ok(Operation::Delete { key: key(NEXT_TOPOLOGY) }) };
+    put_topology(NEXT_TOPOLOGY, topology)
 }
 
 /// Keeps the record of a resize.
@@ -231,11 +233,11 @@ fn node_key(prefix: &str, node: NodeId) -> Key {
     key(&format!("{prefix}{:020}", node.get()))
 }
 
-fn key(text: &str) -> Key {
+pub(super) fn key(text: &str) -> Key {
     Key::try_from(text).expect("registry keys are short and not empty")
 }
 
-fn encode<T: Serialize>(value: &T) -> Value {
+pub(super) fn encode<T: Serialize>(value: &T) -> Value {
     let json = serde_json::to_vec(value).expect("records and ids have no unserializable parts");
     Value::new(json).expect("a node's few addresses are far below the value limit")
 }

@@ -22,6 +22,7 @@ use super::wait_for_members::{wait_for_members, wait_for_shard_members};
 use super::{connect_peer, node_reports, status};
 use crate::core::Core;
 use crate::placement::leaders;
+use crate::placement::placement_name;
 use crate::registry::{self, ChangeError, Registry};
 use crate::resize;
 
@@ -288,9 +289,9 @@ pub(super) fn require_other_replicas(
             || is_last(&shard.replicas)
             || leaders.get(&shard.group).is_some_and(|metrics| is_last(&metrics.voters))
     };
-    let present = registry.topology.iter().flat_map(|topology| topology.shards());
+    let present = registry.topology.iter().chain(&registry.etcd.topology);
     let shards: Vec<_> =
-        present.filter(needs_node).map(|it| format!("shard {}", it.shard)).collect();
+        present.flat_map(|it| it.shards()).filter(needs_node).map(placement_name).collect();
     if shards.is_empty() {
         return registry.live_placements().find(needs_node).map_or(Ok(()), |new| {
             Err(ControlError::Invalid(format!(

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Weak;
 
+use aspen_core::request::RequestError;
+use aspen_core::request::etcd::ProposeEtcd;
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, LeaseRequest,
-    LeaseResponse, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadRequest,
+    LeaseResponse, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadRequest, Reply,
     ScanRequest, SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll,
     WatchPollError, WatchReply, WriteError, WriteFailure,
 };
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
@@ -127,6 +130,29 @@ async fn propose(
     let located =
         results.into_iter().map(|result| result.map_err(|e| locate_write(&core.directory, e)));
     positions.into_iter().zip(located.map(ClientResponse::Propose)).collect()
+}
+
+pub(super) async fn propose_etcd(
+    core: &Core,
+    _: Caller,
+    ProposeEtcd { session, command }: ProposeEtcd,
+) -> Result<Result<Reply, WriteError>, RequestError> {
+    let proposing = async {
+        let missing = || WriteError::not_applied(not_here_to_write(core, GroupId::ETCD));
+        let group = core.host.group(GroupId::ETCD).ok_or_else(missing)?;
+        if group.is_disputed() {
+            let detail = "the replicas differ; see `aspen doctor`".to_owned();
+            return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
+        }
+        if command.stored_bytes() > 0 {
+            core.guard.require_room()?;
+        }
+        core.proposals.add(GroupId::ETCD, 1);
+        let (session, command) = (Some(session), ExtendedCommand::Etcd(command));
+        let registry = core.registry();
+        group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
+    };
+    Ok(proposing.await.map_err(|error| locate_write(&core.directory, error)))
 }
 
 async fn other(service: &Service, caller: Caller, request: ClientRequest) -> ClientResponse {

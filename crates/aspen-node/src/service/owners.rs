@@ -5,7 +5,7 @@
 
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, Key,
-    LeaseRequest, LoadStep, Moved, Transaction, runtime,
+    LeaseRequest, LoadEntry, LoadStep, Moved, Transaction, runtime,
 };
 use aspen_sharding::Topology;
 
@@ -21,12 +21,12 @@ pub(super) fn check(
     if runtime::planted("stale-epoch-accepted") {
         return Ok(request);
     }
-    if let ClientRequest::Propose { group: GroupId::META, command: Command::Load(_), .. } = request
-    {
-        let detail = "the meta group holds the registry: only shards are restored";
-        return Err(ClientResponse::Propose(Err(InvalidRequest::new(detail).into())));
+    if let ClientRequest::Propose { group, command, .. } = &request {
+        check_command(*group, command).map_err(|it| ClientResponse::Propose(Err(it.into())))?;
     }
-    let Some(group) = group_of(&request) else { return Ok(request) };
+    let Some(group) = group_of(&request).filter(|group| *group != GroupId::ETCD) else {
+        return Ok(request);
+    };
     // Not the client but this node is behind, and `Moved` would say that no attempt was applied.
     if group.generation() > 0 && registry.era_of(group) == GroupEra::Unknown {
         return Ok(request);
@@ -47,6 +47,27 @@ pub(super) fn check(
             Err(Refusal::Moved(Moved { shard: Moved::GROUP_FORGOTTEN, ..moved }).answer(&request))
         }
         Err(moved) => Err(Refusal::Moved(moved).answer(&request)),
+    }
+}
+
+/// Refuses a command that does not suit the kind of group.
+fn check_command(group: GroupId, command: &Command) -> Result<(), InvalidRequest> {
+    match (group, command) {
+        (GroupId::META, Command::Load(_)) => {
+            Err(InvalidRequest::new("the meta group holds the registry: only shards are restored"))
+        }
+        (GroupId::ETCD, Command::Transaction(_) | Command::Commit(_) | Command::Compact { .. }) => {
+            Err(InvalidRequest::new("the etcd keyspace is written only through an etcd gateway"))
+        }
+        (GroupId::ETCD, _) => Ok(()),
+        // Released clients could not read the larger values of the etcd keyspace.
+        (_, Command::Load(LoadStep::Add { entries, .. })) => {
+            entries.iter().try_for_each(|loaded| match loaded {
+                LoadEntry::Put { entry, .. } => Ok(entry.value.check_native()?),
+                LoadEntry::Delete { .. } => Ok(()),
+            })
+        }
+        _ => Ok(()),
     }
 }
 

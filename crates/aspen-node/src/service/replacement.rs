@@ -62,9 +62,9 @@ impl Observed {
         let mut held = registry.live_placements().filter(|it| it.replicas.contains(&former));
         if let Some(shard) = held.find(|it| !self.leaders.contains_key(&it.group)) {
             return Err(format!(
-                "node {former} is not replaced while its shard {} has no leader; start the \
-                 shard's other nodes",
-                shard.shard
+                "node {former} is not replaced while its {} has no leader; start the shard's \
+                 other nodes",
+                crate::placement::placement_name(shard)
             ));
         }
         let mut voters = registry.chosen_voters.clone();

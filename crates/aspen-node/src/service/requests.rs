@@ -2,6 +2,7 @@
 //! request's declaration.
 
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::request::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace, ProposeEtcd};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
@@ -13,6 +14,7 @@ use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
 
 use super::{backup, replication, rights};
 use crate::core::Core;
+use crate::etcd::keyspace;
 use crate::{integrity, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
@@ -49,6 +51,9 @@ handlers! {
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
     QueuePolls => watches::queue_polls,
+    HasEtcdKeyspace => keyspace::exists,
+    CreateEtcdKeyspace => keyspace::create,
+    ProposeEtcd => super::data::propose_etcd,
 }
 
 async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(

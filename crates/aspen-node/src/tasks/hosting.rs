@@ -11,9 +11,9 @@ use aspen_sharding::ShardPlacement;
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
 use crate::core::Core;
-use crate::integrity;
 use crate::registry::{GroupEra, Registry};
 use crate::remote::members_of;
+use crate::{etcd, integrity};
 
 /// How often to compare.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
@@ -37,6 +37,7 @@ pub(super) async fn host(core: Arc<Core>) {
         let registry = core.registry();
         if registry.topology.is_some() && !idle.lasts(&registry) {
             open_placed(&core, &registry, &mut later).await;
+            etcd::keyspace::maintain(&core, &registry).await;
             close_gone(&core, &registry, &mut later, &mut unconfirmed).await;
             remove_forgotten(&core, &registry).await;
             core.host.groups().iter().for_each(|it| it.keep_history(registry.keeps_history()));
@@ -91,7 +92,7 @@ async fn open(core: &Core, group: GroupId, groups: usize) -> bool {
 }
 
 fn placed_here(core: &Core, registry: &Registry) -> Vec<GroupId> {
-    let placed = registry.placements().filter(|it| it.replicas.contains(&core.node));
+    let placed = registry.placements().filter(|it| registry.places_on(it, core.node));
     placed.map(|placement| placement.group).collect()
 }
 
@@ -112,7 +113,7 @@ async fn close_gone(
         let group = placement.group;
         let is_open = core.host.group(group).is_some();
         let is_surplus =
-            !placement.replicas.contains(&core.node) && (is_open || unconfirmed.contains(&group));
+            !registry.places_on(placement, core.node) && (is_open || unconfirmed.contains(&group));
         if !is_surplus || later.contains_key(&group) {
             continue;
         }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{GroupId, GroupMetrics, Operation, ResizePhase, Revision, Term};
 use aspen_sharding::Topology;
-use aspen_sharding::placement::{Blocked, PlacementJournal, Plan};
+use aspen_sharding::placement::{Blocked, PlacementJournal, PlacementReport, Plan};
 
 use crate::core::Core;
 use crate::placement::{
-    Downtime, NodeHealth, PlacementInput, PlacementResult, leaders, replication, single_shard,
-    status,
+    Downtime, NodeHealth, PlacementInput, PlacementResult, add_etcd_status, leaders, replication,
+    single_shard, status,
 };
 use crate::registry::{self, ChangeError, Registry};
 
@@ -75,8 +75,14 @@ impl PlacementController {
                 let plan = input.plan(topology, &leaders);
                 let next = plan_next(&registry, &input, &leaders);
                 self.journal.observe(&plan);
-                self.note(core, &registry, &input, (&plan, next.is_at_rest), now);
-                self.carry_out(core, &registry, topology, (&plan, next.change), term).await
+                let (etcd, etcd_report) = plan_etcd(&registry, &input, &leaders);
+                let others_at_rest = next.is_at_rest && etcd.is_at_rest;
+                self.note(core, &registry, &input, (&plan, others_at_rest), now);
+                if let Some(report) = etcd_report {
+                    add_etcd_status(&mut core.placement_result.lock().status, &report);
+                }
+                let changes = next.change.into_iter().chain(etcd.change).collect();
+                self.carry_out(core, &registry, topology, (&plan, changes), term).await
             }
         };
         if let Err(error) = written {
@@ -97,10 +103,10 @@ impl PlacementController {
         core: &Core,
         registry: &Registry,
         input: &PlacementInput<'_>,
-        (plan, is_next_at_rest): (&Plan, bool),
+        (plan, others_at_rest): (&Plan, bool),
         now: Instant,
     ) {
-        let at_rest = has_nothing_to_do(plan) && is_next_at_rest;
+        let at_rest = has_nothing_to_do(plan) && others_at_rest;
         self.at_rest = at_rest.then(|| (registry.revision, input.health(), now));
         *core.placement_result.lock() = PlacementResult {
             status: status(&self.journal.report(plan)),
@@ -113,14 +119,12 @@ impl PlacementController {
         core: &Core,
         registry: &Registry,
         topology: &Topology,
-        (plan, next_change): (&Plan, Option<Operation>),
+        (plan, other_changes): (&Plan, Vec<Operation>),
         term: Term,
     ) -> Result<(), ChangeError<Outdated>> {
         let mut operations = drop_final_failures(plan);
-        operations.extend(next_change);
-        let next = plan.carry_out(topology);
-        let next = next.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule"));
-        if let Ok(Some(next)) = next {
+        operations.extend(other_changes);
+        if let Some(next) = changed(plan, topology) {
             operations.push(registry::set_topology(&next).map_err(|_| unencodable())?);
         }
         if operations.is_empty() {
@@ -139,8 +143,8 @@ fn has_nothing_to_do(plan: &Plan) -> bool {
     plan.is_settled() && !plan.blocked.iter().any(unknown)
 }
 
-/// The plan for the shards that a resize is filling.
-struct NextPlan {
+/// The plan for the shards that a resize is filling, or for the etcd keyspace.
+struct SidePlan {
     is_at_rest: bool,
     change: Option<Operation>,
 }
@@ -149,23 +153,41 @@ fn plan_next(
     registry: &Registry,
     input: &PlacementInput<'_>,
     leaders: &BTreeMap<GroupId, GroupMetrics>,
-) -> NextPlan {
+) -> SidePlan {
     let Some(next) = &registry.next_topology else {
-        return NextPlan { is_at_rest: true, change: None };
+        return SidePlan { is_at_rest: true, change: None };
     };
     // Moving a replica before its group is founded could found the group twice.
     if registry.resize.as_ref().is_none_or(|resize| resize.phase == ResizePhase::Preparing) {
-        return NextPlan { is_at_rest: false, change: None };
+        return SidePlan { is_at_rest: false, change: None };
     }
     let plan = input.plan_next(next, leaders);
-    let changed = plan.carry_out(next);
-    let changed = changed.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule"));
     // The epoch must not run ahead of the one that these shards get when they take over.
-    let change = changed.ok().flatten().and_then(|changed| {
+    let change = changed(&plan, next).and_then(|changed| {
         let changed = Topology::new(next.epoch(), changed.shards().to_vec()).ok()?;
         registry::set_next_topology(Some(&changed)).ok()
     });
-    NextPlan { is_at_rest: has_nothing_to_do(&plan), change }
+    SidePlan { is_at_rest: has_nothing_to_do(&plan), change }
+}
+
+fn plan_etcd(
+    registry: &Registry,
+    input: &PlacementInput<'_>,
+    leaders: &BTreeMap<GroupId, GroupMetrics>,
+) -> (SidePlan, Option<PlacementReport>) {
+    let Some(topology) = &registry.etcd.topology else {
+        return (SidePlan { is_at_rest: true, change: None }, None);
+    };
+    let plan = input.plan_next(topology, leaders);
+    let change = changed(&plan, topology).and_then(|it| registry::etcd::set_topology(&it).ok());
+    let report = PlacementJournal::default().report(&plan);
+    (SidePlan { is_at_rest: has_nothing_to_do(&plan), change }, Some(report))
+}
+
+/// Returns the topology after a plan, if the plan changes it.
+fn changed(plan: &Plan, topology: &Topology) -> Option<Topology> {
+    let changed = plan.carry_out(topology);
+    changed.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule")).ok()?
 }
 
 /// Drops requests that can never be carried out.

@@ -9,14 +9,18 @@ use std::time::Duration;
 
 use aspen_core::Lane;
 use aspen_core::runtime::{self, watch};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::adapter::peer_link::PeerLink;
 use crate::adapter::types::AppendRequest;
+use crate::pacer::Pacer;
 use crate::peers::message::{AppendMessage, FollowerReply, MessageKind};
 
-/// Sends commit notices to one follower, one at a time. Commits that come meanwhile share the next
-/// one. After a lost notice the follower hears of the commit by the group's next entry or
-/// heartbeat.
+/// How many notices to one follower may be unanswered.
+const NOTICES_IN_FLIGHT_MAX: usize = 64;
+
+/// Sends commit notices to one follower. Commits that wait together share one. After a lost notice
+/// the follower hears of the commit by the group's next entry or heartbeat.
 pub(crate) struct CommitNotices(watch::Sender<Option<AppendRequest>>);
 
 impl CommitNotices {
@@ -40,10 +44,28 @@ async fn run(
     answer_timeout: Duration,
     mut newest: watch::Receiver<Option<AppendRequest>>,
 ) {
-    while newest.changed().await.is_ok() {
-        let notice = newest.borrow_and_update().as_ref().map(AppendMessage::from);
-        let Some(notice) = notice else { continue };
+    let (mut in_flight, mut pacer) =
+        (FuturesUnordered::new(), Pacer::new(1, NOTICES_IN_FLIGHT_MAX));
+    let (link, mut is_due) = (&link, false);
+    let send = |notice: AppendMessage| async move {
         let answer = link.ask(Lane::Consensus, MessageKind::Append, &notice, answer_timeout);
         let _: Result<FollowerReply, _> = answer.await;
+    };
+    loop {
+        let start = pacer.start(in_flight.len());
+        tokio::select! {
+            biased;
+            Some(()) = in_flight.next() => {}
+            changed = newest.changed(), if !is_due => match changed {
+                Ok(()) => is_due = true,
+                Err(_) => break,
+            },
+            () = start, if is_due => {
+                is_due = false;
+                let notice = newest.borrow_and_update().as_ref().map(AppendMessage::from);
+                in_flight.extend(notice.map(send));
+            }
+        }
     }
+    while in_flight.next().await.is_some() {}
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{Command, Proposal, Revision};
+use aspen_core::{Command, GroupId, Proposal, Revision};
 
 use crate::group::Group;
 use crate::integrity::snapshot_files;
@@ -39,7 +39,10 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
             tracing::warn!(group = %group.id(), %error, "the log cannot be shortened");
         }
         snapshot_files::remove_unused(&group.replica).await;
-        history.tick(&group).await;
+        // etcd's clients expect history to stay until they compact it.
+        if group.id() != GroupId::ETCD {
+            history.tick(&group).await;
+        }
         finisher.tick(&group.replica).await;
     }
 }

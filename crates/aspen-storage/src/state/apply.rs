@@ -10,6 +10,7 @@
 
 mod commit;
 mod conflicts;
+mod etcd;
 mod extended;
 mod leases;
 mod load;

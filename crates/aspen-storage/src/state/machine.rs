@@ -85,6 +85,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The state's revision, from memory.
     fn revision(&self) -> Revision;
 
+    /// Returns the oldest revision from which on all can be read, from memory.
+    fn horizon(&self) -> Revision {
+        Revision::ZERO
+    }
+
     /// Applies committed entries in order; answers the replies of each entry's proposals (none for
     /// blank and membership entries). Once it returns, reads see them.
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError>;

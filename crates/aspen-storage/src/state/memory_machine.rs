@@ -95,6 +95,10 @@ impl StateMachine for MemoryStateMachine {
         self.handle.peek().tables.group().revision
     }
 
+    fn horizon(&self) -> Revision {
+        self.handle.peek().tables.group().horizon
+    }
+
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
         let mut state = self.handle.state_mut()?;
         let replies = entries.into_iter().map(|entry| apply_entry(&mut state, entry)).collect();

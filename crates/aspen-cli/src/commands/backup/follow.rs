@@ -1,7 +1,7 @@
 //! The command `aspen backup --follow`.
 
 use std::convert::Infallible;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +39,7 @@ pub(super) async fn run(
     let (recorded, mut statuses) = watch::channel(FollowStatus::default());
     let mut observe = move |status: &FollowStatus| drop(recorded.send_replace(status.clone()));
     let mut following = Box::pin(follow_shards(&client, directory, &options, &mut observe));
+    let mut following_etcd = Box::pin(follow_etcd(&client, directory, &options));
     let mut interrupts = interrupt::signals()?;
     let (mut is_first, mut has_metrics) = (true, true);
     loop {
@@ -46,6 +47,7 @@ pub(super) async fn run(
             biased;
             _ = interrupts.next() => return Ok(()),
             Err(error) = &mut following => return Err(error),
+            Err(error) = &mut following_etcd => return Err(error),
             Ok(()) = statuses.changed() => {
                 let status = statuses.borrow_and_update().clone();
                 if let Some(path) = &args.metrics_file {
@@ -117,4 +119,25 @@ pub(in crate::commands) fn position<'a>(
 ) -> String {
     let shards = revisions.into_iter().map(|(shard, revision)| format!("{shard}:{revision}"));
     shards.collect::<Vec<_>>().join(",")
+}
+
+/// Returns where a continuous backup keeps the etcd keyspace, as a continuous backup of its own.
+pub(in crate::commands) fn etcd_directory(directory: &Path) -> PathBuf {
+    directory.join("etcd")
+}
+
+/// Follows the etcd keyspace as soon as the cluster has one.
+async fn follow_etcd(
+    client: &Client,
+    directory: &Path,
+    options: &FollowOptions,
+) -> Result<Infallible, CliError> {
+    loop {
+        // The follower of the shards reports a cluster that cannot be reached.
+        if let Ok(Some(keyspace)) = client.etcd_keyspace().await {
+            let (store, directory) = (StoreShards::single(keyspace), etcd_directory(directory));
+            return follow(&store, &directory, options, &mut |_| {}).await.map_err(failed);
+        }
+        runtime::sleep(SHARDS_AGAIN_AFTER).await;
+    }
 }

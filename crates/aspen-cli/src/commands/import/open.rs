@@ -17,7 +17,7 @@ pub(super) fn chosen_columns(args: &ImportArgs) -> ChosenColumns<'_> {
 
 /// Opens the input, which is text but for the raw formats.
 pub(super) fn input(args: &ImportArgs) -> Result<Input, CliError> {
-    if args.format.is_raw() { Input::bytes(&args.file) } else { Input::text(&args.file) }
+    if args.format.records()?.is_raw() { Input::bytes(&args.file) } else { Input::text(&args.file) }
 }
 
 /// Returns the input, the options of its import, and warnings about how it is read.
@@ -26,23 +26,24 @@ pub(super) fn open(
     documents: Option<DocumentImport>,
     done: Position,
 ) -> Result<(Input, ImportOptions, Vec<String>), CliError> {
+    let format = args.format.records()?;
     let has_columns = args.key_column.is_some() || !args.value_column.is_empty();
-    if (args.separator.is_some() || args.trim || has_columns) && !args.format.is_table() {
+    if (args.separator.is_some() || args.trim || has_columns) && !format.is_table() {
         let flags =
             if has_columns { "--key-column and --value-column" } else { "--separator and --trim" };
         return Err(CliError::Invalid(format!("{flags} go with --format csv and tsv")));
     }
     let input = input(args)?;
-    let layout = args.format.layout(&input, args.separator, args.trim);
+    let layout = format.layout(&input, args.separator, args.trim);
     let unclear = |what| CliError::Invalid(format!("{}: {what}", args.file.display()));
     let (layout, spaces) = without_habits(args, &input, layout.map_err(unclear)?);
     let (columns, mut warnings) = columns(args, &input, layout).map_err(CliError::Invalid)?;
     warnings.extend(spaces.map(str::to_owned));
     let options = ImportOptions {
-        format: args.format,
+        format,
         layout,
         // In JSON every record names its fields.
-        has_header: args.header && args.format != Format::Jsonl,
+        has_header: args.header && format != Format::Jsonl,
         columns,
         prefix: prefix(args)?,
         documents,
@@ -79,7 +80,7 @@ fn columns(
     input: &Input,
     layout: Layout,
 ) -> Result<(Columns, Vec<String>), String> {
-    if !args.format.is_table() {
+    if !args.format.records().is_ok_and(Format::is_table) {
         return Ok(Default::default());
     }
     let (chosen, mut sample) = (chosen_columns(args), input.sample(layout));

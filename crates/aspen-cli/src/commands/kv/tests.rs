@@ -19,7 +19,7 @@ use crate::output::tests::Captured;
 async fn aspen(store: &dyn KeyValueStore, line: &[&str]) -> (String, u8) {
     let words = ["aspen", "kv"].iter().chain(line);
     let cli = Cli::try_parse_from(words).unwrap();
-    let Command::Kv(command) = cli.command else { panic!("only kv commands here") };
+    let Command::Kv { command, .. } = cli.command else { panic!("only kv commands here") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
     let result = run(store, command, &mut output).await;

@@ -1,17 +1,18 @@
 //! The restore of a continuous backup to a moment of the past.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_backup::{
     PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards, restore_past,
 };
+use aspen_client::Client;
 use aspen_core::{Revision, ShardId, runtime};
 
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::failed;
-use crate::commands::backup::follow::position;
+use crate::commands::backup::follow::{etcd_directory, position};
 use crate::commands::backup::shown::{counter, utc_ms, watched};
 use crate::commands::rfc3339::Time;
 use crate::exit::CliError;
@@ -24,6 +25,7 @@ pub(super) struct RestoredMoment {
 }
 
 pub(super) async fn restore_at(
+    client: &Client,
     store: &StoreShards,
     directory: &Path,
     args: &RestoreArgs,
@@ -34,25 +36,72 @@ pub(super) async fn restore_at(
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
-    let (directory, wanted) = (directory.to_owned(), moment.clone());
-    let found = runtime::spawn_blocking(move || PastState::find(&directory, &wanted)).await;
-    let state = found.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
-    for problem in state.warnings() {
-        eprintln!("aspen: warning: {problem}; this restore does not need that file");
-    }
+    let state = find(directory.to_owned(), moment.clone()).await?;
+    let etcd = match args.etcd || args.prefix.is_none() {
+        true => find_etcd(etcd_directory(directory), &moment, &state).await?,
+        false => None,
+    };
     let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
-    eprintln!("aspen: restoring the state of {time}; after an interruption, give --at {at}");
+    // While the shards are idle, one position covers many states of the etcd keyspace.
+    let again = etcd.as_ref().map_or(format!("give --at {at}"), |_| "run this again".to_owned());
+    eprintln!("aspen: restoring the state of {time}; after an interruption, {again}");
     if let Some(difference) = difference(&moment, &state) {
         eprintln!("aspen: {difference}");
     }
-    let progress = Arc::<Progress>::default();
-    let work = restore_past(store, &state, options, &progress);
-    let summary = watched(&counter(), &progress, work).await.map_err(super::restore_failed)?;
+    let mut summary = if args.etcd { None } else { Some(load(store, &state, options).await?) };
+    if let Some(etcd) = etcd {
+        let (time, at) = (utc_ms(etcd.time_ms), args.at.as_deref().map(|at| format!(" --at {at}")));
+        eprintln!(
+            "aspen: restoring the etcd keyspace as of {time}; after an interruption, give --etcd{}",
+            at.unwrap_or_default()
+        );
+        let keyspace = StoreShards::single(client.create_etcd_keyspace().await?);
+        let restored = load(&keyspace, &etcd, options).await?;
+        summary.get_or_insert(RestoreSummary { keys: 0, ..restored }).keys += restored.keys;
+    }
+    let summary = summary.ok_or_else(super::no_etcd)?;
     let requested_ms = match moment {
         PastMoment::Time(time_ms) => Some(time_ms),
         PastMoment::Latest | PastMoment::Position(_) => None,
     };
     Ok((summary, RestoredMoment { time_ms: state.time_ms, position: at, requested_ms }))
+}
+
+async fn find(directory: PathBuf, moment: PastMoment) -> Result<PastState, CliError> {
+    let found = runtime::spawn_blocking(move || PastState::find(&directory, &moment)).await;
+    let state = found.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
+    for problem in state.warnings() {
+        eprintln!("aspen: warning: {problem}; this restore does not need that file");
+    }
+    Ok(state)
+}
+
+/// Returns the state of the etcd keyspace, if the backup has one.
+async fn find_etcd(
+    directory: PathBuf,
+    moment: &PastMoment,
+    shards: &PastState,
+) -> Result<Option<PastState>, CliError> {
+    if !directory.is_dir() {
+        return Ok(None);
+    }
+    // A position names only the shards' revisions.
+    let moment = match moment {
+        PastMoment::Position(_) => PastMoment::Time(shards.time_ms),
+        other => other.clone(),
+    };
+    let hint = "the etcd keyspace (leave it out with --prefix '')";
+    find(directory, moment).await.map(Some).map_err(|error| error.at(hint.to_owned()))
+}
+
+async fn load(
+    store: &StoreShards,
+    state: &PastState,
+    options: &RestoreOptions,
+) -> Result<RestoreSummary, CliError> {
+    let progress = Arc::<Progress>::default();
+    let work = restore_past(store, state, options, &progress);
+    watched(&counter(), &progress, work).await.map_err(super::restore_failed)
 }
 
 /// Describes how the state differs from the requested moment.

@@ -73,7 +73,11 @@ pub(in crate::commands) async fn read_all(
 pub(in crate::commands) struct Directories(Vec<Operation>);
 
 impl Directories {
-    pub(in crate::commands) fn add(&mut self, entries: &[LoadEntry]) {
+    pub(in crate::commands) fn add(&mut self, block: &FileBlock) {
+        let entries = match block {
+            FileBlock::Keys { entries, .. } if !block.has_etcd_keys() => entries,
+            _ => return,
+        };
         self.0.extend(entries.iter().filter_map(|loaded| match loaded {
             LoadEntry::Put { entry, .. } if entry.key.as_bytes()[0] == DIRECTORIES => {
                 Some(Operation::put(entry.key.clone(), entry.value.clone()))

@@ -8,6 +8,7 @@ use aspen_sharding::placement::MoveRequest;
 
 use super::{CHECK_EVERY, MEMBERSHIP_TIMEOUT, Outcome, late, request, require_registered};
 use crate::core::Core;
+use crate::placement::placement_name;
 use crate::registry::{self, Registry};
 use crate::service::wait_for_members::wait_for_shard_members;
 
@@ -24,7 +25,7 @@ pub(super) async fn move_shard(core: &Core, shard: ShardId, wanted: MoveRequest)
     };
     let registry = wait_until(core, is_there).await?;
     let placement = find(&registry, shard).filter(|_| is_there(&registry));
-    let placement = placement.ok_or_else(|| held_up(core, shard))?;
+    let placement = placement.ok_or_else(|| held_up(core, &format!("shard {shard}")))?;
     let reached =
         |metrics: &GroupMetrics| is_member(metrics, wanted.to) && !is_member(metrics, wanted.from);
     let moved = wait_for_shard_members(core, placement, MEMBERSHIP_TIMEOUT, reached).await;
@@ -39,8 +40,8 @@ pub(super) async fn balance(core: &Core) -> Outcome {
     .await?;
     let registry = wait_until(core, |_| false).await?;
     wait_for_all_shards(core, &registry, |placement, metrics| {
-        let count = metrics.voters.len() + metrics.learners.len();
-        count == placement.replicas.len()
+        let mut members = metrics.voters.iter().chain(&metrics.learners);
+        members.all(|node| registry.places_on(placement, *node))
             && placement.replicas.iter().all(|node| is_member(metrics, *node))
     })
     .await
@@ -57,15 +58,21 @@ pub(super) async fn drain(core: &Core, node: NodeId, drain: bool) -> Outcome {
         return Ok(ControlResponse::Done);
     }
     let registry = wait_until(core, |registry| held_by(registry, node).is_none()).await?;
-    match held_by(&registry, node) {
-        Some(shard) => Err(held_up(core, shard)),
-        None => wait_for_all_shards(core, &registry, |_, metrics| !is_member(metrics, node)).await,
+    if let Some(placement) = held_by(&registry, node) {
+        return Err(held_up(core, &placement_name(placement)));
     }
+    wait_for_all_shards(core, &registry, |placement, metrics| {
+        match registry.serves_gateway(placement.group, node) {
+            true => !metrics.voters.contains(&node),
+            false => !is_member(metrics, node),
+        }
+    })
+    .await
 }
 
 /// A shard that the topology places on the node.
-fn held_by(registry: &Registry, node: NodeId) -> Option<ShardId> {
-    registry.live_placements().find(|it| it.replicas.contains(&node)).map(|it| it.shard)
+fn held_by(registry: &Registry, node: NodeId) -> Option<&ShardPlacement> {
+    registry.live_placements().find(|it| it.replicas.contains(&node))
 }
 
 /// Waits until the registry is as expected, or placement has nothing to do on it; returns it.
@@ -107,8 +114,8 @@ fn is_member(metrics: &GroupMetrics, node: NodeId) -> bool {
 }
 
 /// The error for a shard that is not as requested although placement has nothing to do.
-fn held_up(core: &Core, shard: ShardId) -> ControlError {
-    let prefix = format!("shard {shard}: ");
+fn held_up(core: &Core, name: &str) -> ControlError {
+    let prefix = format!("{name}: ");
     let status = core.placement_result.lock().status.clone();
     let reason = status.blocked.into_iter().find(|line| line.starts_with(&prefix));
     let reason = reason.unwrap_or_else(|| format!("{prefix}it is not where it should be yet"));

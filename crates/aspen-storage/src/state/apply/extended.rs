@@ -4,10 +4,11 @@
 //! It responds with an existing [`Reply`], which sessions store for retries like any other.
 
 use aspen_core::capability::Capability;
+use aspen_core::etcd::EtcdCommand;
 use aspen_core::{Reply, SessionStamp, TransactionOutcome};
 use serde::{Deserialize, Serialize};
 
-use super::load;
+use super::{etcd, load};
 use crate::state::{StateError, Tables};
 
 /// A replicated command that was added after version 0.1.1.
@@ -30,6 +31,8 @@ pub enum ExtendedCommand {
         /// Whether the replicas differ, and none can be overruled.
         is_open: bool,
     },
+    /// A write to the etcd keyspace.
+    Etcd(EtcdCommand),
 }
 
 /// The properties of a command. None of them has a default.
@@ -54,6 +57,9 @@ impl ExtendedCommand {
             Self::Digest { .. } | Self::Dispute { .. } => {
                 CommandSpec { capability: Capability::INTEGRITY, runs_while_closed: true }
             }
+            Self::Etcd(_) => {
+                CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
+            }
         }
     }
 }
@@ -77,6 +83,7 @@ pub(super) fn apply<T: Tables + ?Sized>(
         return Ok(load::closed(mark));
     }
     match command {
+        ExtendedCommand::Etcd(command) => etcd::apply(tables, command),
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }
         | ExtendedCommand::Dispute { .. } => {

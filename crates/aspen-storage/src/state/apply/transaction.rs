@@ -97,7 +97,7 @@ pub(super) fn dry_run<T: Tables + ?Sized>(
     Ok(DryRun { succeeded, results, overlay })
 }
 
-fn run_branch<T: Tables + ?Sized>(
+pub(super) fn run_branch<T: Tables + ?Sized>(
     tables: &T,
     operations: Vec<Operation>,
 ) -> Result<(Vec<OperationResult>, Overlay), Refusal> {
@@ -140,7 +140,7 @@ fn compares_hold<T: Tables + ?Sized>(tables: &T, compares: &[Compare]) -> Result
 }
 
 /// The revision advances only when something changed, so that revisions count changes.
-fn commit<T: Tables + ?Sized>(
+pub(super) fn commit<T: Tables + ?Sized>(
     tables: &mut T,
     overlay: Overlay,
     effects: LeaseEffects,

@@ -5,5 +5,6 @@ pub(super) mod block;
 mod block_cache;
 pub(crate) mod cache;
 pub(super) mod chunk;
+pub(super) mod deleted_ranges;
 pub(crate) mod layers;
 pub(super) mod memory_reads;

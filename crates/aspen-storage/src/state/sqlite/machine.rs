@@ -40,6 +40,10 @@ impl StateMachine for SqliteStateMachine {
         self.core.head.read().registers.revision
     }
 
+    fn horizon(&self) -> Revision {
+        self.core.head.read().registers.horizon
+    }
+
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
         self.room().await?;
         let entries = match apply::in_memory::try_apply(&self.core, &self.flush, entries) {

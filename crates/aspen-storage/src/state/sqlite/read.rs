@@ -1,6 +1,7 @@
 //! Reads, scans and changes over head and body, on threads of their own.
 
 pub(crate) mod changes;
+mod deleted_run;
 pub(crate) mod pinned;
 pub(crate) mod pool;
 mod read_ahead;

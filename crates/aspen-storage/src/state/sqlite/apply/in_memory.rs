@@ -4,13 +4,15 @@
 //! the two thread switches cost more than the work, and a client waits for them. So an entry of a
 //! few plain changes, to keys whose newest versions are in memory, is applied by the caller itself.
 
+use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
-    Command, CommitStep, Operation, Proposal, ReadConflict, Reply, Revision, Transaction, runtime,
+    Command, CommitStep, Key, Operation, Proposal, ReadConflict, Reply, Revision, Transaction,
+    runtime,
 };
 use tokio::sync::mpsc;
 
 use super::applier::{self, Applier};
-use crate::state::apply::LogBatch;
+use crate::state::apply::{ExtendedCommand, LogBatch};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
 use crate::state::sqlite::head::layers::Head;
@@ -46,8 +48,8 @@ fn is_small(core: &StateCore, applier: &Applier, entries: &[Entry]) -> bool {
     let Ok(LogBatch { batch, extended }) = applier::decode(bytes) else { return false };
     let head = core.head.read();
     // If a key is evicted before it is changed, its row is read after all.
-    extended.0.is_empty()
-        && batch.proposals.len() <= PROPOSALS_MAX
+    batch.proposals.len() + extended.0.len() <= PROPOSALS_MAX
+        && extended.0.iter().all(|it| is_known_etcd_txn(&head, &it.command))
         && batch.proposals.iter().all(|it| is_known(&head, applier, it))
 }
 
@@ -62,19 +64,35 @@ fn is_known(head: &Head, applier: &Applier, proposal: &Proposal) -> bool {
     transaction.is_none_or(|transaction| has_keys_of(head, transaction))
 }
 
+fn is_known_etcd_txn(head: &Head, command: &ExtendedCommand) -> bool {
+    let ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) = command else { return false };
+    let is_known = |keys: &Keys| matches!(keys, Keys::One(key) if has_summary(head, key));
+    steps.iter().all(|step| match step {
+        Step::If { conditions, .. } => {
+            conditions.iter().all(|it| !it.needs_value() && is_known(&it.keys))
+        }
+        Step::Put { key, value, .. } => value.is_some() && has_summary(head, key),
+        Step::Delete(keys) => is_known(keys),
+        Step::Skip(_) | Step::CheckLease(_) | Step::CheckRevision(_) => true,
+    })
+}
+
+fn has_summary(head: &Head, key: &Key) -> bool {
+    head.body_revision == Revision::ZERO || head.summary(key).is_some()
+}
+
 fn has_keys_of(head: &Head, transaction: &Transaction) -> bool {
     // An empty body needs no lookups.
     let is_empty = head.body_revision == Revision::ZERO;
-    let has_summary = |key| is_empty || head.summary(key).is_some();
     let has_value = |key| is_empty || head.at(key, NEWEST).is_some();
     let mut operations = transaction.success.iter().chain(&transaction.failure);
     transaction.compares.iter().all(|compare| has_value(&compare.key))
         && transaction.read_conflicts.iter().all(|read| match read {
-            ReadConflict::Key { key, .. } => has_summary(key),
+            ReadConflict::Key { key, .. } => has_summary(head, key),
             ReadConflict::Range { .. } => false,
         })
         && operations.all(|operation| match operation {
-            Operation::Put { key, .. } | Operation::Delete { key } => has_summary(key),
+            Operation::Put { key, .. } | Operation::Delete { key } => has_summary(head, key),
             _ => false,
         })
 }

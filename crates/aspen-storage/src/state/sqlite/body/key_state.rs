@@ -83,7 +83,8 @@ impl StoredVersion {
         let live = match self.is_deletion() {
             true => None,
             false => Some(Live {
-                value: Value::new(value).map_err(|error| StateError::Corrupt(error.to_string()))?,
+                value: Value::stored(value)
+                    .map_err(|error| StateError::Corrupt(error.to_string()))?,
                 version: self.version,
                 create_revision: self.create_revision,
                 lease: self.lease,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::block::Block;
 use super::block_cache::BlockCache;
 use super::cache::VersionCache;
+use super::deleted_ranges::DeletedRanges;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
     AppliedState, LeaseTerms, Live, LockTable, Session, StateError, StateOptions, Summary,
@@ -203,6 +204,7 @@ pub(crate) struct Head {
     pub(crate) summaries: VersionCache<Summary>,
     /// Ranges of the body that were read lately.
     pub(crate) blocks: BlockCache,
+    pub(crate) deleted: DeletedRanges,
     /// What the blocks and the layers may take together, in bytes.
     shared_bytes_max: usize,
     /// What readers may see: changes above its revision belong to an entry being applied.
@@ -234,6 +236,7 @@ impl Head {
             warm: VersionCache::new(options.warm_bytes_max),
             summaries: VersionCache::new(options.summary_bytes_max),
             blocks: BlockCache::default(),
+            deleted: DeletedRanges::default(),
             shared_bytes_max: options.head_bytes_max.saturating_mul(3),
             flushed: registers.applied.clone(),
             body_revision: registers.revision,
@@ -316,11 +319,13 @@ impl Head {
         self.warm.absorb(keys);
         self.summaries.absorb(keys);
         keys.iter().for_each(|(key, _)| self.blocks.invalidate(key.as_bytes()));
+        keys.iter().for_each(|(key, chain)| self.deleted.absorb(key, &chain.newest));
     }
 
     /// Drops what is cached of some keys of a layer that has reached the body.
     pub(crate) fn invalidate(&mut self, keys: &[(&Key, &Chain)]) {
-        for (key, _) in keys {
+        for (key, chain) in keys {
+            self.deleted.absorb(key, &chain.newest);
             self.warm.remove(key);
             self.summaries.remove(key);
             self.blocks.invalidate(key.as_bytes());

@@ -101,6 +101,9 @@ impl Head {
                     Some(block.shared_entry(row - 1).ok_or(PageMiss::Unsuitable)?)
                 }
                 (None, None, Some(end)) if !is_beyond(end) => {
+                    if block.rows() == 0 && self.deleted.contains(end) {
+                        return Err(PageMiss::Unsuitable);
+                    }
                     (block, row) = (block_at(end, page)?, 0);
                     None
                 }

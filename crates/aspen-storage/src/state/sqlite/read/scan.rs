@@ -4,6 +4,7 @@ use aspen_core::{Key, KeyRange, KeyValue, Revision, ScanOrder};
 use parking_lot::RwLock;
 use rusqlite::Connection;
 
+use super::deleted_run::DeletedRun;
 use super::view::{BodyView, stored_key};
 use crate::state::sqlite::head::chunk::Chunk;
 use crate::state::sqlite::head::layers::Head;
@@ -54,10 +55,12 @@ pub(crate) struct ScanSpec {
 }
 
 impl ScanSpec {
-    /// What the head has at the beginning of a range.
-    fn chunk(&self, head: &Head, range: &KeyRange) -> Result<Chunk, StateError> {
+    /// Returns what the head has at the beginning of a range, and the parts of the body below it.
+    fn chunk(&self, head: &Head, range: &KeyRange) -> Result<(Chunk, Vec<KeyRange>), StateError> {
         head.check_no_load_after(self.at)?;
-        Ok(head.chunk(range, self.order, self.at, self.keys))
+        let chunk = head.chunk(range, self.order, self.at, self.keys);
+        let parts = head.deleted.remainder(&chunk.covers, self.order, self.at);
+        Ok((chunk, parts))
     }
 }
 
@@ -65,20 +68,24 @@ impl ScanSpec {
 pub(crate) fn scan(
     head: &RwLock<Head>,
     view: &mut LazyView<'_>,
-    spec: ScanSpec,
+    mut spec: ScanSpec,
     visit: &mut dyn FnMut(KeyValue) -> bool,
 ) -> Result<(), StateError> {
     let mut rest = Some(spec.range.clone()).filter(|range| !range.is_empty());
+    let mut run = DeletedRun::new(head, &spec);
     while let Some(range) = rest.take() {
         // The head goes first: a body that is newer than it can be walked back, an older one would
         // miss the changes of a flush in between.
-        let chunk = spec.chunk(&head.read(), &range)?;
+        let (chunk, parts) = spec.chunk(&head.read(), &range)?;
         let view = view.covering(chunk.body_revision)?;
-        rest = chunk.rest.clone();
-        if !merge(chunk, view, &spec, visit)? {
-            return Ok(());
+        view.check_readable(spec.at)?;
+        if !merge(chunk.entries, &parts, view, &spec, &mut run, visit)? {
+            break;
         }
+        // The keys of this chunk may all have been deleted.
+        (rest, spec.keys) = (chunk.rest, spec.keys.saturating_mul(2));
     }
+    run.finish();
     Ok(())
 }
 
@@ -89,10 +96,10 @@ pub(crate) fn count(
     view: &mut LazyView<'_>,
     spec: ScanSpec,
 ) -> Result<u64, StateError> {
-    let chunk = spec.chunk(&head.read(), &spec.range)?;
+    let (chunk, parts) = spec.chunk(&head.read(), &spec.range)?;
     let body = view.covering(chunk.body_revision)?;
     if chunk.entries.is_empty() && chunk.rest.is_none() && body.revision <= spec.at {
-        return body.count(&spec.range);
+        return parts.iter().map(|part| body.count(part)).sum();
     }
     let mut keys = 0;
     scan(head, view, spec, &mut |_| {
@@ -104,30 +111,36 @@ pub(crate) fn count(
 
 /// Merges a chunk of the head with the body below it; returns whether to continue.
 fn merge(
-    chunk: Chunk,
+    entries: Vec<(Key, Version)>,
+    parts: &[KeyRange],
     view: &mut BodyView<'_>,
     spec: &ScanSpec,
+    run: &mut DeletedRun<'_>,
     visit: &mut dyn FnMut(KeyValue) -> bool,
 ) -> Result<bool, StateError> {
-    let mut entries = chunk.entries.into_iter().peekable();
+    let mut entries = entries.into_iter().peekable();
     let mut emit = |key: &Key, version: &Version| version.to_key_value(key).is_none_or(&mut *visit);
     let mut goes_on = true;
-    view.range(&chunk.covers, spec.order, spec.at, spec.with_values, &mut |key, version| {
-        let comes_first = |entry: &(Key, Version)| match spec.order {
-            ScanOrder::Forward => entry.0.as_bytes() < key,
-            ScanOrder::Reverse => entry.0.as_bytes() > key,
-        };
-        while goes_on && let Some((key, newer)) = entries.next_if(comes_first) {
-            goes_on = emit(&key, &newer);
-        }
-        if goes_on {
-            goes_on = match entries.next_if(|entry| entry.0.as_bytes() == key) {
-                Some((key, newer)) => emit(&key, &newer),
-                None => version.live.is_none() || emit(&stored_key(key)?, &version),
+    let mut parts = parts.iter();
+    while goes_on && let Some(part) = parts.next() {
+        view.range(part, spec.order, spec.at, spec.with_values, &mut |key, version| {
+            run.pass(key, version.live.is_none());
+            let comes_first = |entry: &(Key, Version)| match spec.order {
+                ScanOrder::Forward => entry.0.as_bytes() < key,
+                ScanOrder::Reverse => entry.0.as_bytes() > key,
             };
-        }
-        Ok(goes_on)
-    })?;
+            while goes_on && let Some((key, newer)) = entries.next_if(comes_first) {
+                goes_on = emit(&key, &newer);
+            }
+            if goes_on {
+                goes_on = match entries.next_if(|entry| entry.0.as_bytes() == key) {
+                    Some((key, newer)) => emit(&key, &newer),
+                    None => version.live.is_none() || emit(&stored_key(key)?, &version),
+                };
+            }
+            Ok(goes_on)
+        })?;
+    }
     while goes_on && let Some((key, newer)) = entries.next() {
         goes_on = emit(&key, &newer);
     }

@@ -11,6 +11,11 @@ use crate::state::sqlite::body::sql::{
 };
 use crate::state::{StateError, Summary, Version};
 
+/// A read of an old version alternates between this many steps back and a search forward over this
+/// many rows, which take about as long. Tests have short histories, and must search too.
+const STEPS_PER_SEARCH: u64 = if cfg!(any(test, madsim)) { 2 } else { 32 };
+const ROWS_PER_SEARCH: i64 = if cfg!(any(test, madsim)) { 3 } else { 512 };
+
 /// The callback of [`BodyView::range`], called with every key and its version; it returns whether
 /// to continue.
 pub(crate) type Visit<'a> = dyn FnMut(&[u8], Version) -> Result<bool, StateError> + 'a;
@@ -143,8 +148,13 @@ impl<'c> BodyView<'c> {
         mut state: Option<StoredVersion>,
         at: Revision,
     ) -> Result<Option<StoredVersion>, StateError> {
+        let (mut steps, mut searched) = (0_u64, at);
         while let Some(newer) = state.as_ref().filter(|state| state.mod_revision > at) {
-            let changed = newer.mod_revision;
+            let mut changed = newer.mod_revision;
+            steps += 1;
+            if steps.is_multiple_of(STEPS_PER_SEARCH) && at >= self.horizon {
+                changed = self.next_change(key, &mut searched)?.unwrap_or(changed);
+            }
             let before = self
                 .undo
                 .query_row(params![revision_in(changed), key], |row| {
@@ -166,6 +176,29 @@ impl<'c> BodyView<'c> {
             state = Some(before).filter(|before| before.mod_revision > Revision::ZERO);
         }
         Ok(state)
+    }
+
+    /// Looks for a key's first change after `searched` among the next rows of the history, and
+    /// advances `searched`. The more often a key changes, the longer the way back, but the sooner
+    /// this finds it.
+    fn next_change(
+        &self,
+        key: &[u8],
+        searched: &mut Revision,
+    ) -> Result<Option<Revision>, StateError> {
+        let first = |sql, params: &[&dyn rusqlite::ToSql]| {
+            let mut select = self.connection.prepare_cached(sql).map_err(from_sql)?;
+            select.query_row(params, |row| row.get::<_, i64>(0)).optional().map_err(from_sql)
+        };
+        let after = revision_in(*searched);
+        let sql = "SELECT revision FROM undo WHERE revision > ? ORDER BY revision LIMIT 1 OFFSET ?";
+        let last = first(sql, params![after, ROWS_PER_SEARCH])?.unwrap_or(i64::MAX);
+        *searched = revision_out(last);
+        // The last revision may have any number of rows, so it gets a lookup instead of a scan.
+        let sql = "SELECT revision FROM undo WHERE revision > ?1 AND revision < ?2 AND key = ?3 \
+                   UNION ALL SELECT revision FROM undo WHERE revision = ?2 AND key = ?3 \
+                   ORDER BY revision LIMIT 1";
+        Ok(first(sql, params![after, last, key])?.map(revision_out))
     }
 
     /// A state with its value.

@@ -69,7 +69,7 @@ impl RowState {
         let live = match self.version {
             0 => None,
             version => Some(Live {
-                value: Value::new(self.value).map_err(|error| malformed(&error.to_string()))?,
+                value: Value::stored(self.value).map_err(|error| malformed(&error.to_string()))?,
                 version,
                 create_revision: self.create_revision,
                 lease: self.lease,

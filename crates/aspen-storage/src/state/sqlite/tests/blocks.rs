@@ -1,6 +1,6 @@
 //! Tests of the cache of ranges.
 
-use aspen_core::{Key, KeyRange, ScanRequest};
+use aspen_core::{Key, KeyRange, Operation, Revision, ScanOrder, ScanRequest};
 
 use super::support::{
     GROUP, Work, apply_model, compare, entry, key, options, put, some_revision, transaction,
@@ -61,4 +61,26 @@ async fn neighbours_are_read_ahead_within_a_bound() {
         assert!(machine.core.head.read().blocks.bytes() <= 3 * options().head_bytes_max);
     }
     assert_eq!(machine.read_in_memory(&neighbours, None), None);
+}
+
+#[tokio::test]
+async fn deleted_keys_are_skipped_until_one_returns() {
+    for order in [ScanOrder::Forward, ScanOrder::Reverse] {
+        let dir = tempfile::tempdir().unwrap();
+        let machine = open(&dir);
+        let write = async |index, operations| {
+            machine.apply(vec![entry(index, vec![transaction(operations)])]).await.unwrap();
+            machine.flush().await.unwrap();
+        };
+        let count = async |at: u64| {
+            let request = ScanRequest { order, limit: 5_000, ..ScanRequest::new(KeyRange::all()) };
+            machine.scan(request, Some(Revision::new(at))).await.unwrap().count
+        };
+        write(0, (0..100).map(|number| put(number, "v")).collect()).await;
+        write(1, (1..99).map(|number| Operation::Delete { key: key(number) }).collect()).await;
+        assert_eq!(count(2).await, 2);
+        assert!(machine.core.head.read().deleted.contains(key(50).as_bytes()));
+        write(2, vec![put(50, "back")]).await;
+        assert_eq!([count(1).await, count(2).await, count(3).await], [100, 2, 3]);
+    }
 }

@@ -1,0 +1,83 @@
+//! What a gateway needs from its node.
+
+use aspen_core::etcd::EtcdCommand;
+use aspen_core::{
+    Key, KeyRange, KeyValue, Leases, ReadError, Reply, Revision, ScanPage, ScanRequest, Term,
+    WatchEvent, WatchPosition, WriteError,
+};
+use async_trait::async_trait;
+
+use crate::Error;
+use crate::proto::{AlarmMember, Member, StatusResponse};
+
+/// The position of the local replica.
+#[derive(Clone, Copy, Debug, Default)]
+#[doc(hidden)]
+pub struct ReplicaState {
+    pub revision: Revision,
+    /// One below the revision of the last compaction; see [`aspen_core::etcd`].
+    pub horizon: Revision,
+    pub term: Term,
+}
+
+/// A node with a replica of the etcd keyspace. Reads and watches use that replica; writes and
+/// leases go to the leader. Only `aspen-node` implements this trait.
+#[async_trait]
+#[doc(hidden)]
+pub trait Backend: Send + Sync + 'static {
+    /// Returns the ids of the cluster and of this member.
+    fn ids(&self) -> (u64, u64);
+
+    /// Returns the replica's position, or why the replica cannot be used.
+    fn state(&self) -> Result<ReplicaState, ReadError>;
+
+    /// Returns whether the group can commit, as far as the replica knows.
+    fn has_leader(&self) -> bool;
+
+    /// Waits until the replica has applied every write that was acknowledged before the call.
+    async fn catch_up(&self) -> Result<(), ReadError>;
+
+    /// Waits until the replica has reached a revision.
+    async fn reach(&self, revision: Revision);
+
+    /// Reads keys, each at its revision.
+    async fn read(&self, keys: Vec<(Key, Revision)>) -> Result<Vec<Option<KeyValue>>, ReadError>;
+
+    /// Reads a page at a revision.
+    async fn scan(&self, request: ScanRequest, at: Revision) -> Result<ScanPage, ReadError>;
+
+    /// Returns a bounded number of the next changes, and the position up to which they are complete.
+    async fn changes(
+        &self,
+        range: KeyRange,
+        after: WatchPosition,
+        until: Revision,
+    ) -> Result<(Vec<WatchEvent>, WatchPosition), ReadError>;
+
+    /// Runs a command exactly once. A rejection is an error.
+    async fn propose(&self, command: EtcdCommand) -> Result<Reply, WriteError>;
+
+    /// Returns the keyspace's leases.
+    fn leases(&self) -> &dyn Leases;
+
+    /// Returns the voters and the gateways. Only gateways that are online have client URLs.
+    fn members(&self) -> Vec<Member>;
+
+    /// Returns the sizes, the leader and the log positions.
+    async fn status(&self) -> StatusResponse;
+
+    /// Waits until members and alarms are current.
+    async fn refresh_cluster(&self) -> Result<(), ReadError>;
+
+    /// Returns the alarms that clients have raised.
+    fn alarms(&self) -> Vec<AlarmMember>;
+
+    /// Returns whether this node's disk is too full for puts.
+    fn is_disk_full(&self) -> bool;
+
+    /// Raises or clears an alarm for the whole cluster.
+    async fn set_alarm(&self, alarm: &AlarmMember, is_raised: bool) -> Result<(), WriteError>;
+
+    /// Transfers the leadership to a voter.
+    async fn move_leader(&self, member: u64) -> Result<(), Error>;
+}

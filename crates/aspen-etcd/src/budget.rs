@@ -1,0 +1,78 @@
+//! A limit that all clients share, such as on bytes in memory or on open streams.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use crate::error::{Error, Result};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Budget {
+    used: Arc<AtomicUsize>,
+    max: usize,
+    /// A charge up to this amount is never refused, so large ones cannot lock small ones out.
+    exempt: usize,
+}
+
+/// A part of a budget, returned when dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    budget: Budget,
+    amount: usize,
+}
+
+impl Budget {
+    pub(crate) fn new(max: usize, exempt: usize) -> Self {
+        Self { used: Arc::default(), max, exempt }
+    }
+
+    /// Returns a charge of nothing.
+    pub(crate) fn open(&self) -> Charge {
+        Charge { budget: self.clone(), amount: 0 }
+    }
+
+    pub(crate) fn charge(&self, amount: usize) -> Result<Charge> {
+        let mut charge = self.open();
+        charge.add(amount).map(|()| charge)
+    }
+}
+
+impl Charge {
+    /// Adds to the charge, even if that exceeds the budget and fails.
+    pub(crate) fn add(&mut self, amount: usize) -> Result<()> {
+        self.amount += amount;
+        let used = self.budget.used.fetch_add(amount, Relaxed) + amount;
+        let fits = used <= self.budget.max || self.amount <= self.budget.exempt;
+        if fits { Ok(()) } else { Err(Error::TOO_MANY_REQUESTS) }
+    }
+
+    pub(crate) fn amount(&self) -> usize {
+        self.amount
+    }
+
+    pub(crate) fn release(&mut self, amount: usize) {
+        let amount = amount.min(self.amount);
+        self.amount -= amount;
+        self.budget.used.fetch_sub(amount, Relaxed);
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.release(self.amount);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_budget_refuses_only_large_charges_until_it_is_released() {
+        let budget = Budget::new(10, 2);
+        let large = budget.charge(10).unwrap();
+        budget.charge(3).unwrap_err();
+        budget.charge(2).unwrap();
+        drop(large);
+        budget.charge(10).unwrap();
+    }
+}

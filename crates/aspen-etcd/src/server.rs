@@ -1,0 +1,94 @@
+//! The listener: gRPC, JSON and etcd's HTTP endpoints on one port.
+
+mod call;
+mod connection;
+mod format;
+mod grpc;
+mod http;
+mod json;
+mod methods;
+mod metrics;
+mod tls;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::header::CONTENT_TYPE;
+use tonic::body::Body;
+
+use crate::Gateway;
+use crate::budget::{Budget, Charge};
+use crate::gateway::SMALL_MESSAGE_BYTES;
+pub use metrics::{CallMetrics, MethodMetrics};
+pub use tls::Tls;
+
+type Request = hyper::Request<Incoming>;
+type Response = hyper::Response<Body>;
+
+/// Returns the content type and the text of `/metrics`.
+pub type MetricsPage = Box<dyn Fn() -> BoxFuture<'static, (&'static str, String)> + Send + Sync>;
+
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// Streams have their own limit, because they stay open and must not lock other calls out.
+const UNARY_CALLS_MAX: usize = 10_000;
+const STREAMS_MAX: usize = 20_000;
+
+/// Serves a gateway on any number of listeners.
+pub struct Server {
+    gateway: Arc<Gateway>,
+    metrics: Arc<CallMetrics>,
+    metrics_page: MetricsPage,
+    connections: Budget,
+    unary_calls: Budget,
+    streams: Budget,
+}
+
+impl Server {
+    /// Creates a server that counts its calls in `metrics`.
+    pub fn new(gateway: Arc<Gateway>, metrics: Arc<CallMetrics>, page: MetricsPage) -> Arc<Self> {
+        let [connections, unary_calls, streams] =
+            [CONNECTIONS_MAX, UNARY_CALLS_MAX, STREAMS_MAX].map(|max| Budget::new(max, 0));
+        Arc::new(Self { gateway, metrics, metrics_page: page, connections, unary_calls, streams })
+    }
+
+    async fn respond(self: Arc<Self>, request: Request) -> Response {
+        let content_type = request.headers().get(CONTENT_TYPE);
+        let response = if content_type.is_some_and(|it| it.as_ref().starts_with(grpc::MEDIA_TYPE)) {
+            grpc::respond(&self, request).await
+        } else if let Some(method) = methods::by_json_path(request.uri().path()) {
+            Box::pin(json::respond(&self, method, request)).await
+        } else {
+            Box::pin(http::respond(&self, request)).await
+        };
+        response.map(|body| match hyper::body::Body::size_hint(&body).exact() {
+            Some(_) => body,
+            None => Body::new(body.map_frame(move |it| it.map_data(|data| self.metered(data)))),
+        })
+    }
+
+    /// Counts a large response against the memory limit until the client has taken it.
+    fn metered(&self, data: Bytes) -> Bytes {
+        struct Unsent {
+            data: Bytes,
+            _memory: Charge,
+        }
+
+        impl AsRef<[u8]> for Unsent {
+            fn as_ref(&self) -> &[u8] {
+                &self.data
+            }
+        }
+
+        if data.len() <= SMALL_MESSAGE_BYTES {
+            return data;
+        }
+        let mut memory = self.gateway.memory.open();
+        // It exists already, so only further requests can be refused.
+        let _ = memory.add(data.len());
+        Bytes::from_owner(Unsent { data, _memory: memory })
+    }
+}

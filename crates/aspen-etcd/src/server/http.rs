@@ -1,0 +1,79 @@
+//! etcd's plain HTTP endpoints: version, health and metrics.
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::{Method, StatusCode};
+use serde_json::json;
+use tonic::body::Body;
+
+use super::{Request, Response, Server};
+use crate::{ETCD_VERSION, Gateway};
+
+pub(super) const JSON: &str = "application/json";
+const TEXT: &str = "text/plain; charset=utf-8";
+
+pub(super) async fn respond(server: &Server, request: Request) -> Response {
+    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+    if !matches!(path, "/version" | "/metrics" | "/health" | "/livez" | "/readyz") {
+        return response(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
+    }
+    if request.method() != Method::GET && request.method() != Method::HEAD {
+        return method_not_allowed("GET, HEAD");
+    }
+    let status = |is_well| if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    match path {
+        "/version" => {
+            let versions = json!({"etcdserver": ETCD_VERSION, "etcdcluster": ETCD_VERSION});
+            response(StatusCode::OK, JSON, versions.to_string())
+        }
+        "/metrics" => {
+            let (content_type, text) = (server.metrics_page)().await;
+            response(StatusCode::OK, content_type, text)
+        }
+        "/health" => {
+            let reason = problem(&server.gateway, query).await.unwrap_or_default();
+            let health = json!({"health": reason.is_empty().to_string(), "reason": reason});
+            response(status(reason.is_empty()), JSON, health.to_string())
+        }
+        "/readyz" => {
+            let reason = problem(&server.gateway, "exclude=NOSPACE").await;
+            response(status(reason.is_none()), TEXT, reason.unwrap_or("ok".to_owned()) + "\n")
+        }
+        // A restart would not help a node that is catching up or being restored.
+        _ => response(StatusCode::OK, TEXT, "ok\n"),
+    }
+}
+
+async fn problem(gateway: &Gateway, query: &str) -> Option<String> {
+    let has = |name, value| query.split('&').any(|it| it.split_once('=') == Some((name, value)));
+    if let Some(alarm) = gateway.alarms().iter().find(|alarm| !has("exclude", alarm.name())) {
+        return Some(format!("ALARM {}", alarm.name()));
+    }
+    let is_serializable = has("serializable", "true");
+    let state = match gateway.state_now() {
+        Ok(_) if !is_serializable && !gateway.backend.has_leader() => {
+            return Some("RAFT NO LEADER".to_owned());
+        }
+        Ok(_) => gateway.read_state(is_serializable).await,
+        failed => failed,
+    };
+    state.err().map(|error| format!("RANGE ERROR:{error}"))
+}
+
+pub(super) fn response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: impl Into<Bytes>,
+) -> Response {
+    let mut response = Response::new(Body::new(Full::new(body.into())));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+pub(super) fn method_not_allowed(allowed: &'static str) -> Response {
+    let mut response = response(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Method Not Allowed\n");
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
+    response
+}

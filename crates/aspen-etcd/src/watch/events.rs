@@ -1,0 +1,80 @@
+//! etcd's events for one watch: filters, previous values and fragments.
+
+use aspen_core::{Revision, WatchChange, WatchEvent};
+use prost::Message;
+
+use super::Watch;
+use super::hub::whole_revisions;
+use crate::Gateway;
+use crate::error::Result;
+use crate::proto::{Event, EventType, KeyValue, signed};
+
+/// A message ends with the revision in which it reaches this size.
+const MESSAGE_BYTES: usize = 1024 * 1024;
+
+/// How many previous values are read at once.
+const LOOKUPS_MAX: usize = 32;
+
+impl Watch {
+    /// Reads the events of one message from the start of a span. Returns the last revision covered.
+    pub(super) async fn read(
+        &self,
+        gateway: &Gateway,
+        span: (Revision, Revision),
+    ) -> Result<(Vec<Event>, Revision)> {
+        let (mut changes, through) = whole_revisions(&*gateway.backend, &self.range, span).await?;
+        changes.retain(|change| if change.is_delete() { self.deletes } else { self.puts });
+        let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.open(), span.0);
+        for chunk in changes.chunks_mut(LOOKUPS_MAX) {
+            if self.prev_kv {
+                add_previous(gateway, chunk).await?;
+            }
+            for change in chunk {
+                if memory.amount() >= MESSAGE_BYTES && change.revision() > last {
+                    return Ok((events, last));
+                }
+                memory.add(change.len_bytes())?;
+                last = change.revision();
+                events.push(event(change.clone()));
+            }
+        }
+        Ok((events, through))
+    }
+}
+
+/// Fails as compacted rather than leaving a value out, which would end a watch of Kubernetes.
+async fn add_previous(gateway: &Gateway, changes: &mut [WatchEvent]) -> Result<()> {
+    let updates: Vec<_> = changes.iter_mut().filter(|change| !change.is_create()).collect();
+    let keys = updates.iter().map(|it| (it.key().clone(), Revision::new(it.revision().get() - 1)));
+    let found = gateway.backend.read(keys.collect()).await?;
+    updates.into_iter().zip(found).for_each(|(change, previous)| change.previous = previous);
+    Ok(())
+}
+
+fn event(WatchEvent { change, previous }: WatchEvent) -> Event {
+    let (kind, kv) = match change {
+        WatchChange::Put(entry) => (EventType::PUT, entry.into()),
+        WatchChange::Delete { key, revision } => {
+            let (key, mod_revision) = (key.into_bytes(), signed(revision));
+            (EventType::DELETE, KeyValue { key, mod_revision, ..KeyValue::default() })
+        }
+    };
+    Event { kind, kv: Some(kv), prev_kv: previous.map(Into::into) }
+}
+
+/// Splits events into runs of at most `bytes_max`, or of one event.
+pub(super) fn fragments(events: Vec<Event>, bytes_max: usize) -> Vec<Vec<Event>> {
+    let (mut runs, mut bytes) = (Vec::<Vec<Event>>::new(), 0);
+    for event in events {
+        let len = event.encoded_len();
+        bytes += len;
+        match runs.last_mut() {
+            Some(run) if bytes <= bytes_max => run.push(event),
+            _ => {
+                bytes = len;
+                runs.push(vec![event]);
+            }
+        }
+    }
+    runs
+}

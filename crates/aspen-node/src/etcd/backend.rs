@@ -1,0 +1,212 @@
+//! This node as the backend of an etcd gateway.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_client::{Client, ShardClient};
+use aspen_core::capability::Capability;
+use aspen_core::etcd::EtcdCommand;
+use aspen_core::{
+    ControlRequest, GroupId, Key, KeyRange, KeyValue, Leases, LogIndex, NodeId, ReadError, Reply,
+    Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError, runtime,
+};
+use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
+use aspen_etcd::{Backend, Code, Error, ReplicaState};
+use aspen_raft::Group;
+use aspen_storage::ChangesRequest;
+use async_trait::async_trait;
+
+use crate::core::Core;
+use crate::disk_guard::DiskLevel;
+use crate::registry::etcd::set_alarm;
+use crate::remote::write_registry;
+
+/// How soon a new or rebuilt replica is noticed.
+const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The most changes, and bytes of them, in one read of the history.
+const CHANGES_MAX: usize = 4_096;
+const CHANGES_BYTES_MAX: usize = 512 * 1024;
+
+pub(crate) struct NodeBackend {
+    core: Arc<Core>,
+    client: Client,
+    keyspace: ShardClient,
+}
+
+impl NodeBackend {
+    pub(crate) fn new(core: Arc<Core>, client: Client) -> Arc<Self> {
+        Arc::new(Self { core, keyspace: client.etcd_keyspace_unchecked(), client })
+    }
+
+    /// Creates the keyspace, and then keeps the replica informed of commits at once.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let mut has_warned = false;
+        while self.core.current_registry().await.etcd.topology.is_none() {
+            if let Err(error) = self.client.create_etcd_keyspace().await
+                && (error.is_not_enabled() || error.is_unsupported())
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::warn!(%error, "the etcd gateway waits for the upgrade to be finished");
+            }
+            runtime::sleep(REPLICA_CHECK_INTERVAL * if has_warned { 10 } else { 1 }).await;
+        }
+        loop {
+            let _listener = self.replica().map(|group| group.listen());
+            runtime::sleep(REPLICA_CHECK_INTERVAL).await;
+        }
+    }
+
+    fn replica(&self) -> Result<Arc<Group>, ReadError> {
+        if let Some(refusal) = self.core.refusal.lock().clone() {
+            return Err(ReadError::Unavailable(refusal));
+        }
+        let problem = match self.core.host.group(GroupId::ETCD) {
+            Some(group) if !group.is_disputed() => return Ok(group),
+            Some(_) => "the replicas of the etcd keyspace differ; see `aspen doctor`",
+            None if self.core.registry().enabled.contains(Capability::ETCD_KEYSPACE) => {
+                "this node's replica of the etcd keyspace is being created or rebuilt"
+            }
+            None => "the etcd keyspace is not enabled; see `aspen cluster upgrade status`",
+        };
+        Err(ReadError::Unavailable(problem.to_owned()))
+    }
+}
+
+#[async_trait]
+impl Backend for NodeBackend {
+    fn ids(&self) -> (u64, u64) {
+        let cluster = u128::from_be_bytes(*self.core.cluster.as_bytes());
+        ((cluster >> 64) as u64, self.core.node.get())
+    }
+
+    fn state(&self) -> Result<ReplicaState, ReadError> {
+        let group = self.replica()?;
+        // In this order: a load raises both, and must not look like an open keyspace.
+        let revision = group.state().revision();
+        let horizon = group.state().horizon().min(revision);
+        Ok(ReplicaState { revision, horizon, term: group.term() })
+    }
+
+    fn has_leader(&self) -> bool {
+        self.replica().is_ok_and(|group| group.hears_majority())
+    }
+
+    async fn catch_up(&self) -> Result<(), ReadError> {
+        self.replica()?.read_revision().await.map(drop)
+    }
+
+    async fn reach(&self, revision: Revision) {
+        loop {
+            let reaching = async {
+                let mut revisions = self.replica().ok()?.state().revisions();
+                revisions.wait_for(|reached| *reached >= revision).await.ok().map(drop)
+            };
+            match runtime::timeout(REPLICA_CHECK_INTERVAL, reaching).await {
+                Ok(Some(())) => return,
+                Ok(None) => runtime::sleep(REPLICA_CHECK_INTERVAL).await,
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn read(&self, keys: Vec<(Key, Revision)>) -> Result<Vec<Option<KeyValue>>, ReadError> {
+        let requests = keys.into_iter().map(|(key, at)| (vec![key], Some(at))).collect();
+        let replies = self.replica()?.state().read(requests).await;
+        replies.into_iter().map(|reply| Ok(reply?.values.pop().flatten())).collect()
+    }
+
+    async fn scan(&self, request: ScanRequest, at: Revision) -> Result<ScanPage, ReadError> {
+        Ok(self.replica()?.state().scan(request, Some(at)).await?)
+    }
+
+    async fn changes(
+        &self,
+        range: KeyRange,
+        after: WatchPosition,
+        until: Revision,
+    ) -> Result<(Vec<WatchEvent>, WatchPosition), ReadError> {
+        let (visits_max, bytes_max) = (CHANGES_MAX, CHANGES_BYTES_MAX);
+        let request = ChangesRequest { range, after, until, visits_max, bytes_max };
+        let found = self.replica()?.state().changes(request).await?;
+        Ok((found.changes.into_iter().map(Into::into).collect(), found.through))
+    }
+
+    async fn propose(&self, command: EtcdCommand) -> Result<Reply, WriteError> {
+        self.keyspace.propose_etcd(command).await
+    }
+
+    fn leases(&self) -> &dyn Leases {
+        &self.keyspace
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let registry = self.core.registry();
+        let mut nodes: BTreeSet<NodeId> = registry.etcd.gateways.keys().copied().collect();
+        nodes.insert(self.core.node);
+        nodes.extend(self.replica().map(|group| group.metrics().voters).unwrap_or_default());
+        let member = |node: NodeId| {
+            let addresses = registry.nodes.get(&node)?.addresses.iter().take(1);
+            let own = self.core.gateway.get().filter(|_| node == self.core.node);
+            let gateway = own.or(registry.etcd.gateways.get(&node));
+            let online = gateway.filter(|_| self.core.links.peer_online(node));
+            Some(Member {
+                id: node.get(),
+                name: gateway.map_or_else(|| default_name(node), |it| it.name.clone()),
+                peer_urls: addresses.map(|address| format!("quic://{address}")).collect(),
+                client_urls: online.map(|it| it.urls.clone()).unwrap_or_default(),
+            })
+        };
+        nodes.into_iter().filter_map(member).collect()
+    }
+
+    async fn status(&self) -> StatusResponse {
+        let mut status = StatusResponse::default();
+        let probe = self.core.guard.probe();
+        if let Ok(Ok(Some(usage))) = runtime::spawn_blocking(move || probe.usage()).await {
+            status.db_size = usage.state_bytes.cast_signed();
+            status.db_size_in_use = status.db_size;
+            status.db_size_quota = self.core.guard.state_bytes_max(&usage).cast_signed();
+        }
+        if let Ok(group) = self.replica() {
+            let metrics = group.metrics();
+            status.leader =
+                metrics.leader.filter(|_| group.hears_majority()).map_or(0, NodeId::get);
+            status.raft_term = metrics.term.get();
+            status.raft_index = metrics.committed.map_or(0, LogIndex::get);
+            status.raft_applied_index = metrics.applied.map_or(0, LogIndex::get);
+        }
+        status
+    }
+
+    async fn refresh_cluster(&self) -> Result<(), ReadError> {
+        self.core.latest_registry().await.map(drop)
+    }
+
+    fn alarms(&self) -> Vec<AlarmMember> {
+        let alarm = |&(member_id, alarm)| AlarmMember { member_id, alarm };
+        self.core.registry.read().etcd.alarms.iter().map(alarm).collect()
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.core.guard.level() == DiskLevel::Full
+    }
+
+    async fn set_alarm(&self, alarm: &AlarmMember, is_raised: bool) -> Result<(), WriteError> {
+        write_registry(&self.core, set_alarm((alarm.member_id, alarm.alarm), is_raised)).await
+    }
+
+    async fn move_leader(&self, member: u64) -> Result<(), Error> {
+        let (group, to) = (GroupId::ETCD, NodeId::new(member));
+        if !self.replica()?.metrics().voters.contains(&to) {
+            return Err(Error::BAD_TRANSFEREE);
+        }
+        let moved = self.client.control(ControlRequest::TransferLeader { group, to }).await;
+        moved.map(drop).map_err(|error| Error::new(Code::Unavailable, error))
+    }
+}
+
+pub(crate) fn default_name(node: NodeId) -> String {
+    format!("aspen-{node}")
+}

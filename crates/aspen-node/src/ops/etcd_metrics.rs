@@ -1,0 +1,65 @@
+//! The metrics that etcd's alerts read, under etcd's names. Only a node with a gateway has them.
+
+use aspen_core::GroupId;
+use aspen_etcd::server::CallMetrics;
+use aspen_storage::RedbLogStore;
+
+use super::prometheus::Family;
+use crate::core::Core;
+use crate::disk_guard::DiskUsage;
+
+pub(super) fn of_node(core: &Core, log: &RedbLogStore, usage: Option<&DiskUsage>) -> Vec<Family> {
+    let (group, raft) = (core.host.group(GroupId::ETCD), core.host.host_metrics());
+    let changes = group.as_ref().map_or(0, |group| group.leader_changes());
+    let leader = group.filter(|group| group.hears_majority()).and_then(|group| group.leader());
+    let [has_leader, is_leader] = [leader.is_some(), leader == Some(core.node)].map(u64::from);
+    let gauge = |name, help, it: Option<u64>| Family::gauges(name, help, it.map(|it| (vec![], it)));
+    let (size, size_help) = (usage.map(|it| it.state_bytes), "As aspen_disk_state_bytes.");
+    let quota = usage.map(|usage| core.guard.state_bytes_max(usage));
+    vec![
+        Family::gauge("etcd_server_has_leader", "Whether the keyspace has a leader.", has_leader),
+        Family::gauge("etcd_server_is_leader", "Whether this node leads it.", is_leader),
+        Family::counter("etcd_server_leader_changes_seen", "Changes of its leader.", changes),
+        Family::counter(
+            "etcd_server_proposals_failed",
+            "As aspen_raft_proposals_failed.",
+            raft.proposals_failed,
+        ),
+        gauge("etcd_server_quota_backend_bytes", "The size at which puts are refused.", quota),
+        gauge("etcd_mvcc_db_total_size_in_bytes", size_help, size),
+        gauge("etcd_mvcc_db_total_size_in_use_in_bytes", size_help, size),
+        Family::histogram(
+            "etcd_disk_wal_fsync_duration_seconds",
+            "As aspen_log_sync_duration_seconds.",
+            log.commit_durations(),
+        ),
+        Family::histogram(
+            "etcd_disk_backend_commit_duration_seconds",
+            "As aspen_raft_apply_duration_seconds, which includes any wait for a flush.",
+            raft.applies,
+        ),
+        Family::histogram(
+            "etcd_network_peer_round_trip_time_seconds",
+            "As aspen_raft_round_trip_duration_seconds.",
+            raft.round_trips,
+        ),
+        Family::counter(
+            "etcd_network_peer_sent_failures",
+            "As aspen_raft_messages_failed.",
+            raft.messages_failed,
+        ),
+    ]
+}
+
+pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 2] {
+    let (mut handled, mut durations) = (Vec::new(), Vec::new());
+    for method in calls.by_method() {
+        let with_code = |code| [vec![("grpc_code", code)], method.labels.clone()].concat();
+        handled.extend(method.handled.into_iter().map(|(code, calls)| (with_code(code), calls)));
+        durations.push((method.labels, method.durations));
+    }
+    [
+        Family::counters("grpc_server_handled", "Calls of etcd clients, by status.", handled),
+        Family::histograms("grpc_server_handling_seconds", "Their durations.", durations),
+    ]
+}

@@ -1,0 +1,61 @@
+//! Start of the etcd gateway's listeners.
+
+use std::sync::Arc;
+
+use aspen_etcd::GatewayOptions;
+use aspen_etcd::server::{MetricsPage, Server, Tls};
+use tokio::net::TcpListener;
+
+use crate::compose::ComposedNode;
+use crate::config::etcd::{EtcdSettings, LISTEN, ListenUrl};
+use crate::config::{ConfigError, OpenSettings};
+use crate::ops::Monitor;
+
+/// Bound listeners. They are opened first, so that a node with a bad setting joins no cluster.
+pub(super) struct EtcdListeners {
+    listeners: Vec<(TcpListener, Option<Arc<Tls>>)>,
+    name: Option<String>,
+    urls: Vec<String>,
+    options: GatewayOptions,
+}
+
+impl EtcdListeners {
+    pub(super) async fn bind(open: &OpenSettings) -> Result<Option<Self>, ConfigError> {
+        let Some(EtcdSettings { listen, advertise, options }) = EtcdSettings::parse(open)? else {
+            return Ok(None);
+        };
+        let mut tls = None;
+        if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
+            let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;
+            let unusable = |error| ConfigError::invalid(LISTEN, format!("cannot use TLS: {error}"));
+            tls = Some(Arc::new(loaded.map_err(unusable)?));
+        }
+        let (mut listeners, mut bound) = (Vec::new(), Vec::new());
+        for ListenUrl { address, is_tls } in listen {
+            let failed = |it| ConfigError::invalid(LISTEN, format!("cannot bind {address}: {it}"));
+            let listener = TcpListener::bind(address).await.map_err(failed)?;
+            let scheme = if is_tls { "https" } else { "http" };
+            bound.push(format!("{scheme}://{}", listener.local_addr().map_err(failed)?));
+            listeners.push((listener, tls.clone().filter(|_| is_tls)));
+        }
+        tracing::info!(urls = bound.join(","), "listening for etcd clients");
+        let urls = if advertise.is_empty() { bound } else { advertise };
+        Ok(Some(Self { listeners, name: open.etcd_name.clone(), urls, options }))
+    }
+
+    pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) {
+        let gateway = node.start_etcd_gateway(self.name, self.urls, self.options);
+        let (calls, monitor) = (monitor.etcd_calls.clone(), monitor.clone());
+        let page: MetricsPage = Box::new(move || {
+            let monitor = monitor.clone();
+            Box::pin(async move {
+                let page = monitor.answer("/metrics").await;
+                page.map(|page| (page.content_type, page.body)).unwrap_or_default()
+            })
+        });
+        let server = Server::new(gateway, calls, page);
+        for (listener, tls) in self.listeners {
+            node.start_task(server.clone().serve(listener, tls));
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! The etcd gateway on real nodes, compared with etcd and used by real programs.
+
+mod differential;
+mod endpoint;
+mod keyspace;
+mod programs;
+mod protocol;
+mod requests;

@@ -1,0 +1,98 @@
+//! The etcd keyspace through failovers, resizes, backups and recovery.
+
+use std::process::Command;
+
+use aspen_core::runtime;
+use aspen_tests::{ProcessCluster, program};
+use serde_json::json;
+
+use super::endpoint::{Endpoint, cluster, free_ports, keyspace};
+use crate::shell::{Daemon, aspen, eventually, output, with};
+
+fn run(cluster: &ProcessCluster, arguments: &str) -> Result<String, String> {
+    output(&mut aspen(&cluster.ticket(), arguments))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_watch_outlives_a_resize_and_the_leader() {
+    let (mut cluster, endpoints) = cluster::<4>("").await;
+    let placed = keyspace(&cluster, |it| it.voters.len() == 3 && it.learners.len() == 1).await;
+    let learner = endpoints[placed.learners[0].get() as usize - 1];
+    let mut watch = learner.watch_all(0).await;
+    assert_eq!(learner.put("a", "1", 0).await, Ok(2));
+    assert_eq!(watch.next_revision().await, 2);
+
+    run(&cluster, "shard resize 2").unwrap();
+    assert_eq!(run(&cluster, "kv --etcd get a").unwrap().trim(), "1");
+    with("gateway", run(&cluster, "kv --etcd set a 2").unwrap_err()).unwrap();
+    run(&cluster, "kv get a").unwrap_err();
+    with("etcd", run(&cluster, "cluster verify").unwrap()).unwrap();
+
+    let leader = keyspace(&cluster, |_| true).await.node;
+    cluster.kill(leader.get());
+    keyspace(&cluster, |it| it.node != leader).await;
+    assert_eq!(learner.put("a", "2", 0).await, Ok(3));
+    assert_eq!(watch.next_revision().await, 3);
+
+    let survivor = placed.learners[0].get();
+    let others = cluster.ids().into_iter().filter(|id| ![survivor, leader.get()].contains(id));
+    others.for_each(|id| cluster.kill(id));
+    let stale = learner.ok("kv/range", json!({"key": "YQ==", "serializable": true}));
+    assert_eq!(stale["kvs"][0]["version"], "2");
+    eventually(|| with("no leader", learner.ok("maintenance/status", json!({})).to_string()));
+    recovers(cluster, survivor).await;
+}
+
+async fn recovers(mut old: ProcessCluster, id: u64) {
+    old.kill(id);
+    let mut recover = Command::new(program("aspen-node"));
+    output(recover.args(["recover", "--yes", "--dir"]).arg(old.node_directory(id))).unwrap();
+    let [endpoint] = free_ports().map(Endpoint);
+    let flags = endpoint.flags("").join(" ");
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::rename(old.node_directory(id), dir.path().join(id.to_string())).unwrap();
+    let _node = Daemon::node(Command::new(program("aspen-node")), dir.path(), id, &flags);
+    endpoint.wait_until_healthy();
+    assert_eq!(endpoint.all_keys().await[0].mod_revision, 3);
+    has_jumped(endpoint).await;
+}
+
+/// Old watchers must read again, and Patroni must be able to watch from the current revision.
+async fn has_jumped(endpoint: Endpoint) {
+    let current = endpoint.grpc().await.revision().await.unwrap().get().cast_signed();
+    assert!(current > 1_000_000_000);
+    assert_eq!(endpoint.watch_all(3).await.next().await.compact_revision, current);
+    let mut watch = endpoint.watch_all(current).await;
+    assert_eq!(endpoint.put("new", "", 0).await, Ok(watch.next_revision().await));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_backups_keep_both_keyspaces_apart() {
+    let (source, [endpoint]) = cluster("--shards 2").await;
+    let dir = source.directory().display();
+    let mut follow = aspen(&source.ticket(), &format!("backup --follow {dir}/live"));
+    let following = Daemon::start(&mut follow, source.directory().join("follow.log"));
+    let wait_until_recorded = || {
+        let now = Some(runtime::unix_time_ms());
+        for path in ["live", "live/etcd"].map(|name| source.directory().join(name)) {
+            let is_recorded = || aspen_backup::last_recorded_ms(&path) > now;
+            eventually(|| is_recorded().then_some(()).ok_or(format!("{path:?} is behind")));
+        }
+    };
+    wait_until_recorded();
+    endpoint.ok("lease/grant", json!({"ID": 7, "TTL": 900}));
+    endpoint.put("a", "leased", 7).await.unwrap();
+    endpoint.put("large", vec![1; 1_400_000], 0).await.unwrap();
+    run(&source, "kv set a native").unwrap();
+    run(&source, &format!("backup {dir}/file")).unwrap();
+    wait_until_recorded();
+    drop(following);
+    for (backup, native) in [("file", "native"), ("live", "native"), ("file --etcd", "")] {
+        let (target, [restored]) = cluster("--shards 3").await;
+        run(&target, &format!("restore {dir}/{backup}")).unwrap();
+        assert!(restored.all_keys().await == endpoint.all_keys().await, "{backup}");
+        assert_eq!(restored.ok("lease/timetolive", json!({"ID": 7}))["grantedTTL"], "900");
+        assert_eq!(run(&target, "kv get a").unwrap_or_default().trim(), native);
+        has_jumped(restored).await;
+    }
+}
