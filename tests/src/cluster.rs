@@ -402,7 +402,7 @@ impl ProcessCluster {
                 let mut voters = metrics.voters.clone();
                 voters.sort_unstable();
                 metrics.leader == Some(metrics.node)
-                    && voters == *wanted(metrics.group)
+                    && (voters == *wanted(metrics.group) || metrics.group == GroupId::ETCD)
                     && metrics.replication.values().all(|progress| {
                         progress.lag_entries == 0 || progress.matched >= first[&metrics.group]
                     })

@@ -8,11 +8,15 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 11] = [
+const FROM_SYSTEM: [(&str, &str); 15] = [
     ("dpkg", "dpkg"),
     ("etcd", "etcd-server"),
+    ("etcdctl", "etcd-client"),
     ("git", "git"),
     ("ip", "iproute2"),
+    ("node", "nodejs"),
+    ("openssl", "openssl"),
+    ("patroni", "patroni"),
     ("promtool", "prometheus"),
     ("protoc", "protobuf-compiler libprotobuf-dev"),
     ("systemd-analyze", "systemd"),

@@ -19,8 +19,8 @@ use crate::{BackupError, ETCD_SHARD, FileBlock, Moment, Progress, StoreShard, St
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
 /// leave more of the nodes to others, and need less memory.
-const READERS_MIN: usize = 4;
-const READERS_MAX: usize = 20;
+const PAGE_READERS_MIN: usize = 4;
+const PAGE_READERS_MAX: usize = 20;
 
 /// A slow network needs more pages in flight: one more reader for this much of its round trip.
 const ROUND_TRIP_PER_READER: Duration = Duration::from_millis(3);
@@ -29,7 +29,7 @@ const ROUND_TRIP_PER_READER: Duration = Duration::from_millis(3);
 const PAGE_BYTES: usize = 1024 * 1024;
 
 /// How many blocks wait for the writer.
-const BLOCKS_WAITING_MAX: usize = 2 * READERS_MIN;
+const BLOCKS_WAITING_MAX: usize = 2 * PAGE_READERS_MIN;
 
 /// What a backup holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,12 +98,13 @@ async fn write_keyspace<W: Send + 'static>(
 }
 
 fn readers(round_trip: Duration) -> usize {
-    (READERS_MIN + round_trip.div_duration_f64(ROUND_TRIP_PER_READER) as usize).min(READERS_MAX)
+    (PAGE_READERS_MIN + round_trip.div_duration_f64(ROUND_TRIP_PER_READER) as usize)
+        .min(PAGE_READERS_MAX)
 }
 
 /// Times a read of no keys. Errors are left for the readers to report.
 async fn round_trip(store: &StoreShards) -> Duration {
-    let (started, limit) = (runtime::now(), ROUND_TRIP_PER_READER * READERS_MAX as u32);
+    let (started, limit) = (runtime::now(), ROUND_TRIP_PER_READER * PAGE_READERS_MAX as u32);
     if let Some((_, shard)) = store.iter().next() {
         let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Stale };
         let _ = runtime::timeout(limit, shard.read(request)).await;

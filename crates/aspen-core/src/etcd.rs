@@ -1,7 +1,7 @@
 //! The replicated commands of the etcd keyspace, [`crate::GroupId::ETCD`].
 //!
 //! A write returns only its revision and its branch. The gateway reads everything else from the
-//! history, so a reply always fits into a session, and replicas do no work for a transaction's reads.
+//! history, so a reply always fits into a session, and replicas do no work for its reads.
 //!
 //! After a compaction to revision `C`, etcd still serves the events of `C`. The group's horizon is
 //! therefore `C - 1`, and always below its revision. They are equal only in a new keyspace and

@@ -1,4 +1,4 @@
-//! What a gateway needs from its node.
+//! The interface between the gateway and the replicated keyspace.
 
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::{
@@ -46,7 +46,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Reads a page at a revision.
     async fn scan(&self, request: ScanRequest, at: Revision) -> Result<ScanPage, ReadError>;
 
-    /// Returns a bounded number of the next changes, and the position up to which they are complete.
+    /// Returns a bounded batch of changes, and the position up to which they are complete.
     async fn changes(
         &self,
         range: KeyRange,

@@ -31,11 +31,11 @@ type Response = hyper::Response<Body>;
 /// Returns the content type and the text of `/metrics`.
 pub type MetricsPage = Box<dyn Fn() -> BoxFuture<'static, (&'static str, String)> + Send + Sync>;
 
-const CONNECTIONS_MAX: usize = 10_000;
+const ETCD_CONNECTIONS_MAX: usize = 10_000;
 
 /// Streams have their own limit, because they stay open and must not lock other calls out.
 const UNARY_CALLS_MAX: usize = 10_000;
-const STREAMS_MAX: usize = 20_000;
+const ETCD_STREAMS_MAX: usize = 20_000;
 
 /// Serves a gateway on any number of listeners.
 pub struct Server {
@@ -51,7 +51,8 @@ impl Server {
     /// Creates a server that counts its calls in `metrics`.
     pub fn new(gateway: Arc<Gateway>, metrics: Arc<CallMetrics>, page: MetricsPage) -> Arc<Self> {
         let [connections, unary_calls, streams] =
-            [CONNECTIONS_MAX, UNARY_CALLS_MAX, STREAMS_MAX].map(|max| Budget::new(max, 0));
+            [ETCD_CONNECTIONS_MAX, UNARY_CALLS_MAX, ETCD_STREAMS_MAX]
+                .map(|max| Budget::new(max, 0));
         Arc::new(Self { gateway, metrics, metrics_page: page, connections, unary_calls, streams })
     }
 

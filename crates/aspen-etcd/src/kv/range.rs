@@ -11,7 +11,7 @@ use crate::error::{Code, Error, Result};
 use crate::proto::{self, RangeRequest, RangeResponse, SortOrder, SortTarget};
 
 /// The most memory that the results of one request may take.
-const RESPONSE_BYTES_MAX: usize = 768 * 1024 * 1024;
+const RANGE_BYTES_MAX: usize = 768 * 1024 * 1024;
 
 /// The keys of a page. Only small pages are served from the cache, so the first is one.
 const FIRST_PAGE_KEYS: usize = 1_024;
@@ -182,9 +182,9 @@ impl View<'_> {
     }
 
     pub(super) fn hold(&mut self, bytes: usize) -> Result<()> {
-        if self.memory.amount() + bytes > RESPONSE_BYTES_MAX {
+        if self.memory.amount() + bytes > RANGE_BYTES_MAX {
             let detail = format!(
-                "the response exceeds {RESPONSE_BYTES_MAX} bytes (RESPONSE_BYTES_MAX); set a limit"
+                "the response exceeds {RANGE_BYTES_MAX} bytes (RANGE_BYTES_MAX); set a limit"
             );
             return Err(Error::new(Code::ResourceExhausted, detail));
         }

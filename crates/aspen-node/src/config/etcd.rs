@@ -16,7 +16,7 @@ const ADVERTISE: &str = "etcd_advertise_client_urls";
 const TXN_OPS_MAX: usize = 4_096;
 
 /// The name and the advertised URLs are stored in the registry.
-const RECORD_BYTES_MAX: usize = 4_096;
+const MEMBER_BYTES_MAX: usize = 4_096;
 
 pub(crate) struct EtcdSettings {
     pub(crate) listen: Vec<ListenUrl>,
@@ -52,7 +52,7 @@ impl EtcdSettings {
         require(!is_wildcard || !advertise.is_empty(), ADVERTISE, detail)?;
         let name = open.etcd_name.as_deref().unwrap_or_default();
         for (setting, text) in [(ADVERTISE, advertised), ("etcd_name", name)] {
-            require(text.len() <= RECORD_BYTES_MAX, setting, "must be at most 4096 bytes")?;
+            require(text.len() <= MEMBER_BYTES_MAX, setting, "must be at most 4096 bytes")?;
         }
         Ok(Some(Self { listen, advertise, options }))
     }

@@ -131,6 +131,10 @@ fn parsed(message: &impl proto::Json) -> Json {
 fn normalize(response: &mut Json) {
     response.as_array_mut().into_iter().flatten().for_each(normalize);
     let Some(fields) = response.as_object_mut() else { return };
+    // Whether etcd repeats the message as `error` depends on how it was built.
+    if fields.get("error") == fields.get("message") {
+        fields.remove("error");
+    }
     fields.sort_keys();
     for (name, value) in fields.iter_mut() {
         normalize(value);
@@ -157,7 +161,7 @@ async fn pinned_checksum(endpoint: Endpoint) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn process_responses_have_the_checksum_of_etcds() {
     let (_cluster, [endpoint]) = cluster("--head-bytes-max 65536").await;
-    let hint = "`process_responses_equal_etcds` shows the first difference";
+    let hint = "`process_responses_equal_etcds` shows the differences";
     assert_eq!(pinned_checksum(endpoint).await, PINNED_CHECKSUM, "{hint}");
 }
 
@@ -177,8 +181,15 @@ async fn process_responses_equal_etcds() {
     let (cluster, [.., follower]) = cluster::<3>("--head-bytes-max 65536").await;
     let (_etcd, endpoint) = real_etcd(cluster.directory());
     let mut sessions = [Session::new(follower, seed).await, Session::new(endpoint, seed).await];
+    let mut differences = Vec::new();
     for step in 0..requests {
         let ((request, ours), (_, theirs)) = (sessions[0].step().await, sessions[1].step().await);
-        assert!(ours == theirs, "request {step}: {request}\nAspen: {ours}\netcd:  {theirs}");
+        if ours != theirs {
+            differences.push(format!("request {step}: {request}\nAspen: {ours}\netcd:  {theirs}"));
+        }
+        if differences.len() == 20 {
+            break;
+        }
     }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

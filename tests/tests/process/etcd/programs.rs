@@ -130,7 +130,8 @@ impl Patroni {
             "postgresql": {
                 "listen": address(database), "connect_address": address(database),
                 "data_dir": dir.join(name), "basebackup": {"checkpoint": "fast"},
-                "authentication": {"superuser": {"username": "s"}, "replication": {"username": "r"}},
+                "authentication":
+                    {"superuser": {"username": "s"}, "replication": {"username": "r"}},
                 "parameters": {"unix_socket_directories": ""},
             },
         });

@@ -50,8 +50,9 @@ impl Requests {
             range_end: if self.random.one_in(3) { "\0".into() } else { self.rarely(2, self.key()) },
             limit: self.pick(&[-1, 0, 0, 1, 2, 3]),
             revision: self.rarely(5, self.revision()),
-            sort_order: self.pick(&[0, 0, 1, 2]) + self.rarely(90, 3),
-            sort_target: self.rarely(2, self.random.below(5) as i32) + self.rarely(90, 5),
+            // etcd validates these only since 3.6; an unknown target crashes 3.5.
+            sort_order: self.pick(&[0, 0, 1, 2]),
+            sort_target: self.rarely(2, self.random.below(5) as i32),
             serializable: self.random.one_in(3),
             keys_only: self.random.one_in(5),
             count_only: self.random.one_in(8),
