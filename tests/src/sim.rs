@@ -5,7 +5,7 @@ mod cluster;
 mod costs;
 pub mod disk;
 mod divergence;
-mod etcd_client;
+pub(crate) mod etcd_client;
 pub mod files;
 mod heal;
 mod machine;

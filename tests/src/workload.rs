@@ -107,6 +107,9 @@ pub struct Context {
     /// The client underneath, which reaches the shards one by one.
     #[cfg(madsim)]
     pub connection: aspen_client::Client,
+    /// The etcd keyspace, if the nodes have gateways.
+    #[cfg(madsim)]
+    pub(crate) etcd: Option<Arc<crate::sim::etcd_client::EtcdClient>>,
     /// How long the store keeps its history.
     pub history: Duration,
     /// Records operations on single keys; all clients share one history.

@@ -124,7 +124,9 @@ fn describe(report: &RecoveryReport, fills: &[FillReport]) -> String {
         let name = group.group.to_string();
         let fill = fills.iter().find(|fill| fill.group == group.group);
         let Some((term, index)) = group.last_log else {
-            let outcome = fill.map_or_else(String::new, |it| format!(": {}", outcome(it, true)));
+            let is_etcd = group.group == aspen_core::GroupId::ETCD;
+            let lost = if is_etcd { ": its keys are lost, and it begins empty" } else { "" };
+            let outcome = fill.map_or(lost.to_owned(), |it| format!(": {}", outcome(it, true)));
             let _ = writeln!(text, "{name:<10} nothing{outcome}");
             continue;
         };

@@ -253,9 +253,11 @@ fn context(cluster: &Arc<SimCluster>, recorder: &Recorder, stop: &Stop, client: 
     let setup = &cluster.setup;
     let random = SeededRandom::new(setup.seed ^ (client + 1).wrapping_mul(0x9e37_79b9));
     let reached = cluster.client(client);
-    let target: Arc<dyn Target> = match setup.has_gateways() {
-        true => Arc::new(EtcdClient { cluster: cluster.clone(), random: random.fork() }),
-        false => Arc::new(reached.clone()),
+    let etcd = || Arc::new(EtcdClient { cluster: cluster.clone(), random: random.fork() });
+    let etcd = setup.has_gateways().then(etcd);
+    let target: Arc<dyn Target> = match etcd.clone().filter(|_| setup.is_etcd()) {
+        Some(etcd) => etcd,
+        None => Arc::new(reached.clone()),
     };
     let store = ThinkingStore {
         store: target.clone(),
@@ -270,6 +272,7 @@ fn context(cluster: &Arc<SimCluster>, recorder: &Recorder, stop: &Stop, client: 
         watch: target.clone(),
         leases: target,
         connection: reached,
+        etcd,
         history: Duration::from_millis(setup.raft.history_ms),
         recorder: recorder.clone(),
         random,

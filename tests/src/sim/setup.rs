@@ -115,8 +115,13 @@ impl Setup {
         self.workload == "lifecycle"
     }
 
-    /// Returns whether every node has an etcd gateway, and clients use only those.
+    /// Returns whether every node has an etcd gateway. The seed of a sequel has the same parity.
     pub(crate) fn has_gateways(&self) -> bool {
+        self.is_etcd() || self.is_lifecycle() && self.seed % 2 == 1
+    }
+
+    /// Returns whether clients use only the gateways.
+    pub(crate) fn is_etcd(&self) -> bool {
         self.workload == "etcd"
     }
 

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aspen_backup::ETCD_SHARD;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::runtime::{now, timeout};
 use aspen_core::{ClusterId, GroupId, NodeId, Revision};
@@ -138,8 +139,9 @@ fn observe(machine: &Machine, complete: &mut Complete) {
     for group in node.groups().iter().filter(|group| group.state().resize_number().is_none()) {
         let (id, revision) = (group.id(), group.state().revision());
         let shard = map.shards.iter().find(|shard| shard.group == id);
+        let shard = shard.map(|it| it.shard).or((id == GroupId::ETCD).then_some(ETCD_SHARD));
         if let Some(shard) = shard.filter(|_| revision > Revision::ZERO) {
-            complete.insert((machine.node, id), Floor { router, shard: shard.shard, revision });
+            complete.insert((machine.node, id), Floor { router, shard, revision });
         }
     }
 }

@@ -34,6 +34,8 @@ pub(super) fn part_of(context: &Context) -> Context {
         leases: context.leases.clone(),
         #[cfg(madsim)]
         connection: context.connection.clone(),
+        #[cfg(madsim)]
+        etcd: context.etcd.clone(),
         recorder: context.recorder.clone(),
         random: context.random.fork(),
         stop: context.stop.clone(),

@@ -28,13 +28,16 @@ pub struct RemoteError {
 }
 
 fn refused(status: tonic::Status) -> RemoteError {
-    RemoteError { code: status.code().into(), message: status.message().to_owned() }
+    RemoteError { code: status.code().into(), message: with_cause(status.message(), &status) }
 }
 
 fn failed(error: impl std::error::Error) -> RemoteError {
+    refused(tonic::Status::unavailable(with_cause(&error.to_string(), &error)))
+}
+
+fn with_cause(text: &str, error: &dyn std::error::Error) -> String {
     let cause = std::iter::successors(error.source(), |cause| cause.source()).last();
-    let message = cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"));
-    refused(tonic::Status::unavailable(message))
+    cause.map_or_else(|| text.to_owned(), |cause| format!("{text}: {cause}"))
 }
 
 /// A connection to one member of an etcd cluster.

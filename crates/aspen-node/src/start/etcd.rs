@@ -1,7 +1,9 @@
 //! Start of the etcd gateway's listeners.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use aspen_core::runtime;
 use aspen_etcd::GatewayOptions;
 use aspen_etcd::server::{MetricsPage, Server, Tls};
 use tokio::net::TcpListener;
@@ -9,7 +11,10 @@ use tokio::net::TcpListener;
 use crate::compose::ComposedNode;
 use crate::config::etcd::{EtcdSettings, LISTEN, ListenUrl};
 use crate::config::{ConfigError, OpenSettings};
+use crate::core::Core;
 use crate::ops::Monitor;
+
+const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Bound listeners. They are opened first, so that a node with a bad setting joins no cluster.
 pub(super) struct EtcdListeners {
@@ -55,7 +60,38 @@ impl EtcdListeners {
         });
         let server = Server::new(gateway, calls, page);
         for (listener, tls) in self.listeners {
-            node.start_task(server.clone().serve(listener, tls));
+            node.start_task(serve_while_member(node.core().clone(), server.clone(), listener, tls));
         }
+    }
+}
+
+/// Closes the port and its connections while the cluster refuses this node, as after its removal.
+/// etcd's clients leave an endpoint only when its connection fails.
+async fn serve_while_member(
+    core: Arc<Core>,
+    server: Arc<Server>,
+    mut listener: TcpListener,
+    tls: Option<Arc<Tls>>,
+) {
+    let is_member = || core.refusal.lock().is_none();
+    while let Ok(address) = listener.local_addr() {
+        let refused = async {
+            while is_member() {
+                runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = refused => tracing::warn!(%address, "not a member; the etcd gateway is closed"),
+            () = server.clone().serve(listener, tls.clone()) => {}
+        }
+        listener = loop {
+            runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
+            if is_member()
+                && let Ok(listener) = TcpListener::bind(address).await
+            {
+                break listener;
+            }
+        };
     }
 }

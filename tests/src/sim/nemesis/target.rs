@@ -17,7 +17,7 @@ impl Which {
     pub(crate) fn group(self, cluster: &SimCluster) -> GroupId {
         match self {
             Self::Meta => GroupId::META,
-            Self::Shard(_) if cluster.setup.has_gateways() => GroupId::ETCD,
+            Self::Shard(_) if cluster.setup.is_etcd() => GroupId::ETCD,
             Self::Shard(number) => {
                 let shards = cluster.shards();
                 shards[usize::from(number) % shards.len()]

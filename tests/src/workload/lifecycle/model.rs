@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_backup::ETCD_SHARD;
 use aspen_core::{
     Key, KeyRange, LeaseGrant, LoadEntry, Operation, Revision, ShardId, Value, WriteCommand,
 };
@@ -13,10 +14,14 @@ use super::backups::Contents;
 use crate::check::Violation;
 use crate::workload::Context;
 use crate::workload::key_space::{KeySpace, text};
+use crate::workload::mixed::part_of;
 use crate::workload::write_outcome::WriteOutcome;
 
 /// How many keys each client has, each in a partition of its own.
 const KEYS: u64 = 6;
+
+/// Marks the keys that are written through etcd gateways.
+const ETCD: &str = "etcd-";
 
 /// Nothing with this TTL expires during a run.
 pub(super) const LONG_TTL_MS: u64 = 30 * 24 * 3_600_000;
@@ -54,12 +59,20 @@ impl Model {
 
     /// Sets, deletes and rewrites the client's keys until the run stops.
     pub(super) async fn write(&self, context: Context) -> Result<(), Violation> {
+        let Some(etcd) = context.etcd.clone() else { return self.write_to(context, "").await };
+        let gateways = Context { store: etcd.clone(), leases: etcd, ..part_of(&context) };
+        futures_util::try_join!(self.write_to(context, ""), self.write_to(gateways, ETCD)).map(drop)
+    }
+
+    async fn write_to(&self, context: Context, mark: &str) -> Result<(), Violation> {
+        // etcd's TTLs are whole seconds.
+        let ttl_step_ms = if mark == ETCD { 1_000 } else { 1 };
         let mut lease = None;
         for serial in (0..).take_while(|_| !context.stop.is_set()) {
             context.think().await;
             let (client, number) = (context.client.0, context.random.below(KEYS));
-            let key = KeySpace::new(format!("{BEFORE}model-{client}-{number}")).key("key");
-            let (value, ttl_ms) = (text(serial), LONG_TTL_MS + serial);
+            let key = KeySpace::new(format!("{BEFORE}model-{mark}{client}-{number}")).key("key");
+            let (value, ttl_ms) = (text(serial), LONG_TTL_MS + serial * ttl_step_ms);
             let with = |ttl_ms| Some((value.clone(), ttl_ms));
             let (value, written) = (value.clone(), key.clone());
             let (state, operation) = match (context.random.below(6), lease) {
@@ -91,9 +104,11 @@ impl Model {
         contents: &Contents,
         revisions: &BTreeMap<ShardId, Revision>,
     ) -> Result<(), Violation> {
-        let router = Router::new(ShardCount::new(revisions.len() as u16).expect("a shard count"));
+        let shards = revisions.range(..ETCD_SHARD).count();
+        let router = Router::new(ShardCount::new(shards as u16).expect("a shard count"));
         self.judge("a backup holds what the store held", contents, |key| {
-            let revision = revisions[&router.shard_for_key(key.as_bytes())];
+            // The continuous backup follows only the shards.
+            let revision = revisions.get(&owner(router, key)).copied().unwrap_or_default();
             (revision, revision)
         })
     }
@@ -115,8 +130,7 @@ impl Model {
             }
         }
         Self(Mutex::new(forked)).judge("a recovery keeps what the node held", contents, |key| {
-            let owners =
-                fork.floors.iter().filter(|it| it.router.shard_for_key(key.as_bytes()) == it.shard);
+            let owners = fork.floors.iter().filter(|it| owner(it.router, key) == it.shard);
             (owners.map(|it| it.revision).max().unwrap_or_default(), Revision::new(u64::MAX))
         })
     }
@@ -156,6 +170,13 @@ impl Model {
             }
         }
         Ok(())
+    }
+}
+
+fn owner(router: Router, key: &Key) -> ShardId {
+    match key.as_bytes().starts_with(format!("{BEFORE}model-{ETCD}").as_bytes()) {
+        true => ETCD_SHARD,
+        false => router.shard_for_key(key.as_bytes()),
     }
 }
 

@@ -71,9 +71,9 @@ impl Source {
             let is_killed = !context.stop.is_set() && context.random.one_in(3);
             let life_ms = if is_killed { context.random.below(KILLED_WITHIN_MS) } else { 60_000 };
             let attempt = async {
-                match context.connection.sharded().await {
-                    Ok(sharded) => self.restore(&StoreShards::new(sharded), options).await,
-                    Err(error) => Ok(Err(error.into())),
+                match backups::whole_store(context).await {
+                    Ok(store) => self.restore(&store, options).await,
+                    Err(error) => Ok(Err(error)),
                 }
             };
             let failure = match runtime::timeout(Duration::from_millis(life_ms), attempt).await {

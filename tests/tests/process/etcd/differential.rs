@@ -13,7 +13,7 @@ use super::requests::Requests;
 
 /// The checksum of etcd's responses to the first requests of seed 1, for runs without etcd.
 const PINNED_REQUESTS: usize = 1_500;
-const PINNED_CHECKSUM: u64 = 0;
+const PINNED_CHECKSUM: u64 = 13_647_626_104_838_884_089;
 
 struct Session {
     endpoint: Endpoint,

@@ -95,4 +95,26 @@ async fn process_backups_keep_both_keyspaces_apart() {
         assert_eq!(run(&target, "kv get a").unwrap_or_default().trim(), native);
         has_jumped(restored).await;
     }
+    refuses_incomplete_restores(&source);
+}
+
+fn refuses_incomplete_restores(cluster: &ProcessCluster) {
+    let live = cluster.directory().join("live");
+    let refusal = |command| run(cluster, &format!("{command} {}", live.display())).unwrap_err();
+    run(cluster, "kv del a").unwrap();
+    with("nothing was restored", refusal("restore")).unwrap();
+    with("give --at a time", refusal("restore --at 0:0,1:0")).unwrap();
+    std::fs::remove_dir_all(live.join("etcd")).unwrap();
+    for command in ["restore", "backup inspect"] {
+        with("live/etcd", refusal(command)).unwrap();
+    }
+    run(cluster, "kv get a").unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_removed_node_closes_its_gateway() {
+    let (cluster, [kept, _, removed]) = cluster("").await;
+    run(&cluster, "cluster remove-node 3").unwrap();
+    eventually(|| removed.http("GET /version", "").err().map(drop).ok_or("it is open".to_owned()));
+    kept.wait_until_healthy();
 }

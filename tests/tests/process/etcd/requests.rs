@@ -112,7 +112,11 @@ impl Requests {
             (..15, _) if depth > 0 => self.txn(depth - 1, std::mem::take(&mut is_first)).into(),
             (..30, delete) if may_delete && delete.range_end != "\0" => delete.into(),
             (..60, _) => self.put().into(),
-            _ => self.range().into(),
+            _ => {
+                // Only inside a transaction, etcd may report a negative revision as compacted.
+                let range = self.range();
+                RangeRequest { revision: range.revision.max(0), ..range }.into()
+            }
         };
         (0..self.random.below(5)).map(operation).collect()
     }

@@ -24,6 +24,12 @@ const MIB: u64 = 1024 * 1024;
 /// How long to wait before the shards are asked for again that have taken over from others.
 const SHARDS_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
+/// Holds the etcd keyspace, as a continuous backup of its own.
+const ETCD_DIRECTORY: &str = "etcd";
+
+/// Reveals a copy of the backup that lacks [`ETCD_DIRECTORY`].
+const ETCD_MARKER: &str = "has-etcd";
+
 pub(super) async fn run(
     client: Arc<Client>,
     directory: &Path,
@@ -39,7 +45,8 @@ pub(super) async fn run(
     let (recorded, mut statuses) = watch::channel(FollowStatus::default());
     let mut observe = move |status: &FollowStatus| drop(recorded.send_replace(status.clone()));
     let mut following = Box::pin(follow_shards(&client, directory, &options, &mut observe));
-    let mut following_etcd = Box::pin(follow_etcd(&client, directory, &options));
+    let (recorded, etcd) = watch::channel(None);
+    let mut following_etcd = Box::pin(follow_etcd(&client, directory, &options, recorded));
     let mut interrupts = interrupt::signals()?;
     let (mut is_first, mut has_metrics) = (true, true);
     loop {
@@ -47,9 +54,10 @@ pub(super) async fn run(
             biased;
             _ = interrupts.next() => return Ok(()),
             Err(error) = &mut following => return Err(error),
-            Err(error) = &mut following_etcd => return Err(error),
+            // The first status shows that the directory exists and belongs to this cluster.
+            Err(error) = &mut following_etcd, if !is_first => return Err(error),
             Ok(()) = statuses.changed() => {
-                let status = statuses.borrow_and_update().clone();
+                let status = combined(statuses.borrow_and_update().clone(), etcd.borrow().as_ref());
                 if let Some(path) = &args.metrics_file {
                     match write_metrics(path, &status).await {
                         // A backup does not stop for its metrics, but a wrong path shows at once.
@@ -121,9 +129,10 @@ pub(in crate::commands) fn position<'a>(
     shards.collect::<Vec<_>>().join(",")
 }
 
-/// Returns where a continuous backup keeps the etcd keyspace, as a continuous backup of its own.
-pub(in crate::commands) fn etcd_directory(directory: &Path) -> PathBuf {
-    directory.join("etcd")
+/// Returns where a continuous backup should have the etcd keyspace, if it has recorded one.
+pub(in crate::commands) fn etcd_directory(directory: &Path) -> Option<PathBuf> {
+    let etcd = directory.join(ETCD_DIRECTORY);
+    (etcd.is_dir() || directory.join(ETCD_MARKER).exists()).then_some(etcd)
 }
 
 /// Follows the etcd keyspace as soon as the cluster has one.
@@ -131,13 +140,30 @@ async fn follow_etcd(
     client: &Client,
     directory: &Path,
     options: &FollowOptions,
+    recorded: watch::Sender<Option<FollowStatus>>,
 ) -> Result<Infallible, CliError> {
-    loop {
+    let store = loop {
         // The follower of the shards reports a cluster that cannot be reached.
-        if let Ok(Some(keyspace)) = client.etcd_keyspace().await {
-            let (store, directory) = (StoreShards::single(keyspace), etcd_directory(directory));
-            return follow(&store, &directory, options, &mut |_| {}).await.map_err(failed);
+        match client.etcd_keyspace().await {
+            Ok(Some(keyspace)) => break StoreShards::single(keyspace),
+            _ => runtime::sleep(SHARDS_AGAIN_AFTER).await,
         }
-        runtime::sleep(SHARDS_AGAIN_AFTER).await;
+    };
+    let marker = directory.join(ETCD_MARKER);
+    let unwritable = CliError::io(format!("cannot write {}", marker.display()));
+    let marked = runtime::spawn_blocking(move || std::fs::write(marker, "")).await;
+    marked.flatten().map_err(unwritable)?;
+    let mut observe = |status: &FollowStatus| drop(recorded.send_replace(Some(status.clone())));
+    follow(&store, &directory.join(ETCD_DIRECTORY), options, &mut observe).await.map_err(failed)
+}
+
+/// A backup is only as complete and as recent as both of its parts.
+fn combined(mut status: FollowStatus, etcd: Option<&FollowStatus>) -> FollowStatus {
+    if let Some(etcd) = etcd {
+        status.time_ms = status.time_ms.min(etcd.time_ms);
+        status.lag_ms = status.lag_ms.max(etcd.lag_ms);
+        status.recorded_bytes += etcd.recorded_bytes;
+        status.gaps += etcd.gaps;
     }
+    status
 }

@@ -84,8 +84,8 @@ async fn directory(path: &Path, output: &mut Output) -> Result<(), CliError> {
         inspected.map_err(CliError::io("cannot read the backup"))?.map_err(failed)
     };
     let (mut found, mut etcd_spans) = (inspect(path.to_owned()).await?, None);
-    if etcd_directory(path).is_dir() {
-        let etcd = inspect(etcd_directory(path)).await?;
+    if let Some(etcd) = etcd_directory(path) {
+        let etcd = inspect(etcd).await?;
         found.problems.extend(etcd.problems.iter().map(|it| format!("etcd keyspace: {it}")));
         etcd_spans = Some(etcd.spans_ms);
     }

@@ -18,8 +18,11 @@ pub(super) fn examine(directory: &Path) -> io::Result<Option<Finding>> {
     let age_ms = last_recorded_ms(directory).map(|it| runtime::unix_time_ms().saturating_sub(it));
     let etcd = crate::commands::backup::follow::etcd_directory(directory);
     let problem = match age_ms {
-        Some(..=STALLED_AFTER_MS) if etcd.is_dir() => return examine(&etcd),
-        Some(..=STALLED_AFTER_MS) => return Ok(None),
+        Some(..=STALLED_AFTER_MS) => match etcd {
+            Some(etcd) if etcd.is_dir() => return examine(&etcd),
+            Some(etcd) => format!("{} is missing", etcd.display()),
+            None => return Ok(None),
+        },
         Some(age_ms) => format!("the last restorable moment is {} s old", age_ms / 1_000),
         None => format!("no moment has been recorded in {}", directory.display()),
     };

@@ -8,7 +8,7 @@ use aspen_backup::{
     PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards, restore_past,
 };
 use aspen_client::Client;
-use aspen_core::{Revision, ShardId, runtime};
+use aspen_core::{KeyRange, KeyValueStore, Revision, ScanRequest, ShardId, runtime};
 
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::failed;
@@ -37,10 +37,13 @@ pub(super) async fn restore_at(
     }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
     let state = find(directory.to_owned(), moment.clone()).await?;
-    let etcd = match args.etcd || args.prefix.is_none() {
-        true => find_etcd(etcd_directory(directory), &moment, &state).await?,
-        false => None,
+    let etcd = match etcd_directory(directory).filter(|_| args.etcd || args.prefix.is_none()) {
+        Some(directory) => Some(find_etcd(directory, &moment).await?),
+        None => None,
     };
+    if etcd.is_some() && !args.etcd {
+        require_empty_etcd(client).await?;
+    }
     let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
     // While the shards are idle, one position covers many states of the etcd keyspace.
     let again = etcd.as_ref().map_or(format!("give --at {at}"), |_| "run this again".to_owned());
@@ -76,22 +79,26 @@ async fn find(directory: PathBuf, moment: PastMoment) -> Result<PastState, CliEr
     Ok(state)
 }
 
-/// Returns the state of the etcd keyspace, if the backup has one.
-async fn find_etcd(
-    directory: PathBuf,
-    moment: &PastMoment,
-    shards: &PastState,
-) -> Result<Option<PastState>, CliError> {
-    if !directory.is_dir() {
-        return Ok(None);
-    }
-    // A position names only the shards' revisions.
-    let moment = match moment {
-        PastMoment::Position(_) => PastMoment::Time(shards.time_ms),
-        other => other.clone(),
+async fn find_etcd(directory: PathBuf, moment: &PastMoment) -> Result<PastState, CliError> {
+    let found = match moment {
+        PastMoment::Position(_) => Err(CliError::Invalid(
+            "a position names only the shards' revisions; give --at a time".to_owned(),
+        )),
+        _ => find(directory, moment.clone()).await,
     };
-    let hint = "the etcd keyspace (leave it out with --prefix '')";
-    find(directory, moment).await.map(Some).map_err(|error| error.at(hint.to_owned()))
+    found.map_err(|error| error.at("the etcd keyspace (leave it out with --prefix '')".to_owned()))
+}
+
+/// Refuses before the shards are restored, instead of afterwards.
+async fn require_empty_etcd(client: &Client) -> Result<(), CliError> {
+    let Some(keyspace) = client.etcd_keyspace().await? else { return Ok(()) };
+    let first = ScanRequest { limit: 1, ..ScanRequest::new(KeyRange::all()) };
+    if keyspace.scan(first).await?.entries.is_empty() {
+        return Ok(());
+    }
+    let detail = "the etcd keyspace is not empty, so nothing was restored; delete its keys, leave \
+                  it out with --prefix '', or continue its interrupted restore with --etcd";
+    Err(CliError::Invalid(detail.to_owned()))
 }
 
 async fn load(

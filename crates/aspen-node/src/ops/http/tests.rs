@@ -59,7 +59,7 @@ async fn other_methods_are_refused() {
 #[tokio::test]
 async fn what_is_no_http_is_refused() {
     for request in [
-        "\r\n\r\n",
+        "\r\n?\r\n",
         "GET /health\r\n\r\n",
         "GET / x HTTP/1.1\r\n\r\n",
         "GET x HTTP/1.1\r\n\r\n",

@@ -169,7 +169,9 @@ async fn a_bit_of_any_page_is_noticed_or_not_needed() {
 #[tokio::test]
 async fn a_bit_of_a_file_that_was_not_closed_costs_the_newest_commit_at_most() {
     let image = killed().await;
-    let places = places(&image, 2).into_iter().step_by(2);
+    // The layout depends on timing, so a sample alone may miss the newest commit.
+    let newest = (0..image.len()).filter(|at| image[*at..].starts_with(b"vote 5"));
+    let places = places(&image, 2).into_iter().step_by(2).chain(newest);
     let [noticed, whole, without] = flip_each(&image, places).await;
     assert!(noticed > 10 && without > 0 && whole > 0, "{noticed}, {whole}, {without}");
 }
