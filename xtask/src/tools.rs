@@ -26,11 +26,17 @@ const FROM_SYSTEM: [(&str, &str); 15] = [
     ("xz", "xz-utils"),
 ];
 
+/// Programs that Debian does not have.
+const KUBERNETES: [&str; 2] = ["kube-apiserver", "kube-controller-manager"];
+
 /// Installs what cargo can install, and fails with the names of the other missing programs.
 pub(crate) const TOOLS: Check = Check {
     name: "external programs",
     run: |_| {
         require_from_system(is_installed)?;
+        if let Some(program) = KUBERNETES.into_iter().find(|program| !is_installed(program)) {
+            return Err(Failure::new(format!("not on the PATH: {program}; see docs/testing.md")));
+        }
         FROM_CARGO.into_iter().try_for_each(install)?;
         Ok(Verdict::Passed)
     },

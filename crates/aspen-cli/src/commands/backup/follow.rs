@@ -30,6 +30,13 @@ const ETCD_DIRECTORY: &str = "etcd";
 /// Reveals a copy of the backup that lacks [`ETCD_DIRECTORY`].
 const ETCD_MARKER: &str = "has-etcd";
 
+#[derive(Clone)]
+enum EtcdPart {
+    Absent,
+    Starting,
+    Recorded(FollowStatus),
+}
+
 pub(super) async fn run(
     client: Arc<Client>,
     directory: &Path,
@@ -45,19 +52,27 @@ pub(super) async fn run(
     let (recorded, mut statuses) = watch::channel(FollowStatus::default());
     let mut observe = move |status: &FollowStatus| drop(recorded.send_replace(status.clone()));
     let mut following = Box::pin(follow_shards(&client, directory, &options, &mut observe));
-    let (recorded, etcd) = watch::channel(None);
+    let (recorded, etcd) = watch::channel(EtcdPart::Absent);
     let mut following_etcd = Box::pin(follow_etcd(&client, directory, &options, recorded));
     let mut interrupts = interrupt::signals()?;
-    let (mut is_first, mut has_metrics) = (true, true);
+    let has_etcd = client.etcd_keyspace().await?.is_some();
+    let (mut has_directory, mut is_first, mut has_metrics) = (false, true, true);
     loop {
         tokio::select! {
             biased;
             _ = interrupts.next() => return Ok(()),
             Err(error) = &mut following => return Err(error),
             // The first status shows that the directory exists and belongs to this cluster.
-            Err(error) = &mut following_etcd, if !is_first => return Err(error),
+            Err(error) = &mut following_etcd, if has_directory => return Err(error),
             Ok(()) = statuses.changed() => {
-                let status = combined(statuses.borrow_and_update().clone(), etcd.borrow().as_ref());
+                has_directory = true;
+                let (mut status, etcd) = (statuses.borrow().clone(), etcd.borrow().clone());
+                match etcd {
+                    EtcdPart::Absent if !has_etcd => {}
+                    // Nothing can be restored whole until the keyspace has its first base.
+                    EtcdPart::Absent | EtcdPart::Starting => continue,
+                    EtcdPart::Recorded(etcd) => status = combined(status, &etcd, is_first),
+                }
                 if let Some(path) = &args.metrics_file {
                     match write_metrics(path, &status).await {
                         // A backup does not stop for its metrics, but a wrong path shows at once.
@@ -140,7 +155,7 @@ async fn follow_etcd(
     client: &Client,
     directory: &Path,
     options: &FollowOptions,
-    recorded: watch::Sender<Option<FollowStatus>>,
+    recorded: watch::Sender<EtcdPart>,
 ) -> Result<Infallible, CliError> {
     let store = loop {
         // The follower of the shards reports a cluster that cannot be reached.
@@ -149,21 +164,23 @@ async fn follow_etcd(
             _ => runtime::sleep(SHARDS_AGAIN_AFTER).await,
         }
     };
+    recorded.send_replace(EtcdPart::Starting);
     let marker = directory.join(ETCD_MARKER);
     let unwritable = CliError::io(format!("cannot write {}", marker.display()));
     let marked = runtime::spawn_blocking(move || std::fs::write(marker, "")).await;
     marked.flatten().map_err(unwritable)?;
-    let mut observe = |status: &FollowStatus| drop(recorded.send_replace(Some(status.clone())));
+    let mut observe =
+        |status: &FollowStatus| drop(recorded.send_replace(EtcdPart::Recorded(status.clone())));
     follow(&store, &directory.join(ETCD_DIRECTORY), options, &mut observe).await.map_err(failed)
 }
 
 /// A backup is only as complete and as recent as both of its parts.
-fn combined(mut status: FollowStatus, etcd: Option<&FollowStatus>) -> FollowStatus {
-    if let Some(etcd) = etcd {
-        status.time_ms = status.time_ms.min(etcd.time_ms);
-        status.lag_ms = status.lag_ms.max(etcd.lag_ms);
-        status.recorded_bytes += etcd.recorded_bytes;
-        status.gaps += etcd.gaps;
-    }
+/// The first status instead tells from when on both can be restored.
+fn combined(mut status: FollowStatus, etcd: &FollowStatus, is_first: bool) -> FollowStatus {
+    let choose = if is_first { u64::max } else { u64::min };
+    status.time_ms = choose(status.time_ms, etcd.time_ms);
+    status.lag_ms = status.lag_ms.max(etcd.lag_ms);
+    status.recorded_bytes += etcd.recorded_bytes;
+    status.gaps += etcd.gaps;
     status
 }
