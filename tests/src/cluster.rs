@@ -168,6 +168,13 @@ impl ProcessCluster {
         self.restart(id);
     }
 
+    /// Shuts a node down gracefully and starts it with other flags.
+    pub async fn restart_with(&mut self, id: u64, flags: &[&str]) {
+        let fresh = NodeProcess::new(id, self.node_directory(id), Vec::new(), Vec::new());
+        self.node(id).arguments.clone_from(&fresh.arguments);
+        self.upgrade_with(id, flags).await;
+    }
+
     /// Shuts a node down gracefully and starts it with the cluster's original program.
     pub async fn downgrade(&mut self, id: u64) {
         self.terminate(id).await;

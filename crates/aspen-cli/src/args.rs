@@ -18,7 +18,8 @@ pub(crate) mod watch;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use aspen_core::Position;
+use aspen_core::{InvalidRequest, Position};
+use aspen_layers::Namespace;
 use clap::{Args, Parser, Subcommand};
 
 use self::backup::{BackupArgs, RestoreArgs};
@@ -85,6 +86,10 @@ pub(crate) struct GlobalArgs {
         hide_env_values = true
     )]
     pub(crate) relay_url: Option<String>,
+    /// Keep locks, elections, documents and time series under this prefix (default:
+    /// ASPEN_NAMESPACE). A ticket that is limited to prefixes needs it. Keys are never prefixed.
+    #[arg(long, global = true, value_name = "PREFIX")]
+    pub(crate) namespace: Option<Namespace>,
     /// Print JSON instead of tables.
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -164,7 +169,7 @@ pub(crate) enum Command {
     /// Inspect and move shards, or change the shard count.
     #[command(subcommand)]
     Shard(ShardCommand),
-    /// Print a new ticket that lists all known nodes, with the same or fewer rights.
+    /// Print a new ticket with the same or fewer rights, or manage named tickets.
     Ticket(TicketArgs),
     /// Bulk-load records from a file.
     Import(ImportArgs),
@@ -194,6 +199,32 @@ pub(crate) enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+}
+
+impl Cli {
+    /// Returns the namespace of a command that uses a layer. Others refuse the flag, because
+    /// their users might expect it to prefix keys.
+    pub(crate) fn namespace(&self) -> Result<Namespace, InvalidRequest> {
+        let uses_layers = match &self.command {
+            Command::Doc(_) | Command::Index(_) | Command::Explain(_) => true,
+            Command::Ts(_) | Command::Lock(_) | Command::Elect(_) => true,
+            Command::Import(ImportArgs { collection, .. })
+            | Command::Export(ExportArgs { collection, .. })
+            | Command::Restore(RestoreArgs { collection, .. }) => collection.is_some(),
+            _ => false,
+        };
+        match &self.global.namespace {
+            Some(namespace) if uses_layers => Ok(namespace.clone()),
+            Some(_) => Err(InvalidRequest::new(
+                "--namespace applies to doc, index, explain, ts, lock, elect and --collection; \
+                 give keys in full",
+            )),
+            None => {
+                let variable = std::env::var_os("ASPEN_NAMESPACE").filter(|_| uses_layers);
+                Namespace::new(variable.unwrap_or_default().into_encoded_bytes())
+            }
+        }
+    }
 }
 
 /// Parses `10`, `1.5s`, `500ms`, `2m`, `1h 30m` or `7d`, at least a millisecond.

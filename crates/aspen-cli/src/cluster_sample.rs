@@ -23,7 +23,7 @@ use crate::commands::resize::last as last_resize;
 use crate::outage::OutageProbe;
 
 /// How long to wait for the reports. Nodes of version 0.1.0 never give any.
-const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
+pub(crate) const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// What a cluster says of itself.
 #[derive(Clone, Debug)]

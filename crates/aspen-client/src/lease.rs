@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use aspen_core::request::backup::GetGrantedTtls;
 use aspen_core::{
     ClientRequest, Command, KEEP_ALIVE_LEASES_MAX, Key, LeaseGrant, LeaseId, LeaseRequest,
-    LeaseResponse, LeaseRevocation, LeaseStatus, Leases, Pins, ReadError, Reply, Revision,
-    SCAN_BYTES_MAX, ShardId, WriteError, validate_ttl,
+    LeaseResponse, LeaseRevocation, LeaseStatus, Leases, Pins, ReadError, Rejection, Reply,
+    Revision, SCAN_BYTES_MAX, ShardId, WriteError, WriteFailure, validate_ttl,
 };
 use async_trait::async_trait;
 
@@ -16,6 +16,9 @@ use crate::routes::Affinity;
 use crate::shards::write_unsent;
 use crate::write::wrong_reply;
 use crate::{Client, ShardClient};
+
+/// A scoped ticket has only 2^32 lease ids, so the one that a node draws may be taken.
+const GRANT_ATTEMPTS_MAX: usize = 8;
 
 impl ShardClient {
     /// Sends a lease request to the leader. These requests are idempotent, so they are retried
@@ -39,7 +42,17 @@ impl Leases for ShardClient {
         validate_ttl(ttl_ms)?;
         let lease = lease.unwrap_or(LeaseId::UNCHOSEN);
         lease.validate()?;
-        match self.propose_once(Command::GrantLease { lease, ttl_ms }).await? {
+        let mut draws = 1;
+        let reply = loop {
+            match self.propose_once(Command::GrantLease { lease, ttl_ms }).await {
+                Err(WriteError {
+                    failure: WriteFailure::Rejected(Rejection::LeaseExists { .. }),
+                    ..
+                }) if lease == LeaseId::UNCHOSEN && draws < GRANT_ATTEMPTS_MAX => draws += 1,
+                reply => break reply?,
+            }
+        };
+        match reply {
             Reply::LeaseGranted { lease, ttl_ms } => Ok(LeaseGrant { lease, ttl_ms }),
             other => Err(WriteError::maybe_applied(wrong_reply("GrantLease", &other))),
         }

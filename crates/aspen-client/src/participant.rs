@@ -62,6 +62,10 @@ impl Participant for ShardClient {
         Err(ReadError::Unavailable(failure))
     }
 
+    fn chooses_lease_ids(&self) -> bool {
+        self.shared.has_named_ticket
+    }
+
     fn pins(&self) -> Option<&dyn Pins> {
         Some(self)
     }

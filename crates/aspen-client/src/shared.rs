@@ -19,6 +19,7 @@ pub(crate) struct Shared {
     pub(crate) channel: Arc<dyn Channel>,
     pub(crate) options: ClientOptions,
     pub(crate) routes: Routes,
+    pub(crate) has_named_ticket: bool,
     pub(crate) refresh: RefreshGate,
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
@@ -35,6 +36,7 @@ impl Shared {
         Self {
             channel,
             routes: Routes::new(ticket),
+            has_named_ticket: ticket.grant.as_ref().is_some_and(|grant| grant.id().is_named()),
             refresh: RefreshGate::default(),
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             groups: Mutex::default(),

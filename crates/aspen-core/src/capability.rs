@@ -32,6 +32,8 @@ capabilities! {
     INTEGRITY = "integrity";
     /// The etcd keyspace: its group, its commands and its larger values.
     ETCD_KEYSPACE = "etcd-keyspace";
+    /// Named tickets, and etcd's users and roles.
+    ACCESS_CONTROL = "access-control";
 }
 
 impl fmt::Display for Capability {

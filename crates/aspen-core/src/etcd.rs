@@ -10,6 +10,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::access::KeySet;
 use crate::codec::bounded::bounded_by;
 use crate::{
     CompareOperator, Key, KeyRange, KeyValue, LeaseId, OperationResult, Revision,
@@ -22,6 +23,9 @@ pub const ETCD_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The text of the rejection of a put that keeps the value or the lease of a missing key.
 pub const KEY_NOT_FOUND: &str = "key not found";
 
+/// The text of the rejection of [`EtcdCommand::RevokeWithin`].
+pub const PERMISSION_DENIED: &str = "permission denied";
+
 bounded_by!(steps_bound, TRANSACTION_OPERATIONS_MAX);
 
 /// A write to the etcd keyspace.
@@ -31,6 +35,8 @@ pub enum EtcdCommand {
     Txn(#[serde(with = "steps_bound")] Vec<Step>),
     /// Drops the history before a revision, which must be above that of the last compaction.
     Compact(Revision),
+    /// Revokes a lease, unless it has a key outside the set.
+    RevokeWithin(LeaseId, KeySet),
 }
 
 impl EtcdCommand {
@@ -38,7 +44,7 @@ impl EtcdCommand {
     pub fn steps(&self) -> &[Step] {
         match self {
             Self::Txn(steps) => steps,
-            Self::Compact(_) => &[],
+            Self::Compact(_) | Self::RevokeWithin(..) => &[],
         }
     }
 

@@ -232,6 +232,11 @@ bytes_id!(
     16
 );
 bytes_id!(
+    /// Tells one ticket from all others. It is not a secret.
+    TicketId,
+    16
+);
+bytes_id!(
     /// An Ed25519 public key: how a process is known on the network.
     EndpointKey,
     32

@@ -16,6 +16,7 @@ mod guard;
 mod request;
 mod store;
 
+use crate::access::LeaseOwner;
 use crate::{
     DELETE_RANGE_KEYS_MAX, InvalidRequest, LeaseId, Revision, TRANSACTION_OPERATIONS_MAX, runtime,
 };
@@ -94,16 +95,20 @@ impl LeaseId {
         Self::new(if id == 0 { 1 } else { id })
     }
 
-    /// Draws ids until one is accepted, at most some thousand times; then returns the last.
+    /// Draws ids without an owner until one is accepted, at most some thousand times; then returns
+    /// the last.
     pub fn draw_until(accepts: impl Fn(Self) -> bool) -> Self {
-        let mut lease = Self::drawn(runtime::random_u64());
-        for _ in 1..LEASE_DRAWS_MAX {
-            if accepts(lease) {
-                break;
-            }
-            lease = Self::drawn(runtime::random_u64());
-        }
-        lease
+        Self::draw_for(None, accepts)
+    }
+
+    /// Like [`LeaseId::draw_until`], among the ids of an owner.
+    pub fn draw_for(owner: Option<LeaseOwner>, accepts: impl Fn(Self) -> bool) -> Self {
+        let draw = || match (owner, Self::drawn(runtime::random_u64())) {
+            (Some(owner), id) => owner.lease(id.get()),
+            (None, id) if LeaseOwner::of(id).is_some() => Self::new(id.get() >> 1),
+            (None, id) => id,
+        };
+        (1..LEASE_DRAWS_MAX).map(|_| draw()).find(|lease| accepts(*lease)).unwrap_or_else(draw)
     }
 
     /// Checks that a client may name this id in a put or choose it.

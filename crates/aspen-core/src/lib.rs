@@ -46,6 +46,7 @@
 //!
 //! Architecture invariant: this crate depends on no other workspace crate and does no I/O.
 
+pub mod access;
 pub mod capability;
 pub mod codec;
 pub mod etcd;
@@ -102,7 +103,9 @@ pub use duration_histogram::{DurationCounts, DurationHistogram};
 pub use error::{
     Applied, ErrorKind, InvalidRequest, Moved, NotLeader, ReadError, WriteError, WriteFailure,
 };
-pub use id::{ClientId, ClusterId, EndpointKey, GroupId, LeaseId, LogIndex, NodeId, ShardId, Term};
+pub use id::{
+    ClientId, ClusterId, EndpointKey, GroupId, LeaseId, LogIndex, NodeId, ShardId, Term, TicketId,
+};
 pub use join_options::JoinOptions;
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key, VALUE_BYTES_MAX, Value, ValueTooLarge};
 pub use key_value::KeyValue;

@@ -42,6 +42,12 @@ pub trait Participant: KeyValueStore {
         None
     }
 
+    /// Returns whether the shard must choose the ids of new leases, as it does for a scoped ticket.
+    /// It then chooses ids whose home it is.
+    fn chooses_lease_ids(&self) -> bool {
+        false
+    }
+
     /// Carries out a step of a load. Answers whether an earlier attempt had done it already, all of
     /// it or a part.
     ///

@@ -1,10 +1,12 @@
 //! The requests of clients to nodes, independent of the transport.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
+use crate::access::TicketHandler;
 use crate::codec::bounded::bounded_by;
 use crate::request::{EncodedRequest, EncodedResponse, RequestError};
 use crate::{
@@ -12,7 +14,7 @@ use crate::{
     JoinOptions, LeaseRequest, LeaseResponse, NodeId, NodeRecord, NodeReport, PartsReply,
     PartsRequest, ReadConflict, ReadError, ReadReply, ReadRequest, Reply, ResizeRequest,
     ResizeStatus, SHARD_ERAS_MAX, ScanPage, ScanRequest, SessionStamp, ShardEra, ShardId, ShardMap,
-    SqlError, SqlReply, SqlRequest, TRANSACTION_OPERATIONS_MAX, Validation, WatchPoll,
+    SqlError, SqlReply, SqlRequest, TRANSACTION_OPERATIONS_MAX, TicketId, Validation, WatchPoll,
     WatchPollError, WatchReply, WriteError, WriteFailure,
 };
 
@@ -316,5 +318,14 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Handles one request of the open set.
     async fn handle_encoded(&self, _caller: Caller, _request: EncodedRequest) -> EncodedResponse {
         Err(RequestError::not_carried("RequestHandler::handle_encoded"))
+    }
+
+    /// Returns the handler for a caller that has proved a named ticket. The transport must pass all
+    /// of that caller's requests to it, because only it enforces the ticket's scope.
+    async fn for_ticket(
+        self: Arc<Self>,
+        _id: TicketId,
+    ) -> Result<Arc<dyn TicketHandler>, RequestError> {
+        Err(RequestError::not_carried("RequestHandler::for_ticket"))
     }
 }

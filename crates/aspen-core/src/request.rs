@@ -6,6 +6,7 @@
 //! Clients resend a request whose response was lost, so every request must be safe to repeat. Once
 //! released, the encodings of a request and its response are fixed; a change takes a new id.
 
+pub mod access;
 pub mod backup;
 pub mod etcd;
 pub mod integrity;

@@ -150,6 +150,11 @@ impl Aspen {
         });
     }
 
+    /// See [`crate::Aspen::namespace`].
+    pub fn namespace(&self, prefix: impl AsRef<[u8]>) -> Result<Self> {
+        self.0.namespace(prefix).map(Self)
+    }
+
     /// Returns the async handle, whose operations [`wait`] runs.
     pub fn as_async(&self) -> &crate::Aspen {
         &self.0

@@ -30,7 +30,7 @@ impl Aspen {
     /// Returns the underlying coordinator, which also has semaphores, read-write locks, barriers,
     /// counters, sequences and rate limiters.
     pub fn coordinator(&self) -> &Coordinator {
-        &self.shared.coordinator
+        &self.layers.coordinator
     }
 }
 

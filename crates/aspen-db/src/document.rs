@@ -55,7 +55,7 @@ impl Aspen {
     /// If the collection has an index with the same name and another definition, or existing
     /// documents violate a new unique index.
     pub async fn collection<T: DocumentType>(&self, name: &str) -> Result<Collection<T>> {
-        let collections = Collections::default();
+        let collections = Collections::in_namespace(&self.layers.namespace);
         let stored =
             collections.create_or_open(self.if_open()?.database(), [name], T::options()).await?;
         let existing = stored.indexes().await?;

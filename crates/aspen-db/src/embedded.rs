@@ -73,7 +73,8 @@ impl EmbeddedNode {
             shutdown.await;
             drop(asked);
         });
-        Aspen { shared: Arc::new(Shared { node: Some(Self { is_offline, stop }), ..shared }) }
+        let shared = Shared { node: Some(Self { is_offline, stop }), ..shared };
+        Aspen::new(Arc::new(shared), Default::default())
     }
 
     pub(crate) async fn stop(&self) {

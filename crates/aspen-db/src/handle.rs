@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_client::Client;
 use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
+use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
 use aspen_txn::Database;
 
@@ -18,6 +19,12 @@ use crate::{Error, Result};
 #[derive(Clone)]
 pub struct Aspen {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) layers: Arc<Layers>,
+}
+
+pub(crate) struct Layers {
+    pub(crate) namespace: Namespace,
+    pub(crate) coordinator: Coordinator,
 }
 
 pub(crate) struct Shared {
@@ -76,6 +83,32 @@ impl Aspen {
         }
     }
 
+    /// Returns a handle whose tables, collections, time series, locks, elections and queues are
+    /// stored under `prefix`, within this handle's own namespace. A ticket that is limited to some
+    /// prefixes needs one. Plain keys are never prefixed.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> aspen_db::Result<()> {
+    /// # let db = aspen_db::Aspen::memory().await?;
+    /// let app = db.namespace("app/")?;
+    /// app.queue("jobs")?.send("resize image 7").await?;
+    /// app.put("app/greeting", "hello").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// If the namespace exceeds 512 bytes.
+    pub fn namespace(&self, prefix: impl AsRef<[u8]>) -> Result<Self> {
+        Ok(Self::new(self.shared.clone(), Namespace::new(self.layers.namespace.join(prefix))?))
+    }
+
+    pub(crate) fn new(shared: Arc<Shared>, namespace: Namespace) -> Self {
+        let coordinator = shared.coordinator.clone().in_namespace(&namespace);
+        Self { shared, layers: Arc::new(Layers { namespace, coordinator }) }
+    }
+
     /// Closes the connection, and shuts an embedded node down gracefully. Clones of the handle
     /// fail from then on.
     ///
@@ -114,7 +147,7 @@ impl Aspen {
 /// Wraps a client that has options of its own.
 impl From<Client> for Aspen {
     fn from(client: Client) -> Self {
-        Self { shared: Arc::new(Shared::new(client)) }
+        Self::new(Arc::new(Shared::new(client)), Namespace::default())
     }
 }
 

@@ -17,7 +17,7 @@ use codec::TableCodec;
 impl Aspen {
     /// Returns the table with this name. Tables need not be created.
     pub fn table<K: TableKey, V>(&self, name: &str) -> Table<K, V> {
-        Table { db: self.clone(), codec: Arc::new(TableCodec::new(name)) }
+        Table { db: self.clone(), codec: Arc::new(TableCodec::new(&self.layers.namespace, name)) }
     }
 }
 

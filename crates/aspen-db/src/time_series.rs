@@ -35,7 +35,8 @@ use crate::{Aspen, Error, Result};
 impl Aspen {
     /// Opens a collection of time series, creating it if needed. A new one keeps all its points.
     pub async fn time_series(&self, name: &str) -> Result<TimeSeries> {
-        let layer = TimeSeriesLayer::new(self.if_open()?.database());
+        let layer =
+            TimeSeriesLayer::new(self.if_open()?.database()).in_namespace(&self.layers.namespace);
         let series = match layer.open(name).await {
             Err(TimeSeriesError::Missing { .. }) => {
                 match layer.create(name, TimeSeriesOptions::default()).await {

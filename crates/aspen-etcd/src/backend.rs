@@ -2,10 +2,11 @@
 
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::{
-    Key, KeyRange, KeyValue, Leases, ReadError, Reply, Revision, ScanPage, ScanRequest, Term,
-    WatchEvent, WatchPosition, WriteError,
+    Key, KeyRange, KeyValue, LeaseId, Leases, ReadError, Reply, Revision, ScanPage, ScanRequest,
+    Term, WatchEvent, WatchPosition, WriteError,
 };
 use async_trait::async_trait;
+use bytes::Bytes;
 
 use crate::Error;
 use crate::proto::{AlarmMember, Member, StatusResponse};
@@ -18,6 +19,15 @@ pub struct ReplicaState {
     /// One below the revision of the last compaction; see [`aspen_core::etcd`].
     pub horizon: Revision,
     pub term: Term,
+}
+
+/// The users and roles in the cluster's registry.
+#[doc(hidden)]
+pub struct StoredAuth {
+    /// The registry's revision.
+    pub revision: Revision,
+    pub encoded: Bytes,
+    pub token_key: Option<[u8; 32]>,
 }
 
 /// A node with a replica of the etcd keyspace. Reads and watches use that replica; writes and
@@ -66,7 +76,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the sizes, the leader and the log positions.
     async fn status(&self) -> StatusResponse;
 
-    /// Waits until members and alarms are current.
+    /// Waits until members, alarms and users are current.
     async fn refresh_cluster(&self) -> Result<(), ReadError>;
 
     /// Returns the alarms that clients have raised.
@@ -77,6 +87,18 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Raises or clears an alarm for the whole cluster.
     async fn set_alarm(&self, alarm: &AlarmMember, is_raised: bool) -> Result<(), WriteError>;
+
+    /// Returns the users and roles. With `confirmed`, fails if the node has been cut off for long.
+    async fn auth(&self, confirmed: bool) -> Result<StoredAuth, ReadError>;
+
+    /// Replaces the users and roles unless they have changed, and returns whether it did.
+    async fn swap_auth(&self, expected: Bytes, new: Bytes) -> Result<bool, Error>;
+
+    /// Logs a denial, or an administrative request.
+    fn audit(&self, who: &str, what: &str, denial: Option<&Error>);
+
+    /// Returns the keys of a lease in the local replica.
+    async fn leased(&self, lease: LeaseId) -> Result<Vec<Key>, ReadError>;
 
     /// Transfers the leadership to a voter.
     async fn move_leader(&self, member: u64) -> Result<(), Error>;

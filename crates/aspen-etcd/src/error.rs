@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use aspen_core::etcd::KEY_NOT_FOUND;
+use aspen_core::etcd::{KEY_NOT_FOUND, PERMISSION_DENIED};
 use aspen_core::{Applied, InvalidRequest, ReadError, Rejection, WriteError, WriteFailure};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
@@ -17,6 +17,7 @@ pub enum Code {
     InvalidArgument = 3,
     DeadlineExceeded = 4,
     NotFound = 5,
+    PermissionDenied = 7,
     ResourceExhausted = 8,
     FailedPrecondition = 9,
     OutOfRange = 11,
@@ -24,6 +25,7 @@ pub enum Code {
     Internal = 13,
     Unavailable = 14,
     DataLoss = 15,
+    Unauthenticated = 16,
 }
 
 /// The failure of a request. A write may have happened only after [`Error::TIMED_OUT`].
@@ -65,6 +67,21 @@ errors! {
     NO_LEADER = Unavailable, "no leader";
     TIMED_OUT = Unavailable, "request timed out";
     CORRUPT = DataLoss, "corrupt cluster";
+    PERMISSION_DENIED = PermissionDenied, "permission denied";
+    INVALID_TOKEN = Unauthenticated, "invalid auth token";
+    AUTH_FAILED = InvalidArgument, "authentication failed, invalid user ID or password";
+    EMPTY_USER = InvalidArgument, "user name is empty";
+    EMPTY_ROLE = InvalidArgument, "role name is empty";
+    NO_PERMISSION_GIVEN = InvalidArgument, "permission not given";
+    INVALID_AUTH_CHANGE = InvalidArgument, "invalid auth management";
+    NO_ROOT_USER = FailedPrecondition, "root user does not exist";
+    NO_ROOT_ROLE = FailedPrecondition, "root user does not have root role";
+    USER_EXISTS = FailedPrecondition, "user name already exists";
+    USER_NOT_FOUND = FailedPrecondition, "user name not found";
+    ROLE_EXISTS = FailedPrecondition, "role name already exists";
+    ROLE_NOT_FOUND = FailedPrecondition, "role name not found";
+    ROLE_NOT_GRANTED = FailedPrecondition, "role is not granted to the user";
+    PERMISSION_NOT_GRANTED = FailedPrecondition, "permission is not granted to the role";
 }
 
 impl Error {
@@ -81,6 +98,10 @@ impl Error {
     pub(crate) fn invalid(message: impl ToString) -> Self {
         Self::new(Code::InvalidArgument, message)
     }
+}
+
+pub(crate) fn require(holds: bool, error: Error) -> Result<()> {
+    if holds { Ok(()) } else { Err(error) }
 }
 
 impl From<InvalidRequest> for Error {
@@ -127,6 +148,7 @@ impl From<Rejection> for Error {
             Rejection::NoSuchLease { .. } => Self::LEASE_NOT_FOUND,
             Rejection::LeaseExists { .. } => Self::LEASE_EXISTS,
             Rejection::Invalid(detail) if detail == KEY_NOT_FOUND => Self::KEY_NOT_FOUND,
+            Rejection::Invalid(detail) if detail == PERMISSION_DENIED => Self::PERMISSION_DENIED,
             // `Rejection` is frozen, and has no variant for a closed group.
             Rejection::Invalid(detail) if !detail.contains("is being restored") => {
                 Self::invalid(detail)

@@ -10,6 +10,7 @@ use aspen_core::runtime::{self, watch};
 use futures_util::future::join4;
 use futures_util::stream::BoxStream;
 
+use crate::auth::Auth;
 use crate::budget::Budget;
 use crate::error::{Code, Error, Result};
 use crate::kv::CountCache;
@@ -46,6 +47,8 @@ pub struct GatewayOptions {
     pub progress_interval: Duration,
     /// How much history to keep; all of it by default.
     pub auto_compaction: Option<AutoCompaction>,
+    /// How long an unused token stays valid.
+    pub token_ttl: Duration,
 }
 
 impl Default for GatewayOptions {
@@ -55,14 +58,17 @@ impl Default for GatewayOptions {
             max_txn_ops: 128,
             progress_interval: Duration::from_secs(600),
             auto_compaction: None,
+            token_ttl: Duration::from_secs(300),
         }
     }
 }
 
 /// Translates etcd's requests for one node. It has a method for each of etcd's calls.
+/// These check no permissions; the listener does.
 pub struct Gateway {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) options: GatewayOptions,
+    pub(crate) auth: Auth,
     pub(crate) hub: Hub,
     pub(crate) counts: CountCache,
     pub(crate) memory: Budget,
@@ -77,8 +83,8 @@ impl Gateway {
     #[doc(hidden)]
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
         let memory = Budget::new(MEMORY_BYTES_MAX, SMALL_MESSAGE_BYTES);
-        let (hub, counts, floor, is_leader_lost) = Default::default();
-        Arc::new(Self { backend, options, hub, counts, memory, floor, is_leader_lost })
+        let (auth, hub, counts, floor, is_leader_lost) = Default::default();
+        Arc::new(Self { backend, options, auth, hub, counts, memory, floor, is_leader_lost })
     }
 
     /// Runs the background work until the future is dropped.
@@ -93,6 +99,7 @@ impl Gateway {
             let needs_opening = || self.backend.state().is_ok_and(|it| it.revision == it.horizon);
             if (self.floor.load(Relaxed) == 0 || needs_opening())
                 && self.backend.catch_up().await.is_ok()
+                && self.policy().await.is_ok()
             {
                 self.floor.fetch_max(1, Relaxed);
                 if needs_opening() {
@@ -158,6 +165,17 @@ impl Gateway {
             self.local_state().await
         };
         in_time(catching_up).await
+    }
+
+    /// Waits until members, alarms and users are current, also through a failover.
+    pub(crate) async fn refresh_cluster(&self) -> Result<()> {
+        let refreshing = async {
+            while self.backend.refresh_cluster().await.is_err() {
+                runtime::sleep(RETRY_INTERVAL).await;
+            }
+            Ok::<_, Error>(())
+        };
+        in_time(refreshing).await
     }
 
     /// Waits until later reads and watches here see a write, as they do on a member of etcd.

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use aspen_core::{KEEP_ALIVE_LEASES_MAX, LEASE_TTL_MS_MAX, LeaseId};
+use aspen_core::access::KeySet;
+use aspen_core::etcd::EtcdCommand;
+use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyRange, LEASE_TTL_MS_MAX, LeaseId, Reply};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use crate::auth::{Principal, needs};
 use crate::error::{Code, Error, Result};
 use crate::gateway::in_time;
 use crate::proto::{
@@ -45,12 +48,24 @@ impl Gateway {
 
     /// Revokes a lease, and deletes its keys.
     pub async fn lease_revoke(&self, request: LeaseRef) -> Result<HeaderOnly> {
+        self.revoke_within(request, None).await
+    }
+
+    pub(crate) async fn revoke_within(
+        &self,
+        request: LeaseRef,
+        allowed: Option<KeySet>,
+    ) -> Result<HeaderOnly> {
         self.check_alarms(false)?;
         self.local_state().await?;
         let revoking = async {
-            let revoked = self.backend.leases().revoke(proto::lease(request.id)).await?;
-            self.applied(revoked.revision).await;
-            Ok::<_, Error>(HeaderOnly { header: self.header(revoked.revision) })
+            let allowed = allowed.unwrap_or_else(|| KeySet::from_iter([KeyRange::all()]));
+            let command = EtcdCommand::RevokeWithin(proto::lease(request.id), allowed);
+            let Reply::LeaseRevoked { revision, .. } = self.backend.propose(command).await? else {
+                return Err(Error::new(Code::Internal, "unexpected reply to a revocation"));
+            };
+            self.applied(revision).await;
+            Ok::<_, Error>(HeaderOnly { header: self.header(revision) })
         };
         in_time(revoking).await
     }
@@ -60,12 +75,28 @@ impl Gateway {
         self: Arc<Self>,
         requests: Messages<LeaseRef>,
     ) -> Messages<LeaseResponse> {
+        self.keep_alive_as(None, requests)
+    }
+
+    pub(crate) fn keep_alive_as(
+        self: Arc<Self>,
+        principal: Option<Arc<Principal>>,
+        requests: Messages<LeaseRef>,
+    ) -> Messages<LeaseResponse> {
         let batches = requests.try_ready_chunks(KEEP_ALIVE_LEASES_MAX).map_err(|failed| failed.1);
-        let renewed = batches.and_then(move |batch| self.clone().renew(batch));
+        let renewed = batches.and_then(move |batch| self.clone().renew(principal.clone(), batch));
         renewed.map_ok(|responses| stream::iter(responses).map(Ok)).try_flatten().boxed()
     }
 
-    async fn renew(self: Arc<Self>, batch: Vec<LeaseRef>) -> Result<Vec<LeaseResponse>> {
+    async fn renew(
+        self: Arc<Self>,
+        principal: Option<Arc<Principal>>,
+        batch: Vec<LeaseRef>,
+    ) -> Result<Vec<LeaseResponse>> {
+        if let Some(principal) = principal {
+            let needs: Vec<_> = batch.iter().flat_map(needs::write_lease).collect();
+            principal.authorize(&needs).await?;
+        }
         // The revision must not be later than a revocation that follows the renewal.
         let header = self.header(self.local_state().await?.revision);
         let ids = batch.iter().map(|lease| proto::lease(lease.id)).collect();

@@ -12,6 +12,7 @@ pub mod proto;
 #[cfg(all(feature = "server", not(madsim)))]
 pub mod server;
 
+mod auth;
 mod backend;
 mod budget;
 mod compactor;
@@ -25,7 +26,7 @@ mod maintenance;
 mod raw_codec;
 mod watch;
 
-pub use backend::{Backend, ReplicaState};
+pub use backend::{Backend, ReplicaState, StoredAuth};
 pub use compactor::AutoCompaction;
 pub use error::{Code, Error};
 pub use gateway::{Gateway, GatewayOptions, Messages};

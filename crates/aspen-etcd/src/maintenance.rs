@@ -28,7 +28,7 @@ impl Gateway {
     pub async fn member_list(&self, request: MemberListRequest) -> Result<MemberListResponse> {
         self.local_state().await?;
         if request.linearizable {
-            in_time(self.backend.refresh_cluster()).await?;
+            self.refresh_cluster().await?;
         }
         let header = self.header(Revision::ZERO);
         Ok(MemberListResponse { header, members: self.backend.members() })
@@ -52,7 +52,7 @@ impl Gateway {
         {
             return Err(Error::invalid("unknown alarm action or type"));
         }
-        in_time(self.backend.refresh_cluster()).await?;
+        self.refresh_cluster().await?;
         let (alarm, raised) = (AlarmMember { member_id, alarm: kind }, self.backend.alarms());
         let alarms = match action {
             AlarmAction::GET => {
@@ -71,7 +71,7 @@ impl Gateway {
 
     async fn set_alarm(&self, alarm: AlarmMember, is_raised: bool) -> Result<Vec<AlarmMember>> {
         in_time(self.backend.set_alarm(&alarm, is_raised)).await?;
-        in_time(self.backend.refresh_cluster()).await?;
+        self.refresh_cluster().await?;
         Ok(vec![alarm])
     }
 
@@ -121,11 +121,6 @@ impl Gateway {
     pub async fn move_leader(&self, request: MoveLeaderRequest) -> Result<HeaderOnly> {
         in_time(self.backend.move_leader(request.target_id)).await?;
         Ok(HeaderOnly::default())
-    }
-
-    /// Reports that authentication is disabled.
-    pub async fn auth_status(&self, _: Empty) -> Result<HeaderOnly> {
-        Ok(HeaderOnly { header: self.current_header() })
     }
 
     /// Answers gRPC's health check.

@@ -9,6 +9,7 @@ use aspen_core::{LeaseId, Revision};
 use bytes::Bytes;
 
 pub use json::{Json, from_json, to_json};
+pub use prost::Message;
 
 enums! {
     SortOrder { NONE = 0, ASCEND = 1, DESCEND = 2 }
@@ -19,6 +20,7 @@ enums! {
     FilterType { NOPUT = 0, NODELETE = 1 }
     AlarmAction { GET = 0, ACTIVATE = 1, DEACTIVATE = 2 }
     AlarmType { NONE = 0, NOSPACE = 1, CORRUPT = 2 }
+    PermissionType { READ = 0, WRITE = 1, READWRITE = 2 }
     ServingStatus { UNKNOWN = 0, SERVING = 1, NOT_SERVING = 2 }
 }
 
@@ -133,6 +135,39 @@ messages! {
     ResignRequest { 1 leader: LeaderKey }
     LeaderRequest { 1 name: bytes }
     LeaderResponse { 1 header: ResponseHeader, 2 kv: KeyValue }
+}
+
+// Auth. `User` and `Role` are the rows of etcd's snapshots, and `AuthStore` is Aspen's own.
+messages! {
+    AuthStore {
+        1 revision: uint64, 2 enabled: bool, 3 users: [User], 4 roles: [Role],
+        5 disabled_at: uint64,
+    }
+    User { 1 name: string, 2 password: bytes, 3 roles: [string], 4 options: UserAddOptions }
+    UserAddOptions { 1 no_password: bool }
+    Role { 1 name: string, 2 permissions: [Permission] }
+    Permission { 1 kind as "permType": (enum PermissionType), 2 key: bytes, 3 range_end: bytes }
+    AuthStatusResponse {
+        1 header: ResponseHeader, 2 enabled: bool, 3 auth_revision as "authRevision": uint64,
+    }
+    AuthenticateRequest { 1 name: string, 2 password: string }
+    AuthenticateResponse { 1 header: ResponseHeader, 2 token: string }
+    NameRef { 1 name: string }
+    RoleRef { 1 role: string }
+    UserAddRequest {
+        1 name: string, 2 password: string, 3 options: UserAddOptions,
+        4 hashed as "hashedPassword": string,
+    }
+    ChangePasswordRequest {
+        1 name: string, 2 password: string, 3 hashed as "hashedPassword": string,
+    }
+    GrantRoleRequest { 1 user: string, 2 role: string }
+    RevokeRoleRequest { 1 name: string, 2 role: string }
+    GrantPermissionRequest { 1 name: string, 2 perm: Permission }
+    RevokePermissionRequest { 1 role: string, 2 key: bytes, 3 range_end: bytes }
+    UsersResponse { 1 header: ResponseHeader, 2 users: [string] }
+    RolesResponse { 1 header: ResponseHeader, 2 roles: [string] }
+    RoleGetResponse { 1 header: ResponseHeader, 2 perm: [Permission] }
 }
 
 macro_rules! operations {

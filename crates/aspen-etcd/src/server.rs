@@ -37,6 +37,13 @@ const ETCD_CONNECTIONS_MAX: usize = 10_000;
 const UNARY_CALLS_MAX: usize = 10_000;
 const ETCD_STREAMS_MAX: usize = 20_000;
 
+/// What the connection shows about a client.
+#[derive(Clone)]
+struct Peer {
+    common_name: Option<Arc<str>>,
+    is_exposed: bool,
+}
+
 /// Serves a gateway on any number of listeners.
 pub struct Server {
     gateway: Arc<Gateway>,
@@ -56,12 +63,12 @@ impl Server {
         Arc::new(Self { gateway, metrics, metrics_page: page, connections, unary_calls, streams })
     }
 
-    async fn respond(self: Arc<Self>, request: Request) -> Response {
+    async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> Response {
         let content_type = request.headers().get(CONTENT_TYPE);
         let response = if content_type.is_some_and(|it| it.as_ref().starts_with(grpc::MEDIA_TYPE)) {
-            grpc::respond(&self, request).await
+            grpc::respond(&self, peer, request).await
         } else if let Some(method) = methods::by_json_path(request.uri().path()) {
-            Box::pin(json::respond(&self, method, request)).await
+            Box::pin(json::respond(&self, method, peer, request)).await
         } else {
             Box::pin(http::respond(&self, request)).await
         };

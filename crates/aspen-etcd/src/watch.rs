@@ -16,9 +16,10 @@ use aspen_core::{KeyRange, Revision};
 use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 
+use crate::auth::{Principal, needs};
 use crate::error::{Error, Result};
 use crate::proto::{self, FilterType, WatchCreateRequest, WatchRequest, WatchResponse, signed};
-use crate::{Gateway, Messages};
+use crate::{Code, Gateway, Messages};
 pub(crate) use hub::Hub;
 use hub::{Backlog, Inbox, Registration};
 
@@ -50,6 +51,7 @@ impl Watch {
 
 struct WatchStream {
     gateway: Arc<Gateway>,
+    principal: Option<Arc<Principal>>,
     requests: Fuse<Messages<WatchRequest>>,
     responses: VecDeque<WatchResponse>,
     watches: BTreeMap<i64, Watch>,
@@ -67,9 +69,18 @@ struct WatchStream {
 impl Gateway {
     /// Serves a watch stream. It goes on after the requests have ended.
     pub fn watch(self: Arc<Self>, requests: Messages<WatchRequest>) -> Messages<WatchResponse> {
+        self.watch_as(None, requests)
+    }
+
+    pub(crate) fn watch_as(
+        self: Arc<Self>,
+        principal: Option<Arc<Principal>>,
+        requests: Messages<WatchRequest>,
+    ) -> Messages<WatchResponse> {
         let stream = WatchStream {
             next_progress: runtime::now() + self.options.progress_interval,
             gateway: self,
+            principal,
             requests: requests.fuse(),
             responses: VecDeque::new(),
             watches: BTreeMap::new(),
@@ -118,7 +129,12 @@ impl WatchStream {
         };
         let current = self.gateway.local_state().await?.revision;
         if let Some(create) = request.create_request {
-            let response = match self.create(&create, current) {
+            // Copies, so that the watch does not keep the connection's buffer alive.
+            let key =
+                Bytes::copy_from_slice(if create.key.is_empty() { &[0] } else { &create.key });
+            let range = Keys::new(&key, &Bytes::copy_from_slice(&create.range_end)).to_range();
+            let denial = denial(&self.principal, &range).await?;
+            let response = match denial.map_or_else(|| self.create(&create, range, current), Err) {
                 Ok(id) => self.response(id, current),
                 Err(cancel_reason) => {
                     let refusal = self.response(NO_WATCH, current);
@@ -142,11 +158,9 @@ impl WatchStream {
     fn create(
         &mut self,
         request: &WatchCreateRequest,
+        range: KeyRange,
         created: Revision,
     ) -> std::result::Result<i64, String> {
-        // Copies, so that the watch does not keep the connection's buffer alive.
-        let key = Bytes::copy_from_slice(if request.key.is_empty() { &[0] } else { &request.key });
-        let range = Keys::new(&key, &Bytes::copy_from_slice(&request.range_end)).to_range();
         if request.start_revision < 0 {
             return Err(Error::COMPACTED.to_string());
         }
@@ -199,6 +213,12 @@ impl WatchStream {
             return Ok(());
         };
         self.gateway.local_state().await?;
+        if let Some(cancel_reason) = denial(&self.principal, &watch.range).await? {
+            self.watches.remove(&id);
+            let ended = self.response(id, Revision::ZERO);
+            self.responses.push_back(WatchResponse { canceled: true, cancel_reason, ..ended });
+            return Ok(());
+        }
         let (events, through) = match watch.read(&self.gateway, span).await {
             Err(error) if error == Error::COMPACTED => {
                 let compacted = self.gateway.local_state().await?.horizon.next();
@@ -240,5 +260,16 @@ impl WatchStream {
                 self.responses.push_back(WatchResponse { watch_id: *id, ..progress.clone() });
             }
         }
+    }
+}
+
+/// Returns why the client may not watch a range, as etcd words it.
+async fn denial(principal: &Option<Arc<Principal>>, range: &KeyRange) -> Result<Option<String>> {
+    let Some(principal) = principal else { return Ok(None) };
+    match principal.authorize(&needs::watch(range)).await {
+        Ok(()) => Ok(None),
+        // Ending the stream makes the client resume its watches elsewhere.
+        Err(error) if error.code() == Code::Unavailable => Err(error),
+        Err(error) => Ok(Some(format!("rpc error: code = {:?} desc = {error}", error.code()))),
     }
 }

@@ -74,6 +74,7 @@ pub mod coordination;
 pub mod directory;
 mod error_conversions;
 mod models;
+mod namespace;
 pub mod subspace;
 pub mod tuple;
 
@@ -83,6 +84,7 @@ pub use models::document;
 pub use models::time_series;
 #[cfg(feature = "indexes")]
 pub use models::{index, query};
+pub use namespace::Namespace;
 
 /// The README of the package, whose examples are compiled and run as tests.
 #[cfg(doctest)]

@@ -11,6 +11,8 @@ pub(crate) mod hello;
 #[cfg(not(madsim))]
 pub(crate) mod join;
 #[cfg(not(madsim))]
+pub(crate) mod keyring;
+#[cfg(not(madsim))]
 pub(crate) mod members;
 #[cfg(not(madsim))]
 pub(crate) mod secret_key;

@@ -19,6 +19,7 @@ use aspen_storage::RedbLogStore;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+use crate::audit::AuditLog;
 use crate::compose::{GroupSource, Links};
 use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
@@ -27,6 +28,7 @@ use crate::placement::{Downtime, PlacementResult, PlacementSettings};
 use crate::proposal_counters::ProposalCounters;
 use crate::registry::Registry;
 use crate::registry::etcd::GatewayRecord;
+use crate::registry::freshness::Freshness;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
 use crate::upgrade::UpgradeState;
@@ -52,6 +54,8 @@ pub(crate) struct Core {
     pub(crate) directory: Directory,
     /// The registry as this node's replica of the meta group had it a moment ago.
     pub(crate) registry: RwLock<Arc<Registry>>,
+    pub(crate) freshness: Freshness,
+    pub(crate) audit: AuditLog,
     pub(crate) guard: Arc<DiskGuard>,
     /// Wakes the task that keeps the directory when the registry was changed through this node.
     pub(crate) registry_changed: Notify,

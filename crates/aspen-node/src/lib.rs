@@ -54,6 +54,7 @@
 
 pub mod compose;
 
+mod audit;
 mod bootstrap;
 mod check;
 mod core;

@@ -14,6 +14,7 @@
 //! * `shards-next`: the topology that comes next, in its own encoding;
 //! * `shards-past/<epoch as 20 digits>`: earlier shards that still answer, [`PastShards`];
 //! * `shards-since`: the revision from which on the present shards count;
+//! * `ticket/<name>`: a named ticket, a [`TicketRecord`];
 //! * `topology`: the [`Topology`], in its own encoding;
 //! * `upgrade/enabled`: the [`Capabilities`] that the cluster has enabled; none when absent;
 //! * `upgrade/required`: the [`Capabilities`] of the last finish that was begun;
@@ -27,6 +28,7 @@
 mod change;
 mod eras;
 pub(crate) mod etcd;
+pub(crate) mod freshness;
 mod keys;
 #[cfg(test)]
 mod tests;
@@ -35,9 +37,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::capability::Capabilities;
+use aspen_core::request::access::TicketRecord;
 use aspen_core::{
     Consistency, GroupId, NodeId, NodeRecord, Projection, ReadError, Revision, ScanPage,
-    ScanRequest, ShardId,
+    ScanRequest, ShardId, TicketId,
 };
 use aspen_raft::Group;
 use aspen_sharding::Topology;
@@ -49,8 +52,8 @@ pub(crate) use eras::{GroupEra, PastShards};
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
     registration, removal, set_draining, set_enabled, set_move_request, set_next_topology,
-    set_past, set_replication, set_required, set_resize, set_since, set_support, set_topology,
-    set_voters, set_zone,
+    set_past, set_replication, set_required, set_resize, set_since, set_support, set_ticket,
+    set_topology, set_voters, set_zone,
 };
 
 use crate::resize::ResizeRecord;
@@ -92,6 +95,8 @@ pub(crate) struct Registry {
     /// What each node has recorded that it supports. A node without a record supports nothing.
     pub(crate) support: BTreeMap<NodeId, SupportRecord>,
     pub(crate) etcd: etcd::EtcdRegistry,
+    /// The named tickets, including ended ones.
+    pub(crate) tickets: BTreeMap<String, TicketRecord>,
 }
 
 impl Registry {
@@ -126,6 +131,10 @@ impl Registry {
                 None => return Ok(registry),
             }
         }
+    }
+
+    pub(crate) fn ticket(&self, id: TicketId) -> Option<&TicketRecord> {
+        self.tickets.values().find(|record| record.terms.id == id)
     }
 
     /// The nodes that should vote.
@@ -200,6 +209,9 @@ impl Registry {
             }
             Some(keys::RegistryKey::Support(id)) => keys::decode(value).map(|record| {
                 self.support.insert(id, record);
+            }),
+            Some(keys::RegistryKey::Ticket) => keys::decode(value).map(|record: TicketRecord| {
+                self.tickets.insert(record.terms.name.clone(), record);
             }),
             None => {
                 key.strip_prefix(etcd::PREFIX.as_bytes()).and_then(|it| self.etcd.take(it, value))

@@ -8,6 +8,7 @@ mod connect_peer;
 mod control;
 mod damage;
 mod data;
+mod named_ticket;
 mod node_reports;
 mod owners;
 mod refusal;
@@ -15,19 +16,22 @@ mod replacement;
 mod replication;
 mod requests;
 mod rights;
+mod scope;
 mod slow_requests;
 mod status;
 mod stranded_watches;
 #[cfg(test)]
 mod tests;
+mod tickets;
 mod wait_for_members;
 
 use std::sync::{Arc, OnceLock, Weak};
 
-use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::access::TicketHandler;
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, GroupId, JoinOptions, JoinReply, JoinRequest, ReadReply,
-    ReadRequest, RequestHandler, runtime,
+    ReadRequest, RequestHandler, TicketId, runtime,
 };
 use async_trait::async_trait;
 
@@ -35,6 +39,8 @@ use self::all_shards_sql::AllShardsSql;
 use self::slow_requests::SlowLog;
 use self::stranded_watches::StrandedWatches;
 use crate::core::Core;
+
+const UNNAMED: &str = "unnamed ticket";
 
 /// The node's request handler.
 pub(crate) struct Service {
@@ -44,6 +50,7 @@ pub(crate) struct Service {
     all_shards: OnceLock<Weak<AllShardsSql>>,
     slow_log: SlowLog,
     stranded: StrandedWatches,
+    pin_quota: scope::PinQuota,
 }
 
 impl Service {
@@ -54,6 +61,7 @@ impl Service {
             all_shards: OnceLock::new(),
             slow_log: SlowLog::default(),
             stranded: StrandedWatches::default(),
+            pin_quota: scope::PinQuota::default(),
         }
     }
 
@@ -76,11 +84,14 @@ impl Service {
         // The first one stays; there is only one.
         let _ = self.all_shards.set(all_shards);
     }
-}
 
-#[async_trait]
-impl RequestHandler for Service {
-    async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse> {
+    /// Handles a batch. `who` names the caller in the audit log.
+    async fn handle_as(
+        &self,
+        who: &str,
+        caller: Caller,
+        requests: Vec<ClientRequest>,
+    ) -> Vec<ClientResponse> {
         if let [ClientRequest::Read { group, request }] = &requests[..]
             && let Some(reply) = self.read_now(*group, request)
         {
@@ -91,9 +102,10 @@ impl RequestHandler for Service {
         let mut batch = data::Batch::default();
         let (mut others, mut disputes) = (Vec::new(), damage::DisputeGuard::default());
         let registry = self.core.registry();
+        let who = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         let no_member = self.core.refusal.lock().clone();
         for (position, request) in requests.into_iter().enumerate() {
-            let checked = rights::check(caller.rights, request);
+            let checked = rights::check(&registry, &self.core.audit, who, caller.rights, request);
             let checked = checked.and_then(|it| refusal::check(no_member.as_deref(), it));
             let checked = checked.and_then(|request| owners::check(&registry, request));
             let checked = checked.and_then(|request| disputes.check(&self.core, position, request));
@@ -126,6 +138,13 @@ impl RequestHandler for Service {
         self.core.requests.record(began, &responses);
         responses
     }
+}
+
+#[async_trait]
+impl RequestHandler for Service {
+    async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse> {
+        self.handle_as(UNNAMED, caller, requests).await
+    }
 
     async fn join(&self, request: JoinRequest) -> JoinReply {
         self.join_with(request, JoinOptions::current()).await
@@ -136,6 +155,13 @@ impl RequestHandler for Service {
     }
 
     async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
-        requests::dispatch(&self.core, caller, request).await
+        requests::dispatch(&self.core, None, caller, request).await
+    }
+
+    async fn for_ticket(
+        self: Arc<Self>,
+        id: TicketId,
+    ) -> Result<Arc<dyn TicketHandler>, RequestError> {
+        Ok(Arc::new(named_ticket::NamedTicket::admit(self, id).await?))
     }
 }

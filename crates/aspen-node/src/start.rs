@@ -106,7 +106,11 @@ impl Started {
         probe: Option<Arc<dyn DiskProbe>>,
     ) -> Result<ComposedNode, StartError> {
         #[cfg(feature = "etcd")]
-        let etcd = etcd::EtcdListeners::bind(&self.open).await?;
+        let etcd = etcd::EtcdListeners::bind(
+            &self.open,
+            self.config.bootstrap && self.dir.identity().cluster.is_none(),
+        )
+        .await?;
         let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
@@ -182,7 +186,8 @@ impl Started {
             let net = network::offline(&self.dir).await?;
             return Ok((net.clone(), net));
         }
-        let net = self.net.insert(network::bind(&self.config, &self.dir).await?).clone();
+        let net =
+            self.net.insert(network::bind(&self.config, &self.open, &self.dir).await?).clone();
         #[cfg(feature = "discovery")]
         discovery::start_lookups(&self.config, net.clone()).await?;
         if let NetworkMode::Filtered(firewall) = &self.network {

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 
 use crate::compose::PeerSink;
 use crate::core::Core;
+use crate::registry::freshness::confirm_on_demand;
 use crate::{integrity, resize};
 
 #[cfg(not(madsim))]
@@ -53,6 +54,7 @@ impl Tasks {
         core.upgrade.set_sink(sink.clone());
         self.start(peers::keep_current(core.clone(), sink));
         self.start(upgrade::run(core.clone()));
+        self.start(confirm_on_demand(core.clone()));
         self.start(announce::announce(core.clone()));
         self.start(placement_controller::run(core.clone()));
         self.start(hosting::host(core.clone()));

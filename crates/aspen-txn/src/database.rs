@@ -104,7 +104,19 @@ impl Database {
     /// [`TransactionError::Pin`] when the revision cannot be pinned, for example because there are
     /// too many pins.
     pub async fn pinned_snapshot(&self, pins: Arc<dyn Pins>) -> Result<Snapshot, TransactionError> {
-        Snapshot::pinned(self.store.clone(), pins, None).await
+        self.pinned_snapshot_of(pins, &KeyRange::all()).await
+    }
+
+    /// A pinned snapshot of a range; see [`Database::snapshot_of`].
+    ///
+    /// # Errors
+    /// As [`Database::pinned_snapshot`].
+    pub async fn pinned_snapshot_of(
+        &self,
+        pins: Arc<dyn Pins>,
+        range: &KeyRange,
+    ) -> Result<Snapshot, TransactionError> {
+        Snapshot::pinned(self.store.clone(), pins, range).await
     }
 
     /// A pinned snapshot at a revision of a transaction or another snapshot, which must still be
@@ -118,7 +130,7 @@ impl Database {
         pins: Arc<dyn Pins>,
         revision: impl Into<Position>,
     ) -> Result<Snapshot, TransactionError> {
-        Snapshot::pinned(self.store.clone(), pins, Some(revision.into())).await
+        Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into())).await
     }
 
     /// The store at a revision of a transaction or another snapshot: that of one shard, or those of

@@ -75,34 +75,32 @@ impl Snapshot {
     /// The newest state of a store of several shards; `None` when it has one.
     async fn newest_of_shards(
         store: &Arc<dyn KeyValueStore>,
+        range: &KeyRange,
     ) -> Result<Option<Position>, TransactionError> {
         let newest = StoredReads::new(store.clone(), None);
         let ShardAccess::All(shards) = newest.shards().await? else { return Ok(None) };
-        let revisions = shards.snapshot(&KeyRange::all()).await;
+        let revisions = shards.snapshot(range).await;
         let revisions = revisions.map_err(TransactionError::of_write)?;
         Ok(Some(Position::OfShards(revisions.into())))
     }
 
-    /// Pins a revision, the newest unless one is named, and reads at it.
+    /// Pins the newest state of a range, and reads at it.
     pub(crate) async fn pinned(
         store: Arc<dyn KeyValueStore>,
         pins: Arc<dyn Pins>,
-        revision: Option<Position>,
+        range: &KeyRange,
     ) -> Result<Self, TransactionError> {
-        if revision.is_some() {
-            return Self::pinned_at(store, pins, revision).await;
-        }
         // The newest revision is compacted only if the keys have moved since it was read.
         let is_due_to_move =
             |error: &_| has_moved(error) || matches!(error, TransactionError::Compacted { .. });
         let attempt = || async {
-            let newest = Self::newest_of_shards(&store).await?;
+            let newest = Self::newest_of_shards(&store, range).await?;
             Self::pinned_at(store.clone(), pins.clone(), newest).await
         };
         retry_moved(is_due_to_move, attempt).await
     }
 
-    async fn pinned_at(
+    pub(crate) async fn pinned_at(
         store: Arc<dyn KeyValueStore>,
         pins: Arc<dyn Pins>,
         revision: Option<Position>,

@@ -1,5 +1,7 @@
 //! The etcd gateway on real nodes, compared with etcd and used by real programs.
 
+mod auth;
+mod client_suite;
 mod differential;
 mod endpoint;
 mod keyspace;

@@ -34,7 +34,7 @@ pub(crate) fn isolated(name: &str, test: impl Future<Output = ()>) {
     let status = Command::new("unshare")
         .args(UNSHARE)
         .arg(std::env::current_exe().unwrap())
-        .args([name, "--exact", "--nocapture"])
+        .args([name, "--exact", "--include-ignored", "--nocapture"])
         .env(INSIDE, "yes")
         .status()
         .unwrap();

@@ -13,6 +13,7 @@ mod operator;
 mod probe;
 mod shell;
 
+mod access;
 mod alerts;
 mod backup;
 mod containers;

@@ -1,11 +1,14 @@
 //! Arguments of `aspen cluster`, `aspen node` and `aspen ticket`.
 
+use std::ffi::OsString;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use aspen_client::sharding::placement::ReplicationFactor;
 use aspen_core::{GroupId, NodeId, NodeRecord, Rights, ShardId};
 use clap::{Args, Subcommand};
 
+use super::kv::KeyArgs;
 use super::parse_duration;
 
 /// Inspect and manage the cluster.
@@ -115,6 +118,21 @@ pub(crate) enum NodeCommand {
 /// `ticket`
 #[derive(Debug, Args)]
 pub(crate) struct TicketArgs {
+    /// Register the ticket under this name, so that it can be limited, listed and revoked. Needs
+    /// admin rights. The rights of a named ticket default to write.
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Limit the ticket to the keys with this prefix. Can be repeated.
+    #[arg(long, requires = "name")]
+    pub(crate) prefix: Vec<OsString>,
+    /// The most requests per second that the ticket may send to each node.
+    #[arg(long, value_name = "N", requires = "name")]
+    pub(crate) operations_per_s: Option<NonZeroU64>,
+    /// The most bytes per second that the ticket may write and read on each node.
+    #[arg(long, value_name = "N", requires = "name")]
+    pub(crate) bytes_per_s: Option<NonZeroU64>,
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
     /// The new ticket's rights: read, write or admin. They default to the current ticket's rights
     /// and cannot exceed them.
     #[arg(long, value_parser = parse_rights)]
@@ -125,7 +143,7 @@ pub(crate) struct TicketArgs {
     pub(crate) expires: Option<Duration>,
     /// List nodes by the host names that they advertise, so that the ticket stays valid when their
     /// IP addresses change. Aspen 0.1.1 and older cannot read such a ticket.
-    #[arg(long)]
+    #[arg(long, global = true)]
     pub(crate) names: bool,
     #[command(subcommand)]
     pub(crate) command: Option<TicketCommand>,
@@ -134,6 +152,18 @@ pub(crate) struct TicketArgs {
 /// Subcommands of `aspen ticket`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TicketCommand {
+    /// List the named tickets.
+    List,
+    /// End a named ticket on all nodes, including its open connections and watches.
+    Revoke {
+        /// The ticket's name.
+        name: String,
+    },
+    /// Print a named ticket again, for the current cookie and nodes.
+    Reissue {
+        /// The ticket's name.
+        name: String,
+    },
     /// Show a ticket's contents, except its secret, without connecting.
     Inspect {
         /// The ticket, or `-` for standard input (default: the ticket from the global options).

@@ -96,6 +96,12 @@ pub(crate) struct ImportArgs {
     /// The private key of the client certificate.
     #[arg(long, value_name = "FILE", requires = "etcd_cert")]
     pub(crate) etcd_key: Option<PathBuf>,
+    /// A user with the root role, if the etcd at the URL has authentication enabled.
+    #[arg(long, value_name = "NAME", requires = "etcd_password_file")]
+    pub(crate) etcd_user: Option<String>,
+    /// A file that contains that user's password.
+    #[arg(long, value_name = "FILE", requires = "etcd_user")]
+    pub(crate) etcd_password_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) key: KeyArgs,
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::{Database, Transaction};
 use aspen_core::KeyValueStore;
+use aspen_layers::Namespace;
 use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DOCUMENT_BYTES_MAX, DocumentError, DocumentId,
     Patch, parse,
@@ -24,42 +25,43 @@ const JSON_TEXT_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
 
 pub(super) async fn run(
     store: Arc<dyn KeyValueStore>,
+    namespace: &Namespace,
     command: DocCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let database = Database::new(store);
     match command {
-        DocCommand::Create(args) => create(&database, args, output).await,
+        DocCommand::Create(args) => create(&database, namespace, args, output).await,
         DocCommand::Insert { collection, document, id } => {
             let document = json_from(&document)?;
-            insert(&open(&database, &collection).await?, id, &document, output).await
+            insert(&open(&database, namespace, &collection).await?, id, &document, output).await
         }
         DocCommand::Get { collection, ids } => {
-            doc_find::get(&open(&database, &collection).await?, ids, output).await
+            doc_find::get(&open(&database, namespace, &collection).await?, ids, output).await
         }
         DocCommand::Put { collection, id, document, replace } => {
             let (id, document) = (DocumentId::new(id)?, json_from(&document)?);
-            let documents = open(&database, &collection).await?;
+            let documents = open(&database, namespace, &collection).await?;
             put(&documents, &id, &document, replace, output).await
         }
         DocCommand::Patch { collection, id, patch } => {
             let (id, patch) = (DocumentId::new(id)?, Patch::of(json_from(&patch)?));
             let patch = patch.map_err(DocumentError::from)?;
-            change(&open(&database, &collection).await?, &id, &patch, output).await
+            change(&open(&database, namespace, &collection).await?, &id, &patch, output).await
         }
         DocCommand::Delete { collection, ids } => {
-            delete(&open(&database, &collection).await?, ids, output).await
+            delete(&open(&database, namespace, &collection).await?, ids, output).await
         }
-        DocCommand::Find(args) => doc_find::find(&database, args, output).await,
-        DocCommand::Path(args) => doc_find::path(&database, args, output).await,
-        DocCommand::List { below } => list(&database, &below, output).await,
+        DocCommand::Find(args) => doc_find::find(&database, namespace, args, output).await,
+        DocCommand::Path(args) => doc_find::path(&database, namespace, args, output).await,
+        DocCommand::List { below } => list(&database, namespace, &below, output).await,
         DocCommand::Schema { collection, schema, remove } => {
             let schema = schema.map(|text| json_from(&text)).transpose()?;
-            let documents = open(&database, &collection).await?;
+            let documents = open(&database, namespace, &collection).await?;
             change_schema(&documents, schema, remove, output).await
         }
         DocCommand::Drop { collection, recursive } => {
-            let (collections, path) = (Collections::default(), names(&collection));
+            let (collections, path) = (Collections::in_namespace(namespace), names(&collection));
             match recursive {
                 true => collections.drop_recursive(&database, path).await?,
                 false => collections.drop(&database, path).await?,
@@ -124,8 +126,12 @@ pub(super) fn names(path: &str) -> Vec<&str> {
     path.split('/').filter(|name| !name.is_empty()).collect()
 }
 
-pub(super) async fn open(database: &Database, path: &str) -> Result<Collection, CliError> {
-    Ok(Collections::default().open(database, names(path)).await?)
+pub(super) async fn open(
+    database: &Database,
+    namespace: &Namespace,
+    path: &str,
+) -> Result<Collection, CliError> {
+    Ok(Collections::in_namespace(namespace).open(database, names(path)).await?)
 }
 
 /// JSON as typed: the text, `@FILE`, or `-` for standard input.
@@ -140,13 +146,14 @@ pub(super) fn json_from(typed: &OsStr) -> Result<Json, CliError> {
 
 async fn create(
     database: &Database,
+    namespace: &Namespace,
     args: CollectionArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let schema = args.schema.map(|text| json_from(&text)).transpose()?;
     let options = CollectionOptions { schema, ..CollectionOptions::default() };
     let options = options.placement(args.placement);
-    Collections::default().create(database, names(&args.collection), options).await?;
+    Collections::in_namespace(namespace).create(database, names(&args.collection), options).await?;
     match output.is_json() {
         true => output.json(&json!({"created": args.collection})),
         false => output.line(format!("created {}", args.collection)),
@@ -173,8 +180,13 @@ async fn delete(
     }
 }
 
-async fn list(database: &Database, below: &str, output: &mut Output) -> Result<(), CliError> {
-    let collections = Collections::default();
+async fn list(
+    database: &Database,
+    namespace: &Namespace,
+    below: &str,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let collections = Collections::in_namespace(namespace);
     let paths = database.run(async |tx| collections.list(&tx, names(below)).await).await?;
     let mut rows = Vec::new();
     for path in paths {

@@ -1,6 +1,7 @@
 //! The commands `aspen doc get`, `aspen doc find` and `aspen doc path`.
 
 use aspen_client::txn::Database;
+use aspen_layers::Namespace;
 use aspen_layers::document::{
     Collection, Document, DocumentError, DocumentId, Found, JsonPath, Located, filter,
 };
@@ -67,10 +68,11 @@ fn predicate(text: Option<&str>) -> Result<Predicate, CliError> {
 
 pub(super) async fn find(
     database: &Database,
+    namespace: &Namespace,
     args: FindArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let documents = open(database, &args.query.collection).await?;
+    let documents = open(database, namespace, &args.query.collection).await?;
     let mut query = query(&args.query)?;
     let snapshot = documents.snapshot().await?;
     if args.count {
@@ -141,11 +143,12 @@ async fn print_fields(
 
 pub(super) async fn path(
     database: &Database,
+    namespace: &Namespace,
     args: PathArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let path = JsonPath::new(args.path.as_str())?;
-    let documents = open(database, &args.collection).await?;
+    let documents = open(database, namespace, &args.collection).await?;
     let snapshot = documents.snapshot().await?;
     let found: Found<(DocumentId, Vec<Located>)> = match args.id {
         Some(id) => {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod cookies;
 mod directory;
 mod finding;
 #[cfg(test)]
@@ -11,14 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::{ControlError, runtime};
+use aspen_core::request::Request;
+use aspen_core::request::access::GetCookies;
+use aspen_core::request::etcd::GetEtcdAlarms;
+use aspen_core::{ControlError, ErrorKind, runtime};
 use serde_json::json;
 
 use self::finding::{Finding, Severity};
 use super::with_probe;
 use crate::args::GlobalArgs;
 use crate::args::operator::DoctorArgs;
-use crate::cluster_sample::ClusterSample;
+use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
 use crate::exit::CliError;
 use crate::outage::{self, OutageProbe};
 use crate::output::Output;
@@ -53,8 +57,12 @@ async fn examine_cluster(
 ) -> Result<(), CliError> {
     let observe = async {
         let earlier = ClusterSample::take(client, probe).await?;
-        runtime::sleep(OBSERVATION).await;
-        Ok(cluster::examine(&earlier, &ClusterSample::take(client, probe).await?))
+        let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
+        let (cookies, alarms, ()) = tokio::join!(cookies, alarms, runtime::sleep(OBSERVATION));
+        let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
+        findings.extend(cookies::examine(&cookies?));
+        findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
+        Ok(findings)
     };
     match observe.await {
         Ok(findings) => report(findings, output),
@@ -73,6 +81,19 @@ async fn examine_cluster(
             Err(error.into())
         }
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Older and unreachable nodes report nothing, which other checks notice.
+async fn ask<R: Request<Response: Default>>(
+    client: &Client,
+    request: &R,
+) -> Result<R::Response, ControlError> {
+    match runtime::timeout(REPORTS_TIMEOUT, client.request(request)).await {
+        Ok(Err(error)) if error.kind() == ErrorKind::Denied => {
+            Err(ControlError::Denied("`doctor` needs a ticket without prefixes".to_owned()))
+        }
+        answer => Ok(answer.ok().and_then(Result::ok).unwrap_or_default()),
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use aspen_client::Client;
 use aspen_core::{KeyValueStore, Leases, Value, Watch};
+use aspen_layers::Namespace;
 use aspen_layers::coordination::{
     CoordinationError, Coordinator, Election, FencingToken, Leadership,
 };
@@ -26,15 +27,17 @@ const LEADER_VALUE_CHARS_MAX: usize = 200;
 /// Leads until an interrupt, or prints the leaders.
 pub(super) async fn run_in(
     client: &Client,
+    namespace: &Namespace,
     args: ElectArgs,
     interrupts: Interrupts,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    run(Arc::new(client.clone()), args, interrupts, output).await
+    run(Arc::new(client.clone()), namespace, args, interrupts, output).await
 }
 
 async fn run<S>(
     store: Arc<S>,
+    namespace: &Namespace,
     args: ElectArgs,
     interrupts: Interrupts,
     output: &mut Output,
@@ -42,7 +45,7 @@ async fn run<S>(
 where
     S: KeyValueStore + Watch + Leases + 'static,
 {
-    let coordinator = Coordinator::new(store).with_ttl(args.hold.ttl)?;
+    let coordinator = Coordinator::new(store).in_namespace(namespace).with_ttl(args.hold.ttl)?;
     let election = coordinator.election(args.name.as_bytes())?;
     let result = match &args.value {
         None => observe(&election, args.events, interrupts, output).await,

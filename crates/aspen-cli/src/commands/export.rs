@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aspen_backup::NewFile;
 use aspen_client::txn::{Database, Snapshot, TransactionError};
 use aspen_core::{KeyRange, KeyValueStore, Pins, Revision, WriteError, WriteFailure};
+use aspen_layers::Namespace;
 use aspen_layers::document::Collection;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
@@ -21,6 +22,7 @@ use crate::output::Output;
 
 pub(super) async fn run<S>(
     store: &Arc<S>,
+    namespace: &Namespace,
     args: ExportArgs,
     output: &mut Output,
 ) -> Result<(), CliError>
@@ -33,7 +35,13 @@ where
         Some(_) if args.format != Format::Jsonl => {
             return Err(CliError::Invalid("--collection takes --format jsonl".to_owned()));
         }
-        Some(path) => What::Documents(super::doc::open(&Database::new(store.clone()), path).await?),
+        Some(path) => {
+            What::Documents(super::doc::open(&Database::new(store.clone()), namespace, path).await?)
+        }
+    };
+    let range = match &what {
+        What::Keys(_) => range,
+        What::Documents(collection) => KeyRange::prefix(collection.subspace().prefix().clone()),
     };
     let snapshot = snapshot(store, &range, args.at.map(Revision::new)).await?;
     let exported = run_at(&snapshot, &what, &args.file, output).await;
@@ -55,7 +63,7 @@ where
     let database = Database::new(store.clone());
     let pinned = match at {
         Some(revision) => database.pinned_snapshot_at(store.clone(), revision).await,
-        None => database.pinned_snapshot(store.clone()).await,
+        None => database.pinned_snapshot_of(store.clone(), range).await,
     };
     match pinned {
         Err(TransactionError::Pin(error)) if is_pin_optional(&error) => {

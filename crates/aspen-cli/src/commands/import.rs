@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::{Database, RunOptions};
 use aspen_core::{ClusterId, Consistency, Key, KeyValueStore, ReadError, ReadRequest, runtime};
+use aspen_layers::Namespace;
 use aspen_layers::document::{DocumentId, FieldPath};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value as Json, json};
@@ -34,6 +35,7 @@ const SHOWN_CHARS: usize = 80;
 pub(super) async fn run(
     store: Arc<dyn KeyValueStore>,
     cluster: Option<ClusterId>,
+    namespace: &Namespace,
     args: ImportArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
@@ -47,7 +49,7 @@ pub(super) async fn run(
         checkpoint = Checkpoint::load(path, checkpoint)?;
     }
     let documents = match checkpoint.documents() {
-        Some(documents) => Some(document_import(store.clone(), documents).await?),
+        Some(documents) => Some(document_import(store.clone(), namespace, documents).await?),
         None => None,
     };
     if args.dry_run {
@@ -98,6 +100,7 @@ fn document_checkpoint(
 
 async fn document_import(
     store: Arc<dyn KeyValueStore>,
+    namespace: &Namespace,
     documents: &DocumentCheckpoint,
 ) -> Result<DocumentImport, CliError> {
     let DocumentCheckpoint { collection, id_field, line_ids } = documents;
@@ -107,7 +110,8 @@ async fn document_import(
     // Every document is written as it stands in the file, so a repeated write changes nothing.
     let database = Database::new(store);
     let options = RunOptions { idempotent: true, ..database.options().clone() };
-    let collection = super::doc::open(&database.with_options(options)?, collection).await?;
+    let collection =
+        super::doc::open(&database.with_options(options)?, namespace, collection).await?;
     Ok(DocumentImport { collection, id_field, line_ids })
 }
 

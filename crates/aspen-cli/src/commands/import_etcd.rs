@@ -10,8 +10,11 @@ use aspen_backup::{
     restore_blocks,
 };
 use aspen_client::Client;
-use aspen_core::{Revision, ShardId, runtime};
+use aspen_core::request::backup::GetRestoringGroups;
+use aspen_core::request::etcd::SwapEtcdAuth;
+use aspen_core::{GroupId, Revision, ShardId, runtime};
 use aspen_etcd::import::{RemoteError, RemoteEtcd, Snapshot, SnapshotError};
+use aspen_etcd::proto::{AuthStore, Message};
 use futures_util::TryStreamExt;
 use serde_json::json;
 
@@ -36,6 +39,9 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     if args.etcd_cacert.is_some() != url(args).is_some_and(|url| url.starts_with("https")) {
         let detail = "--etcd-cacert and the https URL of an etcd require each other";
         return Err(CliError::Invalid(detail.to_owned()));
+    }
+    if args.etcd_user.is_some() && url(args).is_none() {
+        return Err(CliError::Invalid("--etcd-user needs the URL of an etcd".to_owned()));
     }
     let for_records = [
         ("--prefix", args.prefix.is_some()),
@@ -66,7 +72,7 @@ pub(super) async fn run(
 ) -> Result<(), CliError> {
     let source = connect(&args).await?;
     let file = match &source {
-        Some(source) => download(source).await?,
+        Some(source) => download(&source.session().await?).await?,
         None => open(&args.file).await?,
     };
     let opened = runtime::spawn_blocking(move || Snapshot::open(file)).await;
@@ -75,8 +81,14 @@ pub(super) async fn run(
         other => CliError::Invalid(format!("{}: {other}", args.file.display())),
     })?;
     let (keys, leases, revision) = (snapshot.keys(), snapshot.leases().len(), snapshot.revision());
-    let contents = format!("{keys} keys and {leases} leases as of revision {revision}");
-    let mut shown = json!({"keys": keys, "leases": leases, "source_revision": revision.get()});
+    let (users, roles) = (snapshot.auth().users.len(), snapshot.auth().roles.len());
+    let contents = format!(
+        "{keys} keys, {leases} leases, {users} users and {roles} roles as of revision {revision}"
+    );
+    let mut shown = json!({
+        "keys": keys, "leases": leases, "users": users, "roles": roles,
+        "auth_enabled": snapshot.auth().enabled, "source_revision": revision.get(),
+    });
     let mut line = format!("{contents} can be imported");
     if !args.dry_run {
         require_unchanged(source.as_ref(), revision, "nothing was imported").await?;
@@ -93,12 +105,30 @@ pub(super) async fn run(
     if output.is_json() { output.json(&shown) } else { output.line(line) }
 }
 
-async fn connect(args: &ImportArgs) -> Result<Option<RemoteEtcd>, CliError> {
+/// A running etcd.
+struct Origin {
+    etcd: RemoteEtcd,
+    user: Option<(String, String)>,
+}
+
+impl Origin {
+    /// Logs in anew each time, because a token would expire during a long import.
+    async fn session(&self) -> Result<RemoteEtcd, CliError> {
+        let Some((name, password)) = &self.user else { return Ok(self.etcd.clone()) };
+        self.etcd.login(name, password).await.map_err(remote_failed)
+    }
+}
+
+async fn connect(args: &ImportArgs) -> Result<Option<Origin>, CliError> {
     let Some(url) = url(args) else { return Ok(None) };
-    let [ca, cert, key] = [&args.etcd_cacert, &args.etcd_cert, &args.etcd_key].map(|path| {
+    let files = [&args.etcd_cacert, &args.etcd_cert, &args.etcd_key, &args.etcd_password_file];
+    let [ca, cert, key, password] = files.map(|path| {
         path.as_deref().map(|path| crate::reader::text_from(path, PEM_BYTES_MAX)).transpose()
     });
-    RemoteEtcd::connect(url, ca?, cert?.zip(key?)).await.map(Some).map_err(remote_failed)
+    let password =
+        password?.map(|it| String::from_utf8_lossy(&it).trim_end_matches(['\r', '\n']).to_owned());
+    let etcd = RemoteEtcd::connect(url, ca?, cert?.zip(key?)).await.map_err(remote_failed)?;
+    Ok(Some(Origin { etcd, user: args.etcd_user.clone().zip(password) }))
 }
 
 fn remote_failed(error: RemoteError) -> CliError {
@@ -133,12 +163,12 @@ async fn open(path: &Path) -> Result<File, CliError> {
 
 /// Writes after the snapshot would be lost in the move.
 async fn require_unchanged(
-    source: Option<&RemoteEtcd>,
+    source: Option<&Origin>,
     copied: Revision,
     outcome: &str,
 ) -> Result<(), CliError> {
     let Some(source) = source else { return Ok(()) };
-    match source.revision().await.map_err(remote_failed)? {
+    match source.session().await?.revision().await.map_err(remote_failed)? {
         current if current == copied => Ok(()),
         current => Err(CliError::Failed(format!(
             "etcd has moved from revision {copied} to {current}; {outcome}. Stop its writers and \
@@ -147,8 +177,30 @@ async fn require_unchanged(
     }
 }
 
+async fn load_auth(client: &Client, auth: &AuthStore) -> Result<(), CliError> {
+    let is_unused = |auth: &AuthStore| auth.users.is_empty() && auth.roles.is_empty();
+    let mut swap = SwapEtcdAuth { expected: Default::default(), new: auth.encode_to_vec().into() };
+    while !is_unused(auth) && swap.expected != swap.new {
+        if !AuthStore::decode(swap.expected.clone()).is_ok_and(|stored| is_unused(&stored)) {
+            let detail = "the cluster has other etcd users or roles, so nothing was imported; \
+                          disable authentication and delete them first";
+            return Err(CliError::Invalid(detail.to_owned()));
+        }
+        swap.expected = client.request(&swap).await?;
+    }
+    Ok(())
+}
+
 async fn load(client: &Client, mut snapshot: Snapshot<File>) -> Result<RestoreSummary, CliError> {
     let store = StoreShards::single(client.create_etcd_keyspace().await?);
+    let is_continued = client.request(&GetRestoringGroups).await?.contains(&GroupId::ETCD);
+    if !is_continued && super::restore::has_etcd_keys(client).await? {
+        let detail =
+            "the etcd keyspace is not empty, so nothing was imported; delete its keys first";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
+    // First, so that the keys are never unprotected.
+    load_auth(client, snapshot.auth()).await?;
     // The same file has the same id, so an interrupted import can be run again.
     let (shard, digest) = (ShardId::new(0), snapshot.digest());
     let (id, revisions) = (std::array::from_fn(|at| digest[at]), [(shard, snapshot.revision())]);

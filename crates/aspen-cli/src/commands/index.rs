@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::Database;
 use aspen_core::KeyValueStore;
+use aspen_layers::Namespace;
 use aspen_layers::document::{Collection, DocumentIndex};
 use aspen_layers::index::{CheckReport, Finding, IndexState, IndexStatistics, Progress};
 use aspen_layers::query::{AccessPath, Explanation, IndexPath, OrderSource};
@@ -18,22 +19,23 @@ use crate::output::Output;
 
 pub(super) async fn run(
     store: Arc<dyn KeyValueStore>,
+    namespace: &Namespace,
     command: IndexCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let database = Database::new(store);
     match command {
-        IndexCommand::Create(args) => create(&database, args, output).await,
+        IndexCommand::Create(args) => create(&database, namespace, args, output).await,
         IndexCommand::List { collection } => {
-            let documents = open(&database, &collection).await?;
+            let documents = open(&database, namespace, &collection).await?;
             list(&documents.indexes().await?, output)
         }
         IndexCommand::Show(index) => {
-            let documents = open(&database, &index.collection).await?;
+            let documents = open(&database, namespace, &index.collection).await?;
             show(&documents, &index.name, output).await
         }
         IndexCommand::Drop(index) => {
-            let documents = open(&database, &index.collection).await?;
+            let documents = open(&database, namespace, &index.collection).await?;
             documents.drop_index(&index.name).await?;
             match output.is_json() {
                 true => output.json(&json!({"dropped": index.name})),
@@ -41,16 +43,16 @@ pub(super) async fn run(
             }
         }
         IndexCommand::Build { index, again } => {
-            let documents = open(&database, &index.collection).await?;
+            let documents = open(&database, namespace, &index.collection).await?;
             build(&documents, &index.name, again, output).await
         }
         IndexCommand::Analyze(index) => {
-            let documents = open(&database, &index.collection).await?;
+            let documents = open(&database, namespace, &index.collection).await?;
             documents.analyze_index(&index.name).await?;
             show(&documents, &index.name, output).await
         }
         IndexCommand::Check { index, repair } => {
-            let documents = open(&database, &index.collection).await?;
+            let documents = open(&database, namespace, &index.collection).await?;
             let report = match repair {
                 true => documents.repair_index(&index.name).await?,
                 false => documents.check_index(&index.name).await?,
@@ -62,11 +64,12 @@ pub(super) async fn run(
 
 async fn create(
     database: &Database,
+    namespace: &Namespace,
     args: IndexCreateArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let IndexCreateArgs { index, fields, covering, unique, only, no_build } = args;
-    let documents = open(database, &index.collection).await?;
+    let documents = open(database, namespace, &index.collection).await?;
     if documents.options().indexes.iter().any(|other| other.name == index.name) {
         return Err(CliError::Invalid(format!("there is an index {} already", index.name)));
     }
@@ -193,11 +196,12 @@ fn finding_text(finding: &Finding) -> String {
 
 pub(super) async fn explain(
     store: Arc<dyn KeyValueStore>,
+    namespace: &Namespace,
     args: ExplainArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
     let database = Database::new(store);
-    let documents = open(&database, &args.query.collection).await?;
+    let documents = open(&database, namespace, &args.query.collection).await?;
     let mut query = query(&args.query)?;
     query.limit = args.limit;
     let snapshot = documents.snapshot().await?;

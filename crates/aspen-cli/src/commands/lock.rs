@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::{KeyValueStore, Leases, Watch, runtime};
+use aspen_layers::Namespace;
 use aspen_layers::coordination::{CoordinationError, Coordinator, Guard, Lock};
 use rustix::process::Signal;
 use serde_json::json;
@@ -34,15 +35,17 @@ const SIGNALLED_CODE: i32 = 128;
 /// Holds a lock while a command runs.
 pub(super) async fn run_in(
     client: &Client,
+    namespace: &Namespace,
     args: LockArgs,
     interrupts: Interrupts,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    run(Arc::new(client.clone()), args, interrupts, output).await
+    run(Arc::new(client.clone()), namespace, args, interrupts, output).await
 }
 
 async fn run<S>(
     store: Arc<S>,
+    namespace: &Namespace,
     args: LockArgs,
     interrupts: Interrupts,
     output: &mut Output,
@@ -50,7 +53,7 @@ async fn run<S>(
 where
     S: KeyValueStore + Watch + Leases + 'static,
 {
-    let coordinator = Coordinator::new(store).with_ttl(args.hold.ttl)?;
+    let coordinator = Coordinator::new(store).in_namespace(namespace).with_ttl(args.hold.ttl)?;
     let lock = coordinator.lock(args.name.as_bytes())?;
     let result = run_with(&lock, args, interrupts, output).await;
     leave(&coordinator).await;

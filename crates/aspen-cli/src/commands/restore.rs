@@ -12,7 +12,8 @@ use aspen_backup::{
 };
 use aspen_client::Client;
 use aspen_client::txn::{Database, RangeQuery, Transaction};
-use aspen_core::{KeyRange, Revision, ShardId};
+use aspen_core::{KeyRange, KeyValueStore, Revision, ScanRequest, ShardId};
+use aspen_layers::Namespace;
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
 use aspen_layers::document::DocumentError;
 use serde_json::json;
@@ -27,6 +28,7 @@ use crate::output::Output;
 
 pub(super) async fn run(
     client: Arc<Client>,
+    namespace: &Namespace,
     args: RestoreArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
@@ -48,10 +50,11 @@ pub(super) async fn run(
         let detail = "--at needs the directory of `aspen backup --follow`";
         return Err(CliError::Invalid(detail.to_owned()));
     }
-    let directories = verify(from, args.collection.is_some()).await?;
+    let directories = verify(from, namespace, args.collection.is_some()).await?;
     if let Some(name) = &args.collection {
-        let directory = directory(directories, name).await?;
-        adopt(&Database::new(client.clone()), &directory).await?;
+        let layer = DirectoryLayer::in_namespace(namespace);
+        let directory = directory(directories, &layer, name).await?;
+        adopt(&Database::new(client.clone()), &layer, &directory).await?;
         options.range = KeyRange::prefix(directory.subspace().prefix().clone());
     }
     let restored = from_path(&client, (!args.etcd).then_some(store), from, &options).await?;
@@ -60,8 +63,12 @@ pub(super) async fn run(
 
 /// Reads a file before anything is written, to the end. Standard input can be read only once: what
 /// it holds is verified before the cluster is opened.
-async fn verify(from: &Path, needs_directories: bool) -> Result<Directories, CliError> {
-    let mut directories = Directories::default();
+async fn verify(
+    from: &Path,
+    namespace: &Namespace,
+    needs_directories: bool,
+) -> Result<Directories, CliError> {
+    let mut directories = Directories::of(namespace);
     if from.as_os_str() != "-" {
         read_all(open(from)?, |block| directories.add(block))
             .await
@@ -112,6 +119,12 @@ async fn from_path(
     restored.map_err(restore_failed)
 }
 
+pub(super) async fn has_etcd_keys(client: &Client) -> Result<bool, CliError> {
+    let Some(keyspace) = client.etcd_keyspace().await? else { return Ok(false) };
+    let first = ScanRequest { limit: 1, ..ScanRequest::new(KeyRange::all()) };
+    Ok(!keyspace.scan(first).await?.entries.is_empty())
+}
+
 fn no_etcd() -> CliError {
     CliError::Invalid("the backup has no etcd keyspace".to_owned())
 }
@@ -127,9 +140,13 @@ fn restore_failed(error: BackupError) -> CliError {
 }
 
 /// The directory of a collection as the backup has it.
-async fn directory(directories: Directories, name: &str) -> Result<Directory, CliError> {
+async fn directory(
+    directories: Directories,
+    layer: &DirectoryLayer,
+    name: &str,
+) -> Result<Directory, CliError> {
     let database = Database::new(Arc::new(directories.into_store().await?));
-    let open = async |tx: Transaction| DirectoryLayer::new().open(&tx, names(name), b"").await;
+    let open = async |tx: Transaction| layer.open(&tx, names(name), b"").await;
     database.run(open).await.map_err(|error| match error {
         DirectoryError::Missing { .. } => {
             CliError::Invalid(format!("the backup holds no collection {name}"))
@@ -139,10 +156,13 @@ async fn directory(directories: Directories, name: &str) -> Result<Directory, Cl
 }
 
 /// Creates the directory in the cluster, with the prefix that it had; a repeated restore finds it.
-async fn adopt(database: &Database, directory: &Directory) -> Result<(), CliError> {
+async fn adopt(
+    database: &Database,
+    directories: &DirectoryLayer,
+    directory: &Directory,
+) -> Result<(), CliError> {
     let (path, layer) = (directory.path(), directory.layer());
     let adopt = async |tx: Transaction| {
-        let directories = DirectoryLayer::new();
         let prefix = directory.subspace().prefix();
         match directories.open(&tx, path, layer).await {
             Ok(found) if found.subspace().prefix() == prefix => Ok(()),
@@ -151,7 +171,7 @@ async fn adopt(database: &Database, directory: &Directory) -> Result<(), CliErro
                 directories.adopt(&tx, path, layer, prefix.clone()).await.map(drop)
             }
             Err(DirectoryError::OtherLayer { found, .. }) if found.is_empty() => {
-                replace_parent(&tx, directory).await
+                replace_parent(&tx, directories, directory).await
             }
             Err(error) => Err(error),
         }
@@ -161,8 +181,12 @@ async fn adopt(database: &Database, directory: &Directory) -> Result<(), CliErro
 
 /// Replaces the plain directory that was created as the parent of a nested collection, and keeps
 /// its subdirectories.
-async fn replace_parent(tx: &Transaction, directory: &Directory) -> Result<(), DirectoryError> {
-    let (directories, path) = (DirectoryLayer::new(), directory.path());
+async fn replace_parent(
+    tx: &Transaction,
+    directories: &DirectoryLayer,
+    directory: &Directory,
+) -> Result<(), DirectoryError> {
+    let path = directory.path();
     let plain = directories.open(tx, path, b"").await?;
     let keys = RangeQuery::new(KeyRange::prefix(plain.subspace().prefix().clone())).limit(1);
     if !tx.get_range(keys).await?.entries.is_empty() {
@@ -233,7 +257,7 @@ mod tests {
             Collections::default().create(&from, names(name), Default::default()).await.unwrap();
         }
         for name in ["shop/sub", "shop"] {
-            adopt(&to, &open(&from, name).await).await.unwrap();
+            adopt(&to, &DirectoryLayer::new(), &open(&from, name).await).await.unwrap();
         }
         for name in ["shop", "shop/sub"] {
             let (restored, original) = (open(&to, name).await, open(&from, name).await);

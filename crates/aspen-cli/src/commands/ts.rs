@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::Database;
 use aspen_core::KeyValueStore;
+use aspen_layers::Namespace;
 use aspen_layers::time_series::{Matcher, Selector, Series, TimeSeriesLayer};
 use serde_json::{Map, Value as Json};
 
@@ -24,10 +25,11 @@ use crate::output::Output;
 
 pub(super) async fn run(
     store: Arc<dyn KeyValueStore>,
+    namespace: &Namespace,
     command: TsCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let layer = TimeSeriesLayer::new(&Database::new(store));
+    let layer = TimeSeriesLayer::new(&Database::new(store)).in_namespace(namespace);
     match command {
         TsCommand::Create(args) => manage::create(&layer, args, output).await,
         TsCommand::List => manage::list(&layer, output).await,

@@ -1,5 +1,6 @@
 //! Requests about the etcd keyspace.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
@@ -69,5 +70,49 @@ impl Request for ProposeEtcd {
 
     fn leader_of(&self) -> Option<GroupId> {
         Some(GroupId::ETCD)
+    }
+}
+
+/// Asks for the alarms that etcd's clients have raised: the member, and etcd's number for the kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetEtcdAlarms;
+
+impl Request for GetEtcdAlarms {
+    type Response = Vec<(u64, i32)>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(21),
+        label: "etcd_alarms",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
+/// Replaces etcd's encoded users and roles, unless they have changed. Responds with those that are
+/// stored afterwards.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwapEtcdAuth {
+    /// What must be stored; empty in a new cluster.
+    pub expected: Bytes,
+    /// What to store.
+    pub new: Bytes,
+}
+
+impl Request for SwapEtcdAuth {
+    type Response = Bytes;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(22),
+        label: "swap_etcd_auth",
+        rights: Rights::Admin,
+        batch: BatchClass::Alone,
+        capability: Some(Capability::ACCESS_CONTROL),
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(GroupId::META)
     }
 }

@@ -125,3 +125,33 @@ fn malformed_fields_name_the_request() {
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert!(error.to_string().contains("set_replication"), "{error}");
 }
+
+#[test]
+fn access_requests_are_pinned() {
+    use super::access::*;
+    use super::etcd::{GetEtcdAlarms, SwapEtcdAuth};
+
+    let (id, name) = (crate::TicketId::new([7; 16]), || "n".to_owned());
+    let terms = IssueTicket {
+        id,
+        ttl_ms: Some(9),
+        bytes_per_s: 5.try_into().ok(),
+        ..IssueTicket::new("n", crate::Rights::Write, ["p"])
+    };
+    let issue = [&[7; 16][..], &[1, b'n', 1, 1, 1, b'p', 1, 9, 0, 1, 5]].concat();
+    pin(&terms, &[&[16, 27], &issue[..]].concat(), &name(), b"\x01n");
+    pin(&ReissueTicket { name: name() }, &[17, 2, 1, b'n'], &name(), b"\x01n");
+    pin(&RevokeTicket { name: name() }, &[18, 2, 1, b'n'], &(), &[]);
+    let lease_owner = crate::access::LeaseOwner::new(3);
+    let record =
+        TicketRecord { terms, issued_ms: 2, expires_ms: Some(11), revoked_ms: None, lease_owner };
+    let listed = [&[1], &issue[..], &[2, 1, 11, 0, 252, 3, 0, 0, 0x74]].concat();
+    pin(&ListTickets, &[19, 0], &vec![record], &listed);
+    let user = CookieUser { ticket: id, name: None, address: name(), connections: 5, last_ms: 6 };
+    let report = CookieReport { primary: 3, secondary: Some(4), users: vec![user] };
+    let reported = [&[1, 2, 3, 1, 4, 1][..], &[7; 16], &[0, 1, b'n', 5, 6]].concat();
+    pin(&GetCookies, &[20, 0], &vec![(crate::NodeId::new(2), report)], &reported);
+    pin(&GetEtcdAlarms, &[21, 0], &vec![(3, 1)], &[1, 3, 2]);
+    let swap = SwapEtcdAuth { expected: "".into(), new: "n".into() };
+    pin(&swap, &[22, 3, 0, 1, b'n'], &swap.new, b"\x01n");
+}

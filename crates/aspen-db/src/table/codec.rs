@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::ops::Bound;
 
 use aspen_core::{Key, KeyRange, Value};
+use aspen_layers::Namespace;
 use aspen_layers::tuple::{self, PackElement};
 use bytes::Bytes;
 use serde::Serialize;
@@ -22,11 +23,11 @@ pub(crate) struct TableCodec<K, V> {
 }
 
 impl<K, V> TableCodec<K, V> {
-    pub(super) fn new(name: &str) -> Self {
+    pub(super) fn new(namespace: &Namespace, name: &str) -> Self {
         let escaped = name.replace('%', "%25").replace('/', "%2F").replace('\0', "%00");
         Self {
             name: name.to_owned(),
-            prefix: format!("table/{escaped}/").into(),
+            prefix: namespace.join(format!("table/{escaped}/")),
             types: PhantomData,
         }
     }

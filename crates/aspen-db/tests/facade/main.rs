@@ -1,6 +1,7 @@
 //! Tests of the public API. One suite runs on every kind of database.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test stops where it fails")]
 
+mod access;
 mod blocking;
 mod cluster;
 mod embedded;

@@ -8,9 +8,13 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use hyper::http::uri::PathAndQuery;
 use prost::Message;
 use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-use crate::proto::{self, Empty, RangeRequest, RangeResponse, SnapshotResponse};
+use crate::proto::{
+    self, AuthenticateRequest, AuthenticateResponse, Empty, RangeRequest, RangeResponse,
+    SnapshotResponse,
+};
 use crate::raw_codec::RawCodec;
 
 /// How long the server may be silent.
@@ -42,7 +46,10 @@ fn with_cause(text: &str, error: &dyn std::error::Error) -> String {
 
 /// A connection to one member of an etcd cluster.
 #[derive(Clone, Debug)]
-pub struct RemoteEtcd(Channel);
+pub struct RemoteEtcd {
+    channel: Channel,
+    token: Option<AsciiMetadataValue>,
+}
 
 impl RemoteEtcd {
     /// Connects to a client URL. For `https`, `ca` is the PEM text of the server's authority, and
@@ -65,7 +72,20 @@ impl RemoteEtcd {
         }
         let endpoint = endpoint.timeout(TIMEOUT).http2_keep_alive_interval(TIMEOUT);
         let connected = runtime::timeout(TIMEOUT, endpoint.connect()).await;
-        connected.map_err(failed)?.map(Self).map_err(failed)
+        connected.map_err(failed)?.map(|channel| Self { channel, token: None }).map_err(failed)
+    }
+
+    /// Returns a handle that acts as a user.
+    ///
+    /// # Errors
+    /// If the password is wrong, or authentication is disabled.
+    pub async fn login(&self, name: &str, password: &str) -> Result<Self, RemoteError> {
+        let request = AuthenticateRequest { name: name.into(), password: password.into() };
+        let response: AuthenticateResponse =
+            self.unary("/etcdserverpb.Auth/Authenticate", request).await?;
+        let mut token: AsciiMetadataValue = response.token.parse().map_err(failed)?;
+        token.set_sensitive(true);
+        Ok(Self { channel: self.channel.clone(), token: Some(token) })
     }
 
     /// Returns the current revision. The member has applied it by then.
@@ -107,9 +127,13 @@ impl RemoteEtcd {
         requests: impl Stream<Item = impl Message> + Send + 'static,
     ) -> Result<BoxStream<'static, Result<R, RemoteError>>, RemoteError> {
         let requests = requests.map(|request| Bytes::from(request.encode_to_vec())).boxed();
-        let (mut grpc, path) = (Grpc::new(self.0.clone()), PathAndQuery::from_static(path));
+        let (mut grpc, path) = (Grpc::new(self.channel.clone()), PathAndQuery::from_static(path));
         grpc.ready().await.map_err(failed)?;
-        let response = grpc.streaming(tonic::Request::new(requests), path, RawCodec).await;
+        let mut request = tonic::Request::new(requests);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        let response = grpc.streaming(request, path, RawCodec).await;
         let responses = response.map_err(refused)?.into_inner();
         Ok(responses.map(|it| R::decode(it.map_err(refused)?).map_err(failed)).boxed())
     }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use aspen_core::{
     InvalidRequest, KeyValue, LEASE_COUNT_MAX, LEASE_KEYS_MAX, LeaseGrant, LeaseId, LoadEntry,
-    Revision,
+    Revision, VALUE_BYTES_MAX,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -13,6 +13,7 @@ use ring::digest::{Context, SHA256};
 
 use super::bolt::{Bolt, Span};
 use crate::proto;
+use crate::proto::AuthStore;
 
 /// The longest row that is read. Old versions may exceed Aspen's limits, since they are dropped.
 const ROW_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -58,6 +59,7 @@ struct StoredLease {
 pub struct Snapshot<R> {
     bolt: Bolt<R>,
     digest: [u8; 32],
+    auth: AuthStore,
     revision: Revision,
     ttls_ms: BTreeMap<LeaseId, u64>,
     /// The row of each current key that has not been returned yet, in key order.
@@ -71,14 +73,10 @@ impl<R: Read + Seek> Snapshot<R> {
     /// See [`SnapshotError`].
     pub fn open(mut file: R) -> Result<Self> {
         let (len_bytes, digest) = verify(&mut file)?;
-        let (revision, ttls_ms, rows) = Default::default();
+        let (auth, revision, ttls_ms, rows) = Default::default();
         let bolt = Bolt::open(file, len_bytes)?;
-        let mut snapshot = Self { bolt, digest, revision, ttls_ms, rows };
-        if snapshot.setting("auth", "authEnabled")?.is_some_and(|enabled| enabled != [0]) {
-            let why = "its keys would lose their protection; run `etcdctl auth disable` first, and \
-                       require client certificates instead";
-            return Err(unsupported("a snapshot with authentication", why));
-        }
+        let mut snapshot = Self { bolt, digest, auth, revision, ttls_ms, rows };
+        snapshot.read_auth()?;
         for name in ["finishedCompactRev", "scheduledCompactRev"] {
             let compacted = snapshot.setting("meta", name)?.map(|it| revision_of(&it));
             snapshot.revision = snapshot.revision.max(compacted.transpose()?.unwrap_or_default());
@@ -102,6 +100,11 @@ impl<R: Read + Seek> Snapshot<R> {
     /// Returns the number of keys that [`Snapshot::next_entries`] has yet to return.
     pub fn keys(&self) -> usize {
         self.rows.len()
+    }
+
+    /// Returns the users and roles, and whether authentication is enabled.
+    pub fn auth(&self) -> &AuthStore {
+        &self.auth
     }
 
     /// Returns the leases, each with its full TTL.
@@ -130,6 +133,29 @@ impl<R: Read + Seek> Snapshot<R> {
     fn setting(&mut self, bucket: &str, name: &str) -> Result<Option<Vec<u8>>> {
         let Some(bucket) = self.bolt.bucket(bucket)? else { return Ok(None) };
         self.bolt.get(bucket, name)?.map(|value| read(&mut self.bolt, value)).transpose()
+    }
+
+    fn read_auth(&mut self) -> Result<()> {
+        self.auth.enabled = self.setting("auth", "authEnabled")?.is_some_and(|it| it != [0]);
+        let revision = self.setting("auth", "authRevision")?.map(|it| revision_of(&it));
+        self.auth.revision = revision.transpose()?.unwrap_or_default().get();
+        (self.auth.users, self.auth.roles) =
+            (self.auth_rows("authUsers")?, self.auth_rows("authRoles")?);
+        if self.auth.enabled && self.auth.users.iter().all(|user| user.name != "root") {
+            return Err(damaged("it has authentication, but no root user"));
+        }
+        check_auth_size(self.auth.encoded_len() as u64)
+    }
+
+    fn auth_rows<M: Message + Default>(&mut self, bucket: &str) -> Result<Vec<M>> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let Some(bucket) = self.bolt.bucket(bucket)? else { return Ok(rows) };
+        self.bolt.for_each(bucket, |bolt, _, value| {
+            bytes += value.len + 1;
+            check_auth_size(bytes)?;
+            decode(bolt, value).map(|row| rows.push(row))
+        })?;
+        Ok(rows)
     }
 
     fn read_leases(&mut self) -> Result<()> {
@@ -189,6 +215,11 @@ impl<R: Read + Seek> Snapshot<R> {
         entry.lease.take_if(|lease| !self.ttls_ms.contains_key(lease));
         Ok(entry)
     }
+}
+
+fn check_auth_size(bytes: u64) -> Result<()> {
+    InvalidRequest::check_limit("VALUE_BYTES_MAX", VALUE_BYTES_MAX as u64, bytes)
+        .map_err(|error| unsupported("the users and roles", error))
 }
 
 /// Returns the length of the database, and the checksum that follows it.

@@ -6,7 +6,7 @@ use aspen_core::etcd::{Condition, Keys, Operand, Step};
 use aspen_core::{CompareOperator, Key, TRANSACTION_OPERATIONS_MAX};
 use bytes::Bytes;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, require};
 use crate::proto::{
     self, Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest,
     RequestOp, SortOrder, SortTarget, TxnRequest,
@@ -32,10 +32,6 @@ impl RequestOp {
             _ => Err(Error::invalid("an operation of a transaction has more than one request")),
         }
     }
-}
-
-fn require(holds: bool, error: Error) -> Result<()> {
-    if holds { Ok(()) } else { Err(error) }
 }
 
 pub(super) fn check_range(request: &RangeRequest) -> Result<()> {

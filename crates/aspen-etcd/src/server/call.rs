@@ -12,10 +12,11 @@ use hyper::HeaderMap;
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 
-use super::Server;
 use super::format::Format;
 use super::methods::{Handler, Method};
 use super::metrics::CallTimer;
+use super::{Peer, Server};
+use crate::auth::Principal;
 use crate::budget::Charge;
 use crate::error::{Code, Error, Result};
 use crate::gateway::SMALL_MESSAGE_BYTES;
@@ -34,6 +35,7 @@ pub(super) enum Responses {
 
 pub(super) struct Call {
     gateway: Arc<Gateway>,
+    principal: Arc<Principal>,
     method: &'static Method,
     requires_leader: bool,
     timer: CallTimer,
@@ -46,6 +48,7 @@ impl Call {
     pub(super) fn admit(
         server: &Server,
         method: &'static Method,
+        peer: Peer,
         headers: &HeaderMap,
     ) -> Result<Self> {
         let mut timer = CallTimer::start(&server.metrics, method);
@@ -54,7 +57,26 @@ impl Call {
         let is_set = |name| headers.get(name).is_some_and(|value| value == "true");
         let requires_leader = is_set("hasleader") || is_set("grpc-metadata-hasleader");
         let memory = Arc::new(Mutex::new(server.gateway.memory.open()));
-        Ok(Self { gateway: server.gateway.clone(), method, requires_leader, timer, memory, _slot })
+        let token = ["token", "authorization"].into_iter().find_map(|name| headers.get(name));
+        let token = token
+            .map(|it| it.to_str().unwrap_or_default().trim_start_matches("Bearer ").to_owned());
+        let principal = Arc::new(Principal {
+            gateway: server.gateway.clone(),
+            method: method.name,
+            token,
+            common_name: peer.common_name,
+            is_exposed: peer.is_exposed,
+            was_accepted: false.into(),
+        });
+        Ok(Self {
+            gateway: server.gateway.clone(),
+            principal,
+            method,
+            requires_leader,
+            timer,
+            memory,
+            _slot,
+        })
     }
 
     pub(super) fn has_many_requests(&self) -> bool {
@@ -106,15 +128,15 @@ impl Call {
     }
 
     async fn start(&self, format: Format, requests: Messages<Bytes>) -> Result<Responses> {
-        let gateway = self.gateway.clone();
+        let principal = self.principal.clone();
         Ok(match self.method.handler {
             Handler::Unary(run) => {
-                Responses::One(run(gateway, format, one(requests).await?).await?)
+                Responses::One(run(principal, format, one(requests).await?).await?)
             }
             Handler::ServerStream(run) => {
-                Responses::Many(run(gateway, format, one(requests).await?).await?)
+                Responses::Many(run(principal, format, one(requests).await?).await?)
             }
-            Handler::BidiStream(run) => Responses::Many(run(gateway, format, requests)),
+            Handler::BidiStream(run) => Responses::Many(run(principal, format, requests)),
         })
     }
 

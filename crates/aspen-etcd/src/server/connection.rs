@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, watch};
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Server, Tls};
+use super::{Peer, Server, Tls};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -43,8 +44,14 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner
 }
 
 impl Server {
-    /// Serves a listener. Dropping the future closes its connections.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener, tls: Option<Arc<Tls>>) {
+    /// Serves a listener. Dropping the future closes its connections. If it `is_exposed`, it
+    /// refuses calls while authentication is disabled.
+    pub async fn serve(
+        self: Arc<Self>,
+        listener: TcpListener,
+        tls: Option<Arc<Tls>>,
+        is_exposed: bool,
+    ) {
         let running = watch::Sender::new(());
         loop {
             let (socket, client) = match listener.accept().await {
@@ -56,7 +63,7 @@ impl Server {
                 }
             };
             let Ok(slot) = self.connections.charge(1) else { continue };
-            let serving = self.clone().serve_connection(socket, tls.clone());
+            let serving = self.clone().serve_connection(socket, tls.clone(), is_exposed);
             let mut stopped = running.subscribe();
             runtime::spawn(async move {
                 tokio::select! {
@@ -73,13 +80,16 @@ impl Server {
         self: Arc<Self>,
         socket: TcpStream,
         tls: Option<Arc<Tls>>,
+        is_exposed: bool,
     ) -> io::Result<()> {
         let opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)).await;
-        let (stream, first_bytes) = opened.map_err(io::Error::other)??;
+        let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
+        let peer = Peer { common_name, is_exposed };
         let is_http2 = first_bytes.starts_with(HTTP2_PREFACE);
         let (reader, writer) = tokio::io::split(stream);
         let stream = TokioIo::new(tokio::io::join(Cursor::new(first_bytes).chain(reader), writer));
-        let respond = |request| self.clone().respond(request).map(Ok::<_, Infallible>).boxed();
+        let respond =
+            |request| self.clone().respond(peer.clone(), request).map(Ok::<_, Infallible>).boxed();
         let service = hyper::service::service_fn(respond);
         let served = if is_http2 {
             let mut http = http2::Builder::new(Spawner);
@@ -90,7 +100,7 @@ impl Server {
             http.timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
                 .auto_date_header(false);
-            http.serve_connection(stream, service).await
+            after_other_tasks(http.serve_connection(stream, service).boxed()).await
         } else {
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
@@ -101,15 +111,33 @@ impl Server {
     }
 }
 
-/// Returns the decrypted stream, and enough of its bytes to tell the protocol.
+/// Lets the tasks that are ready run before each poll of a connection. Otherwise the first finished
+/// call wakes it at once, and every response takes a packet of its own.
+async fn after_other_tasks<T>(mut connection: BoxFuture<'_, T>) -> T {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::take(&mut has_yielded) {
+            return connection.as_mut().poll(context);
+        }
+        has_yielded = true;
+        context.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
+    .await
+}
+
+/// Returns the decrypted stream, enough of its bytes to tell the protocol, and the certified user.
 async fn handshake(
     socket: TcpStream,
     tls: Option<Arc<Tls>>,
-) -> io::Result<(Box<dyn Stream>, Vec<u8>)> {
+) -> io::Result<(Box<dyn Stream>, Vec<u8>, Option<Arc<str>>)> {
     socket.set_nodelay(true)?;
-    let mut stream: Box<dyn Stream> = match tls {
-        Some(tls) => Box::new(tls.acceptor().await.accept(socket).await?),
-        None => Box::new(socket),
+    let (user, mut stream): (_, Box<dyn Stream>) = match tls {
+        Some(tls) => {
+            let stream = tls.acceptor().await.accept(socket).await?;
+            (tls.user(stream.get_ref().1.peer_certificates()), Box::new(stream))
+        }
+        None => (None, Box::new(socket)),
     };
     let mut first_bytes = Vec::new();
     while first_bytes.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(&first_bytes) {
@@ -117,5 +145,5 @@ async fn handshake(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    Ok((stream, first_bytes))
+    Ok((stream, first_bytes, user))
 }

@@ -9,17 +9,18 @@ use tonic::{Status, Streaming};
 
 use super::call::{Call, Responses, message_too_large};
 use super::format::Format;
-use super::{Request, Response, Server, methods};
+use super::{Peer, Request, Response, Server, methods};
 use crate::error::{Code, Error};
 use crate::raw_codec::RawCodec;
 
 pub(super) const MEDIA_TYPE: &[u8] = b"application/grpc";
 
-pub(super) async fn respond(server: &Server, request: Request) -> Response {
+pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Response {
     let path = request.uri().path();
     let unknown = || Error::new(Code::Unimplemented, format!("unknown method {path}"));
     let method = methods::by_grpc_path(path).ok_or_else(unknown);
-    let call = match method.and_then(|method| Call::admit(server, method, request.headers())) {
+    let call = match method.and_then(|method| Call::admit(server, method, peer, request.headers()))
+    {
         Ok(call) => call,
         Err(error) => return status(error).into_http(),
     };

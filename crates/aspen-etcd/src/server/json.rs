@@ -14,27 +14,33 @@ use super::call::{Call, Responses, message_too_large};
 use super::format::Format;
 use super::http::{JSON, method_not_allowed, response};
 use super::methods::Method;
-use super::{Request, Response, Server};
+use super::{Peer, Request, Response, Server};
 use crate::Messages;
 use crate::error::{Code, Error, Result};
 
 pub(super) async fn respond(
     server: &Server,
     method: &'static Method,
+    peer: Peer,
     request: Request,
 ) -> Response {
     if request.method() != hyper::Method::POST {
         return method_not_allowed("POST");
     }
-    run(server, method, request).await.unwrap_or_else(|error| {
+    run(server, method, peer, request).await.unwrap_or_else(|error| {
         let (message, code) = (error.to_string(), error.code() as i32);
         let body = json!({"error": message, "code": code, "message": message});
         response(http_status(&error), JSON, body.to_string())
     })
 }
 
-async fn run(server: &Server, method: &'static Method, request: Request) -> Result<Response> {
-    let call = Call::admit(server, method, request.headers())?;
+async fn run(
+    server: &Server,
+    method: &'static Method,
+    peer: Peer,
+    request: Request,
+) -> Result<Response> {
+    let call = Call::admit(server, method, peer, request.headers())?;
     // Base64 takes four bytes for three.
     let (chunks, bytes_max) = (call.receive(request.into_body()), call.message_bytes_max() / 3 * 4);
     let requests = match call.has_many_requests() {
@@ -71,6 +77,8 @@ fn http_status(error: &Error) -> StatusCode {
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
             StatusCode::BAD_REQUEST
         }
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
         Code::NotFound => StatusCode::NOT_FOUND,
         Code::Canceled | Code::DeadlineExceeded => StatusCode::REQUEST_TIMEOUT,
         Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
+use der::{AnyRef, Decode, SliceReader};
 use parking_lot::Mutex;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -16,9 +17,13 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
 /// A new connection reads the files again if they were last read this long ago.
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
 
+/// The object identifier 2.5.4.3.
+const COMMON_NAME: &[u8] = &[0x55, 4, 3];
+
 /// The TLS settings of a listener.
 pub struct Tls {
     files: Files,
+    names_users: bool,
     loaded: Mutex<(Instant, TlsAcceptor)>,
 }
 
@@ -37,7 +42,23 @@ impl Tls {
     pub async fn load(cert: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> io::Result<Self> {
         let files = Files { cert, key, client_ca };
         let acceptor = files.load().await?;
-        Ok(Self { files, loaded: Mutex::new((runtime::now(), acceptor)) })
+        Ok(Self { files, names_users: false, loaded: Mutex::new((runtime::now(), acceptor)) })
+    }
+
+    /// Sets whether the common name of a client's certificate is its user.
+    #[must_use]
+    pub fn names_users(self, names_users: bool) -> Self {
+        Self { names_users, ..self }
+    }
+
+    pub(super) fn user(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Arc<str>> {
+        let own =
+            webpki::EndEntityCert::try_from(chain.filter(|_| self.names_users)?.first()?).ok()?;
+        let attributes = elements(own.subject()).flat_map(elements).map(elements);
+        // Like etcd, take the last of several.
+        let name =
+            attributes.filter_map(|mut it| (it.next()? == COMMON_NAME).then(|| it.next())?).last();
+        std::str::from_utf8(name?).ok().map(Arc::from)
     }
 
     pub(super) async fn acceptor(&self) -> TlsAcceptor {
@@ -86,6 +107,12 @@ impl Files {
         config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
         Ok(config)
     }
+}
+
+/// Returns the contents of consecutive DER values.
+fn elements(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut reader = SliceReader::new(encoded).ok();
+    std::iter::from_fn(move || Some(AnyRef::decode(reader.as_mut()?).ok()?.value()))
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {

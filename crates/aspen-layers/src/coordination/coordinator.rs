@@ -14,6 +14,7 @@ use super::{
     QueueOptions, RateLimit, RateLimiter, ReadWriteLock, SEMAPHORE_PERMITS_MAX, SEQUENCE_BLOCK_MAX,
     Semaphore, Sequence,
 };
+use crate::Namespace;
 
 /// The longest prefix of a coordinator, in bytes; with the longest name it leaves room for what
 /// follows in a key.
@@ -76,6 +77,12 @@ impl Coordinator {
             identity: Value::default(),
             open_leases: Arc::new(watch::Sender::new(())),
         }
+    }
+
+    /// Uses the default prefix within a namespace, instead of the current prefix.
+    #[must_use]
+    pub fn in_namespace(self, namespace: &Namespace) -> Self {
+        Self { prefix: namespace.join(PREFIX_DEFAULT), ..self }
     }
 
     /// The same with keys under another prefix than `coordination/`. A prefix that holds a zero

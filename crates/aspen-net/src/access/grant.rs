@@ -2,15 +2,15 @@
 
 use std::fmt;
 
-use aspen_core::{ClusterId, Rights, codec, runtime};
+use aspen_core::request::access::TicketRecord;
+use aspen_core::{ClusterId, Rights, TicketId, codec, runtime};
 use serde::{Deserialize, Serialize};
 
 use crate::Cookie;
 
 /// Rights that any node of the cluster can verify without storing anything: its secret is a keyed
 /// hash of its claims under a key that only nodes can derive. Whoever holds the secret holds the
-/// rights, so tickets are to be kept as passwords are; there is no revocation before `expires_ms`
-/// but a new cookie.
+/// rights, so tickets are to be kept as passwords are; only named tickets can be revoked.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     pub(crate) claims: GrantClaims,
@@ -38,9 +38,26 @@ impl Grant {
     /// `None`.
     pub fn issue(cookie: &Cookie, cluster: ClusterId, rights: Rights, ttl_ms: Option<u64>) -> Self {
         let expires_ms = ttl_ms.map(|ttl| runtime::unix_time_ms().saturating_add(ttl));
-        let claims = GrantClaims { rights, expires_ms, nonce: runtime::random_bytes() };
-        let secret = claims.secret(cookie, cluster);
-        Self { claims, secret }
+        Self::signed(
+            cookie,
+            cluster,
+            GrantClaims { rights, expires_ms, nonce: runtime::random_bytes() },
+        )
+    }
+
+    /// Returns the grant of a named ticket.
+    pub fn named(cookie: &Cookie, cluster: ClusterId, ticket: &TicketRecord) -> Self {
+        let (rights, nonce) = (ticket.terms.rights, *ticket.terms.id.as_bytes());
+        Self::signed(cookie, cluster, GrantClaims { rights, expires_ms: ticket.expires_ms, nonce })
+    }
+
+    fn signed(cookie: &Cookie, cluster: ClusterId, claims: GrantClaims) -> Self {
+        Self { secret: claims.secret(cookie, cluster), claims }
+    }
+
+    /// Returns the id under which nodes report the ticket.
+    pub fn id(&self) -> TicketId {
+        TicketId::new(self.claims.nonce)
     }
 
     /// What the holder may do.
@@ -63,7 +80,12 @@ impl GrantClaims {
     /// The secret that proves a grant of these claims.
     pub(crate) fn secret(&self, cookie: &Cookie, cluster: ClusterId) -> [u8; 32] {
         let claims = codec::encode(&(cluster, self)).unwrap_or_default();
-        *blake3::keyed_hash(&cookie.derived_key("aspen 2026 cookie: grant"), &claims).as_bytes()
+        // A node that knows no scopes must reject a named ticket instead of granting it all keys.
+        let context = match TicketId::new(self.nonce).is_named() {
+            true => "aspen 2026 cookie: named grant",
+            false => "aspen 2026 cookie: grant",
+        };
+        *blake3::keyed_hash(&cookie.derived_key(context), &claims).as_bytes()
     }
 }
 

@@ -1,16 +1,20 @@
 //! The hello: authentication of the caller on every connection except joins.
 
 use std::io;
+use std::sync::Arc;
 
-use aspen_core::{ClusterId, NodeId, Rights};
+use aspen_core::access::TicketHandler;
+use aspen_core::request::RequestError;
+use aspen_core::{ClusterId, ErrorKind, NodeId, RequestHandler, Rights, TicketId};
 use iroh::endpoint::Connection;
 use serde::{Deserialize, Serialize};
 
+use crate::Grant;
 use crate::access::grant::GrantClaims;
+use crate::access::keyring::Keyring;
 use crate::access::members::Members;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::frame::{UNAUTHENTICATED_FRAME_BYTES_MAX, read_frame, write_frame};
-use crate::{Cookie, Grant};
 
 /// The message that the dialling side sends on its first stream.
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,14 +63,17 @@ pub(crate) enum Identity {
 }
 
 /// The rights of an authenticated caller.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct Admitted {
     /// What it may do.
     pub(crate) rights: Rights,
     /// Until when, in Unix milliseconds.
     pub(crate) expires_ms: Option<u64>,
-    /// The nonce of its grant; `None` for a member.
-    pub(crate) nonce: Option<[u8; 16]>,
+    /// Its ticket; `None` for a member.
+    pub(crate) ticket: Option<TicketId>,
+    /// Whether the ticket was issued with the secondary cookie.
+    pub(crate) is_secondary: bool,
+    /// The handler of a named ticket.
+    pub(crate) named: Option<Arc<dyn TicketHandler>>,
 }
 
 /// Why a hello is refused.
@@ -87,6 +94,15 @@ impl Refusal {
     }
 }
 
+/// Another node may honour a named ticket that this one cannot check.
+impl From<RequestError> for Refusal {
+    fn from(error: RequestError) -> Self {
+        let is_final = matches!(error.kind(), ErrorKind::Denied | ErrorKind::Invalid);
+        let code = if is_final { CloseCode::Denied } else { CloseCode::NotReady };
+        Self { code, reason: error.to_string() }
+    }
+}
+
 /// Sends the hello on a new connection and waits until it is accepted.
 pub(crate) async fn say_hello(connection: &Connection, hello: &Hello) -> io::Result<()> {
     let (mut send, mut recv) = connection.open_bi().await.map_err(io::Error::from)?;
@@ -99,7 +115,8 @@ pub(crate) async fn say_hello(connection: &Connection, hello: &Hello) -> io::Res
 pub(crate) async fn receive_hello(
     connection: &Connection,
     members: &Members,
-    cookie: &Cookie,
+    cookies: &Keyring,
+    requests: &Arc<dyn RequestHandler>,
 ) -> Result<Admitted, Refusal> {
     let malformed = |error: io::Error| Refusal {
         code: CloseCode::Malformed,
@@ -109,8 +126,12 @@ pub(crate) async fn receive_hello(
         connection.accept_bi().await.map_err(|error| malformed(error.into()))?;
     let hello: Hello =
         read_frame(&mut recv, UNAUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?;
-    let checked = authenticate(connection, members, cookie, hello);
-    let admitted = checked.map_err(|refusal| refusal.closing(connection))?;
+    let checked = authenticate(connection, members, cookies, hello);
+    let mut admitted = checked.map_err(|refusal| refusal.closing(connection))?;
+    if let Some(ticket) = admitted.ticket.filter(|ticket| ticket.is_named()) {
+        let handler = requests.clone().for_ticket(ticket).await;
+        admitted.named = Some(handler.map_err(|error| Refusal::from(error).closing(connection))?);
+    }
     write_frame(&mut send, &Welcome).await.map_err(malformed)?;
     Ok(admitted)
 }
@@ -118,7 +139,7 @@ pub(crate) async fn receive_hello(
 fn authenticate(
     connection: &Connection,
     members: &Members,
-    cookie: &Cookie,
+    cookies: &Keyring,
     hello: Hello,
 ) -> Result<Admitted, Refusal> {
     let Some(cluster) = members.cluster() else {
@@ -134,27 +155,39 @@ fn authenticate(
     let caller = crate::connection::endpoint::endpoint_key(connection.remote_id());
     match hello.credential {
         Credential::Nothing => denied("the ticket holds no grant; ask for one of a client"),
-        Credential::Member { node } if members.node_of(caller) == Some(node) => {
-            Ok(Admitted { rights: Rights::Admin, expires_ms: None, nonce: None })
-        }
+        Credential::Member { node } if members.node_of(caller) == Some(node) => Ok(Admitted {
+            rights: Rights::Admin,
+            expires_ms: None,
+            ticket: None,
+            is_secondary: false,
+            named: None,
+        }),
         Credential::Member { node } => {
             Err(Refusal { code: CloseCode::NotMember, reason: not_member(node) })
         }
         Credential::Grant { claims, proof } => {
-            check_grant(claims.verify(cookie, cluster, connection, proof), &claims)
+            let proves = |cookie| claims.verify(cookie, cluster, connection, proof);
+            check_grant(cookies.accepted().position(proves), &claims)
         }
     }
 }
 
-fn check_grant(is_proved: bool, claims: &GrantClaims) -> Result<Admitted, Refusal> {
+/// `cookie` is the position of the cookie that the proof matches.
+fn check_grant(cookie: Option<usize>, claims: &GrantClaims) -> Result<Admitted, Refusal> {
     // The proof comes first: without it, the expiry date may be forged.
-    if !is_proved {
+    if cookie.is_none() {
         return denied("the grant is not of this cluster, or was altered; ask for a new ticket");
     }
     if claims.is_expired() {
         return denied("the grant has expired; ask for a new ticket");
     }
-    Ok(Admitted { rights: claims.rights, expires_ms: claims.expires_ms, nonce: Some(claims.nonce) })
+    Ok(Admitted {
+        rights: claims.rights,
+        expires_ms: claims.expires_ms,
+        ticket: Some(TicketId::new(claims.nonce)),
+        is_secondary: cookie != Some(0),
+        named: None,
+    })
 }
 
 fn denied(reason: impl Into<String>) -> Result<Admitted, Refusal> {

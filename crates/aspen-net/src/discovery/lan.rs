@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{ClusterId, Rights, runtime};
+use futures_util::future::join_all;
 
 use super::DiscoveryError;
 use super::browser::Browser;
@@ -99,12 +100,22 @@ impl LanDiscovery {
     }
 }
 
+/// During a rotation, the node must be found with either cookie.
 async fn keep_announcing(net: &NodeNet, mut opened: Option<Browser>, cluster: ClusterId) {
+    join_all(net.cookies.accepted().map(|it| announce_with(net, it, opened.take(), cluster))).await;
+}
+
+async fn announce_with(
+    net: &NodeNet,
+    cookie: &Cookie,
+    mut opened: Option<Browser>,
+    cluster: ClusterId,
+) {
     let mut problem = None;
     loop {
         let started = match opened.take() {
             Some(browser) => Ok(browser),
-            None => Browser::start(&net.options.cookie, net.record().endpoint).await,
+            None => Browser::start(cookie, net.record().endpoint).await,
         };
         match started {
             Ok(browser) => {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::trace::LogLimit;
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinOptions, JoinReply, JoinRequest,
     NodeId, NodeRecord, PeerHandler, RequestHandler, Rights, Transport, runtime,
@@ -19,6 +21,7 @@ use crate::access::gate::MembershipGate;
 use crate::access::grant::ClusterUnknown;
 use crate::access::hello::Identity;
 use crate::access::join::ask_to_join;
+use crate::access::keyring::Keyring;
 use crate::access::members::Members;
 use crate::address::ADDRESSES_PER_PEER_MAX;
 use crate::client::net::Batchers;
@@ -34,8 +37,8 @@ use crate::node::serve::{Budgets, Limits, Server};
 use crate::protocol::Protocol;
 use crate::relay_address::is_piece;
 use crate::{
-    BindError, CallError, Grant, JoinError, NetMetrics, NodeNetOptions, PeerAddress, PeerMetrics,
-    RateLimited, Reach, host_names,
+    BindError, CallError, Cookie, Grant, JoinError, NetMetrics, NodeNetOptions, PeerAddress,
+    PeerMetrics, RateLimited, Reach, host_names,
 };
 
 /// How often lost connections to members are reopened.
@@ -53,6 +56,7 @@ const OWN_NAMES_INTERVAL: Duration = Duration::from_secs(5);
 /// accurate to the second and the first vote finds open connections.
 pub struct NodeNet {
     pub(crate) options: NodeNetOptions,
+    pub(crate) cookies: Arc<Keyring>,
     endpoint: Endpoint,
     members: Arc<Members>,
     connections: Arc<Connections>,
@@ -101,6 +105,7 @@ impl NodeNet {
             transport: Arc::new(PeerTransport::new(options.node, Arc::clone(&dialer))),
             batchers: Batchers::new(Arc::clone(&dialer)),
             nodes: Mutex::default(),
+            cookies: Arc::new(Keyring::new(options.cookie.clone())),
             rate_limiter: Arc::default(),
             serving: AtomicBool::new(false),
             alive: watch::Sender::new(()),
@@ -217,7 +222,8 @@ impl NodeNet {
             members: Arc::clone(&self.members),
             connections: Arc::clone(&self.connections),
             transport: Arc::clone(&self.transport),
-            cookie: self.options.cookie.clone(),
+            cookies: Arc::clone(&self.cookies),
+            refusal_log: LogLimit::default(),
             timings: self.options.timings.clone(),
             budgets: Budgets::new(self.options.inbound_bytes_max),
             peers,
@@ -266,7 +272,13 @@ impl NodeNet {
         options: &JoinOptions,
         timeout: Duration,
     ) -> Result<JoinReply, JoinError> {
-        ask_to_join(&self.dialer, &self.options.cookie, peer, request, options, timeout).await
+        for cookie in self.cookies.accepted() {
+            match ask_to_join(&self.dialer, cookie, peer, request.clone(), options, timeout).await {
+                Err(JoinError::CookieMismatch) => {}
+                answer => return answer,
+            }
+        }
+        Err(JoinError::CookieMismatch)
     }
 
     /// Sends a client's request to a member, with all rights.
@@ -307,6 +319,21 @@ impl NodeNet {
     ) -> Result<Grant, ClusterUnknown> {
         let cluster = self.members.cluster().ok_or(ClusterUnknown)?;
         Ok(Grant::issue(&self.options.cookie, cluster, rights, ttl_ms))
+    }
+
+    /// Returns the grant of a named ticket, once the node belongs to a cluster.
+    pub fn named_grant(&self, ticket: &TicketRecord) -> Option<Grant> {
+        Some(Grant::named(&self.options.cookie, self.members.cluster()?, ticket))
+    }
+
+    /// Also accepts the tickets and joining nodes of another cookie. Only the first call counts.
+    pub fn set_secondary_cookie(&self, cookie: Cookie) {
+        self.cookies.secondary.get_or_init(|| cookie);
+    }
+
+    /// Returns the fingerprints of the cookies, and who uses the secondary one.
+    pub fn cookie_report(&self) -> CookieReport {
+        self.cookies.report()
     }
 
     /// Whether a connection with the node is open, in either direction; always for this node.

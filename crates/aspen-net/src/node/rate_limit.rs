@@ -9,7 +9,7 @@ use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, ControlError, ControlRequest, LeaseRequest,
-    ReadError, RequestHandler, Rights, WriteFailure,
+    ReadError, RequestHandler, Rights, TicketId, WriteFailure,
 };
 use parking_lot::Mutex;
 
@@ -30,8 +30,7 @@ pub struct RateLimits {
 #[derive(Default)]
 pub(crate) struct RateLimiter {
     limits: Mutex<RateLimits>,
-    /// By the nonce of the grant.
-    tickets: Mutex<BTreeMap<[u8; 16], Arc<Mutex<Buckets>>>>,
+    tickets: Mutex<BTreeMap<TicketId, Arc<Mutex<Buckets>>>>,
     over_operations: AtomicU64,
     over_bytes: AtomicU64,
 }
@@ -81,13 +80,18 @@ impl RateLimiter {
         self.tickets.lock().clear();
     }
 
-    /// The budget of a grant; `None` without limits.
-    pub(crate) fn budget(self: &Arc<Self>, nonce: [u8; 16]) -> Option<TicketBudget> {
-        let limits = Some(*self.limits.lock()).filter(|it| *it != RateLimits::default())?;
+    /// The budget of a ticket under the node's limits and its `own`; `None` without limits.
+    pub(crate) fn budget(self: &Arc<Self>, id: TicketId, own: RateLimits) -> Option<TicketBudget> {
+        let (node, lower) = (*self.limits.lock(), |a: Option<_>, b| a.into_iter().chain(b).min());
+        let limits = RateLimits {
+            operations_per_s: lower(node.operations_per_s, own.operations_per_s),
+            bytes_per_s: lower(node.bytes_per_s, own.bytes_per_s),
+        };
+        let limits = Some(limits).filter(|it| *it != RateLimits::default())?;
         let (mut tickets, now) = (self.tickets.lock(), runtime::now());
         // A debt outlives its connection, or a new one would be a way around the limit.
         tickets.retain(|_, it| Arc::strong_count(it) > 1 || !it.lock().are_full(now));
-        let buckets = tickets.entry(nonce).or_insert_with(|| {
+        let buckets = tickets.entry(id).or_insert_with(|| {
             let operations = TokenBucket::new(limits.operations_per_s);
             Arc::new(Mutex::new(Buckets {
                 operations,
@@ -198,7 +202,7 @@ mod tests {
 
     /// How many of a hundred small requests pass, on a new connection.
     fn passing(limiter: &Arc<RateLimiter>, ticket: u8) -> usize {
-        let budget = limiter.budget([ticket; 16]).unwrap();
+        let budget = limiter.budget(TicketId::new([ticket; 16]), RateLimits::default()).unwrap();
         (0..100).filter(|_| budget.charge(10).is_ok()).count()
     }
 
@@ -217,7 +221,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_large_request_passes_and_is_paid_for_afterwards() {
         let limiter = limiter(0, 100);
-        let budget = limiter.budget([1; 16]).unwrap();
+        let budget = limiter.budget(TicketId::new([1; 16]), RateLimits::default()).unwrap();
         budget.charge(1_000).unwrap();
         runtime::sleep(Duration::from_secs(8)).await;
         assert!(budget.charge(1).unwrap_err().contains("100 bytes a second"));

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use aspen_core::trace::LogLimit;
 use aspen_core::{Caller, NodeId, PeerHandler, RequestHandler, runtime};
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming};
 use irpc::WithChannels;
 use tokio::sync::{Semaphore, watch};
 
-use crate::access::hello::{Admitted, receive_hello};
+use crate::access::hello::{Admitted, Refusal, receive_hello};
 use crate::access::join::receive_join;
+use crate::access::keyring::Keyring;
 use crate::access::members::Members;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::endpoint::endpoint_key;
@@ -21,7 +23,7 @@ use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::RateLimiter;
 use crate::node::streams::{InboundBudget, serve_streams};
 use crate::protocol::{ClientService, PeerMessage, PeerService, Protocol};
-use crate::{Cookie, NetTimings};
+use crate::{NetTimings, RateLimits};
 
 /// How many handshakes may run at a time; further connections are refused, which their callers
 /// see at once. A handshake costs CPU, so more would only make all of them time out.
@@ -36,7 +38,7 @@ pub(crate) struct Server {
     pub(crate) members: Arc<Members>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) transport: Arc<PeerTransport>,
-    pub(crate) cookie: Cookie,
+    pub(crate) cookies: Arc<Keyring>,
     pub(crate) timings: NetTimings,
     pub(crate) budgets: Budgets,
     pub(crate) peers: Arc<dyn PeerHandler>,
@@ -44,6 +46,7 @@ pub(crate) struct Server {
     pub(crate) limits: Limits,
     pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) window_budget: WindowBudget,
+    pub(crate) refusal_log: LogLimit,
 }
 
 /// Budgets for the bytes of requests in memory, one per protocol, so that neither clients nor bulk
@@ -141,14 +144,16 @@ impl Server {
 
     /// Waits for the hello within the deadline; closes the connection otherwise.
     async fn admit(&self, connection: &Connection) -> Option<Admitted> {
-        let hello = receive_hello(connection, &self.members, &self.cookie);
+        let hello = receive_hello(connection, &self.members, &self.cookies, &self.requests);
         let (code, reason) = match runtime::timeout(self.timings.handshake_timeout(), hello).await {
             Ok(Ok(admitted)) => return Some(admitted),
             Ok(Err(refusal)) => (refusal.code, refusal.reason),
             Err(_) => (CloseCode::Denied, "no hello in time".to_owned()),
         };
         self.connections.count_rejected();
-        tracing::info!(%reason, "refused a connection");
+        if let Some(suppressed) = self.refusal_log.admit() {
+            tracing::info!(%reason, suppressed, "refused a connection");
+        }
         close(connection, code, &reason);
         None
     }
@@ -177,17 +182,29 @@ impl Server {
         let Some(admitted) = self.admit(connection).await else { return };
         let _window = self.window_budget.widen_for_client(connection);
         let endpoint = endpoint_key(connection.remote_id());
+        let secondary = admitted.ticket.filter(|_| admitted.is_secondary);
+        let _use = secondary.map(|ticket| self.cookies.track(ticket, connection));
+        let (operations_per_s, bytes_per_s) =
+            admitted.named.as_ref().map(|named| named.rate_limits()).unwrap_or_default();
+        let own = RateLimits { operations_per_s, bytes_per_s };
         let client = Arc::new(ClientConnection {
             caller: Caller { endpoint, rights: admitted.rights, expires_ms: admitted.expires_ms },
             connection: connection.clone(),
             connections: Arc::clone(&self.connections),
-            handler: Arc::clone(&self.requests),
-            budget: admitted.nonce.and_then(|nonce| self.rate_limiter.budget(nonce)),
+            handler: admitted.named.clone().map_or(self.requests.clone(), |named| named),
+            budget: admitted.ticket.and_then(|ticket| self.rate_limiter.budget(ticket, own)),
         });
-        serve_streams::<ClientService, _, _>(connection, &self.budgets.client, move |message| {
-            Arc::clone(&client).answer(message)
-        })
-        .await;
+        let serving = serve_streams::<ClientService, _, _>(
+            connection,
+            &self.budgets.client,
+            move |message| Arc::clone(&client).answer(message),
+        );
+        let Some(named) = admitted.named else { return serving.await };
+        tokio::select! {
+            biased;
+            ended = named.ended() => drop(Refusal::from(ended).closing(connection)),
+            () = serving => {}
+        }
     }
 
     async fn serve_join(&self, connection: &Connection) {
@@ -197,7 +214,7 @@ impl Server {
         };
         let timeout = self.timings.handshake_timeout();
         if let Err(refusal) =
-            receive_join(connection, &self.cookie, self.requests.as_ref(), timeout).await
+            receive_join(connection, &self.cookies, self.requests.as_ref(), timeout).await
         {
             self.connections.count_rejected();
             tracing::warn!(reason = refusal.reason, "refused a process that asked to join");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
@@ -87,6 +88,17 @@ pub trait Links: Send + Sync + 'static {
     /// # Errors
     /// [`ClusterUnknown`] before the node has entered a cluster.
     fn issue_grant(&self, rights: Rights, ttl_ms: Option<u64>) -> Result<Grant, ClusterUnknown>;
+
+    /// Returns the grant of a named ticket. The default is `None`, for a network that does not call
+    /// [`aspen_core::RequestHandler::for_ticket`].
+    fn named_grant(&self, _ticket: &TicketRecord) -> Option<Grant> {
+        None
+    }
+
+    /// Returns the cookies that the network accepts, if it has any.
+    fn cookie_report(&self) -> Option<CookieReport> {
+        None
+    }
 
     /// The metrics of the network.
     fn metrics(&self) -> NetMetrics;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
@@ -78,6 +79,14 @@ impl Links for NodeNet {
 
     fn is_relayed(&self, node: NodeId) -> bool {
         NodeNet::is_relayed(self, node)
+    }
+
+    fn named_grant(&self, ticket: &TicketRecord) -> Option<Grant> {
+        NodeNet::named_grant(self, ticket)
+    }
+
+    fn cookie_report(&self) -> Option<CookieReport> {
+        Some(NodeNet::cookie_report(self))
     }
 
     fn rate_limited(&self) -> RateLimited {

@@ -152,6 +152,8 @@ impl OpenNode {
             client: std::sync::OnceLock::new(),
             started: runtime::now(),
             registry: RwLock::default(),
+            freshness: Default::default(),
+            audit: Default::default(),
             directory: Directory::new(entry.nodes),
             guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),
             registry_changed: Notify::new(),

@@ -29,6 +29,18 @@ pub(crate) struct ListenUrl {
     pub(crate) is_tls: bool,
 }
 
+pub(crate) const EXPOSED: &str = "would let anyone on the network read and write; use https with \
+    `etcd_trusted_ca_file`, set `etcd_allow_unauthenticated`, or first enable authentication \
+    through a loopback URL";
+
+impl ListenUrl {
+    /// Returns whether it may serve only while authentication is enabled.
+    pub(crate) fn is_exposed(&self, open: &OpenSettings) -> bool {
+        let needs_certificate = self.is_tls && open.etcd_trusted_ca_file.is_some();
+        !(self.address.ip().is_loopback() || needs_certificate || open.etcd_allow_unauthenticated)
+    }
+}
+
 fn require(holds: bool, name: &'static str, detail: &str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError::invalid(name, detail)) }
 }
@@ -88,11 +100,7 @@ fn check_security(open: &OpenSettings, listen: &[ListenUrl]) -> Result<(), Confi
     require(open.etcd_key_file.is_some() == has_tls, "etcd_key_file", detail)?;
     require(has_tls || !has_ca, "etcd_trusted_ca_file", unused)?;
     let detail = "is required with `etcd_client_cert_auth`";
-    require(has_ca || !open.etcd_client_cert_auth, "etcd_trusted_ca_file", detail)?;
-    let is_protected = |url: &ListenUrl| url.address.ip().is_loopback() || (url.is_tls && has_ca);
-    let detail = "would let anyone on the network read and write; use https with \
-                  `etcd_trusted_ca_file`, or set `etcd_allow_unauthenticated`";
-    require(open.etcd_allow_unauthenticated || listen.iter().all(is_protected), LISTEN, detail)
+    require(has_ca || !open.etcd_client_cert_auth, "etcd_trusted_ca_file", detail)
 }
 
 fn options(open: &OpenSettings) -> Result<GatewayOptions, ConfigError> {
@@ -108,6 +116,8 @@ fn options(open: &OpenSettings) -> Result<GatewayOptions, ConfigError> {
     options.progress_interval = interval.filter(|it| allowed.contains(it)).ok_or_else(|| {
         ConfigError::invalid("etcd_watch_progress_notify_interval", "must be 100ms to 24h")
     })?;
+    require(open.etcd_auth_token_ttl > 0, "etcd_auth_token_ttl", "must be 1 or more")?;
+    options.token_ttl = Duration::from_secs(open.etcd_auth_token_ttl);
     options.auto_compaction = auto_compaction(open)?;
     Ok(options)
 }
@@ -156,8 +166,9 @@ mod tests {
             ("https://192.0.2.1:1", mutual.clone(), true),
             ("https://192.0.2.1:1,http://192.0.2.1:2", mutual, false),
         ] {
-            let refusal = parse(urls, settings).err().map(|it| it.contains("unauthenticated"));
-            assert_eq!(refusal, (!is_allowed).then_some(true), "{urls}");
+            let open = serde_json::from_value(settings).unwrap();
+            let is_exposed = |url| listen_url(url).unwrap().is_exposed(&open);
+            assert_eq!(list_items(urls).any(is_exposed), !is_allowed, "{urls}");
         }
     }
 

@@ -15,11 +15,17 @@ const ENVIRONMENT_PREFIX: &str = "ASPEN_";
 /// Variables with the prefix that are no settings: the client's ticket and log filter, the token
 /// that `aspen lock` hands to its command, the name of the configuration file, which is read before
 /// the layers, and an input of the build.
-const ENVIRONMENT_OTHER: &[&str] =
-    &["ASPEN_TICKET", "ASPEN_LOG", "ASPEN_LOCK_TOKEN", "ASPEN_CONFIG", "ASPEN_BUILD_COMMIT"];
+const ENVIRONMENT_OTHER: &[&str] = &[
+    "ASPEN_TICKET",
+    "ASPEN_NAMESPACE",
+    "ASPEN_LOG",
+    "ASPEN_LOCK_TOKEN",
+    "ASPEN_CONFIG",
+    "ASPEN_BUILD_COMMIT",
+];
 
 /// Settings whose values must not appear in errors.
-const SECRETS: [&str; 2] = ["cookie", "join"];
+const SECRETS: [&str; 3] = ["cookie", "secondary_cookie", "join"];
 
 /// Settings whose items are separated by commas, or given as an array in a file.
 const LISTS: [&str; 3] = ["advertise", "peer", "lookup_dht"];

@@ -28,7 +28,9 @@ impl NodeOptions {
     /// # Errors
     /// When a path is not Unicode.
     pub fn to_toml(&self) -> Result<String, ConfigError> {
-        Ok(self.config.to_toml()? + &to_toml(&self.open)?)
+        let mut open = self.open.clone();
+        open.secondary_cookie = open.secondary_cookie.map(|_| SecretText::new("(redacted)"));
+        Ok(self.config.to_toml()? + &to_toml(&open)?)
     }
 }
 

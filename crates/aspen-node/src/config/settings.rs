@@ -338,6 +338,10 @@ open {
     /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
     /// two nodes with this setting the same `id`.
     replace_lost: bool = false, Flag;
+    /// Another cookie whose tickets and joining nodes are accepted, while the cookie is rotated.
+    secondary_cookie: Option<SecretText> = None, Text;
+    /// A file that contains the secondary cookie, as an alternative to `secondary_cookie`.
+    secondary_cookie_file: Option<PathBuf> = None, Text;
     /// Comma-separated URLs on which to serve etcd's v3 protocol, such as `http://127.0.0.1:2379`
     /// (default: disabled). Requires the `etcd` feature.
     etcd_listen_client_urls: Option<String> = None, List;
@@ -351,11 +355,13 @@ open {
     etcd_key_file: Option<PathBuf> = None, Text;
     /// PEM certificate authorities. If set, every `https` client needs a certificate from one.
     etcd_trusted_ca_file: Option<PathBuf> = None, Text;
-    /// Require client certificates, and refuse to start without `etcd_trusted_ca_file`.
+    /// Take the common name of a client certificate as the etcd user. Needs `etcd_trusted_ca_file`.
     etcd_client_cert_auth: bool = false, Flag;
-    /// Allow a non-loopback etcd URL without client certificates. Anyone who can reach it can read
-    /// and change the etcd keyspace.
+    /// Serve a non-loopback etcd URL without client certificates while authentication is disabled.
+    /// Anyone who can reach it can then read and change the etcd keyspace.
     etcd_allow_unauthenticated: bool = false, Flag;
+    /// How long an unused token of an etcd user stays valid, in seconds.
+    etcd_auth_token_ttl: u64 = 300, Integer;
     /// The meaning of `etcd_auto_compaction_retention`: `periodic` or `revision`.
     etcd_auto_compaction_mode: String = "periodic".to_owned(), Text;
     /// How much history the etcd keyspace keeps: a duration such as `30m`, or a number of hours or

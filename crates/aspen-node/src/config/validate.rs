@@ -267,6 +267,10 @@ impl OpenSettings {
                 "needs the `etcd` feature",
             ));
         }
+        if self.secondary_cookie.is_some() && self.secondary_cookie_file.is_some() {
+            let detail = "and `secondary_cookie` are both set; leave one of them out";
+            return Err(ConfigError::invalid("secondary_cookie_file", detail));
+        }
         let is_address = |seed: &str| {
             is_host_and_port(seed) || seed.parse::<SocketAddr>().is_ok_and(|it| it.port() != 0)
         };

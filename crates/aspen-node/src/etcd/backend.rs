@@ -7,15 +7,18 @@ use std::time::Duration;
 use aspen_client::{Client, ShardClient};
 use aspen_core::capability::Capability;
 use aspen_core::etcd::EtcdCommand;
+use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::{
-    ControlRequest, GroupId, Key, KeyRange, KeyValue, Leases, LogIndex, NodeId, ReadError, Reply,
-    Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError, runtime,
+    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseId, Leases, LogIndex, NodeId,
+    ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError,
+    runtime,
 };
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
-use aspen_etcd::{Backend, Code, Error, ReplicaState};
+use aspen_etcd::{Backend, Code, Error, ReplicaState, StoredAuth};
 use aspen_raft::Group;
 use aspen_storage::ChangesRequest;
 use async_trait::async_trait;
+use bytes::Bytes;
 
 use crate::core::Core;
 use crate::disk_guard::DiskLevel;
@@ -181,7 +184,7 @@ impl Backend for NodeBackend {
     }
 
     async fn refresh_cluster(&self) -> Result<(), ReadError> {
-        self.core.latest_registry().await.map(drop)
+        self.core.confirmed_registry().await.map(drop)
     }
 
     fn alarms(&self) -> Vec<AlarmMember> {
@@ -195,6 +198,39 @@ impl Backend for NodeBackend {
 
     async fn set_alarm(&self, alarm: &AlarmMember, is_raised: bool) -> Result<(), WriteError> {
         write_registry(&self.core, set_alarm((alarm.member_id, alarm.alarm), is_raised)).await
+    }
+
+    async fn auth(&self, confirmed: bool) -> Result<StoredAuth, ReadError> {
+        let registry = match confirmed {
+            true => self.core.trusted_registry().await?,
+            false => self.core.applied_registry().await,
+        };
+        let (encoded, token_key) = (registry.etcd.auth.clone(), registry.etcd.auth_key);
+        Ok(StoredAuth { revision: registry.revision, encoded, token_key })
+    }
+
+    async fn swap_auth(&self, expected: Bytes, new: Bytes) -> Result<bool, Error> {
+        let swap = SwapEtcdAuth { expected, new };
+        match self.client.request(&swap).await {
+            Ok(stored) => Ok(stored == swap.new),
+            Err(error) if error.may_have_happened() => Err(Error::TIMED_OUT),
+            Err(error) if error.kind() == ErrorKind::Invalid => {
+                Err(Error::new(Code::InvalidArgument, error))
+            }
+            Err(error) => Err(Error::new(Code::Unavailable, error)),
+        }
+    }
+
+    fn audit(&self, who: &str, what: &str, denial: Option<&Error>) {
+        match denial {
+            Some(error) => self.core.audit.denied(who, format_args!("{what}: {error}")),
+            None => self.core.audit.action(who, what),
+        }
+    }
+
+    async fn leased(&self, lease: LeaseId) -> Result<Vec<Key>, ReadError> {
+        let leased = self.replica()?.state().leased(lease, usize::MAX).await?;
+        Ok(leased.map(|leased| leased.keys).unwrap_or_default())
     }
 
     async fn move_leader(&self, member: u64) -> Result<(), Error> {

@@ -1,13 +1,14 @@
-//! Creation of the etcd keyspace's group, and registration of this node's gateway.
+//! Requests about the etcd keyspace's entries in the registry, and this node's own entry.
 
 use std::time::Duration;
 
 use aspen_core::capability::Capability;
 use aspen_core::request::RequestError;
-use aspen_core::request::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace};
-use aspen_core::{Caller, ClusterController, ErrorKind, GroupId, Operation, runtime};
+use aspen_core::request::etcd::{CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, SwapEtcdAuth};
+use aspen_core::{Caller, ClusterController, ErrorKind, GroupId, Operation, Value, runtime};
 use aspen_sharding::placement::place_new_generation;
 use aspen_sharding::{Epoch, ShardCount, ShardPlacement, Topology};
+use bytes::Bytes;
 
 use crate::core::Core;
 use crate::placement::{node_views, replication};
@@ -43,6 +44,32 @@ pub(crate) async fn create(
     registry::change(&core.meta(), decide).await?;
     core.registry_changed.notify_one();
     Ok(())
+}
+
+pub(crate) async fn alarms(
+    core: &Core,
+    _: Caller,
+    _: GetEtcdAlarms,
+) -> Result<Vec<(u64, i32)>, RequestError> {
+    Ok(core.current_registry().await.etcd.alarms.iter().copied().collect())
+}
+
+pub(crate) async fn swap_auth(
+    core: &Core,
+    _: Caller,
+    SwapEtcdAuth { expected, new }: SwapEtcdAuth,
+) -> Result<Bytes, RequestError> {
+    core.require_meta_leader()?;
+    let too_large = |error| RequestError::invalid(format!("too many users and roles: {error}"));
+    let value = Value::new(new.clone()).map_err(too_large)?;
+    let decide = |Registry { etcd, .. }: &Registry| {
+        // Only then is the meta group closed to tickets without admin rights.
+        etcd.topology.as_ref().ok_or_else(|| RequestError::invalid("there is no etcd keyspace"))?;
+        let key = etcd.auth_key.unwrap_or_else(runtime::random_bytes);
+        Ok(if etcd.auth == expected { etcd::set_auth(value.clone(), key) } else { Vec::new() })
+    };
+    let before = registry::change::<RequestError>(&core.meta(), decide).await?.etcd.auth;
+    Ok(if before == expected { new } else { before })
 }
 
 fn place(core: &Core, registry: &Registry) -> Result<Vec<Operation>, Box<dyn std::error::Error>> {

@@ -3,18 +3,20 @@
 //! * `topology`: a [`Topology`] with one shard, in its own encoding;
 //! * `founders`: the records of the group's first voters;
 //! * `gateway/<node>`: a [`GatewayRecord`];
+//! * `auth`: users and roles, encoded by the gateway; `auth-key`: the key that signs tokens;
 //! * `alarm/<member>/<kind>`: an alarm that a client has raised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aspen_core::codec::CodecError;
-use aspen_core::{GroupId, NodeId, NodeRecord, Operation};
+use aspen_core::{GroupId, NodeId, NodeRecord, Operation, Value};
 use aspen_sharding::{ShardPlacement, Topology};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Registry;
-use super::keys::{decode, encode, key, put_topology};
+use super::keys::{decode, key, put_or_delete, put_topology};
 
 pub(super) const PREFIX: &str = "shards-etcd/";
 
@@ -27,6 +29,8 @@ pub(crate) struct EtcdRegistry {
     pub(crate) gateways: BTreeMap<NodeId, GatewayRecord>,
     /// The member and etcd's number for the kind of each alarm.
     pub(crate) alarms: BTreeSet<(u64, i32)>,
+    pub(crate) auth: Bytes,
+    pub(crate) auth_key: Option<[u8; 32]>,
 }
 
 /// A gateway, as etcd's member list shows it.
@@ -41,6 +45,8 @@ impl EtcdRegistry {
     pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         match std::str::from_utf8(key).ok()?.split('/').collect::<Vec<_>>()[..] {
             ["topology"] => self.topology = Some(Topology::decode(value).ok()?.into()),
+            ["auth"] => self.auth = Bytes::copy_from_slice(value),
+            ["auth-key"] => self.auth_key = decode(value)?,
             ["founders"] => self.founders = decode(value)?,
             ["gateway", node] => {
                 self.gateways.insert(NodeId::new(node.parse().ok()?), decode(value)?);
@@ -73,6 +79,10 @@ pub(crate) fn set_topology(topology: &Topology) -> Result<Operation, CodecError>
     put_topology(&format!("{PREFIX}topology"), topology)
 }
 
+pub(crate) fn set_auth(auth: Value, token_key: [u8; 32]) -> Vec<Operation> {
+    vec![Operation::put(key(&format!("{PREFIX}auth")), auth), set("auth-key", Some(token_key))]
+}
+
 pub(crate) fn set_founders(founders: &[NodeRecord]) -> Operation {
     set("founders", Some(founders))
 }
@@ -87,9 +97,5 @@ pub(crate) fn set_alarm((member, kind): (u64, i32), is_raised: bool) -> Operatio
 }
 
 fn set(name: &str, value: Option<impl Serialize>) -> Operation {
-    let key = key(&format!("{PREFIX}{name}"));
-    match value {
-        Some(value) => Operation::put(key, encode(&value)),
-        None => Operation::Delete { key },
-    }
+    put_or_delete(key(&format!("{PREFIX}{name}")), value)
 }

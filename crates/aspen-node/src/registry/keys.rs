@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aspen_core::capability::Capabilities;
 use aspen_core::codec::CodecError;
+use aspen_core::request::access::TicketRecord;
 use aspen_core::{Key, KeyRange, NodeId, NodeRecord, Operation, Revision, ShardId, Value};
 use aspen_sharding::Topology;
 use aspen_sharding::placement::{MoveRequest, ReplicationFactor, Zone};
@@ -28,6 +29,7 @@ const RESIZE: &str = "resize";
 const NEXT_TOPOLOGY: &str = "shards-next";
 const PAST: &str = "shards-past/";
 const SINCE: &str = "shards-since";
+const TICKET: &str = "ticket/";
 const TOPOLOGY: &str = "topology";
 const ENABLED: &str = "upgrade/enabled";
 const REQUIRED: &str = "upgrade/required";
@@ -49,6 +51,7 @@ pub(super) enum RegistryKey {
     NextTopology,
     Past(u64),
     Since,
+    Ticket,
     Topology,
     Enabled,
     Required,
@@ -73,6 +76,7 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
         TOPOLOGY => return Some(RegistryKey::Topology),
         ENABLED => return Some(RegistryKey::Enabled),
         REQUIRED => return Some(RegistryKey::Required),
+        _ if text.starts_with(TICKET) => return Some(RegistryKey::Ticket),
         _ => {}
     }
     let node = |digits: &str| digits.parse().ok().map(NodeId::new);
@@ -225,6 +229,18 @@ pub(crate) fn set_support(node: NodeId, record: Option<&SupportRecord>) -> Opera
     let key = node_key(SUPPORT, node);
     match record {
         Some(record) => Operation::put(key, encode(record)),
+        None => Operation::Delete { key },
+    }
+}
+
+/// Stores a named ticket, or forgets it.
+pub(crate) fn set_ticket(name: &str, record: Option<&TicketRecord>) -> Operation {
+    put_or_delete(key(&format!("{TICKET}{name}")), record)
+}
+
+pub(super) fn put_or_delete(key: Key, value: Option<impl Serialize>) -> Operation {
+    match value {
+        Some(value) => Operation::put(key, encode(&value)),
         None => Operation::Delete { key },
     }
 }

@@ -27,6 +27,8 @@ pub(super) enum Refusal {
     /// This node does not belong to the cluster. Its state is soon out of date, and it does not
     /// learn of that; the caller tries another node.
     NoMember(String),
+    /// This node's registry is too old to judge the request.
+    Behind(String),
     /// The group's replicas differ, and it is unknown which are right.
     Disputed(String),
     /// The keys are in another group.
@@ -46,7 +48,7 @@ impl Refusal {
                 WriteFailure::Denied(why.clone()),
                 ControlError::Denied(why),
             ),
-            Self::NoMember(why) | Self::Disputed(why) => (
+            Self::NoMember(why) | Self::Behind(why) | Self::Disputed(why) => (
                 ReadError::Unavailable(why.clone()),
                 WriteFailure::Unavailable(why.clone()),
                 ControlError::Unavailable(why),

@@ -1,8 +1,13 @@
 //! Dispatch of the open set of requests: rights, capabilities and metrics follow from each
 //! request's declaration.
 
+use aspen_core::request::access::{
+    GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
+};
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
-use aspen_core::request::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace, ProposeEtcd};
+use aspen_core::request::etcd::{
+    CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
+};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
@@ -10,9 +15,11 @@ use aspen_core::request::upgrade::{
 };
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
-use aspen_core::{Caller, ErrorKind, ReadError, codec, runtime};
+use aspen_core::{Caller, ErrorKind, ReadError, Rights, codec, runtime};
 
-use super::{backup, replication, rights};
+use super::named_ticket::NamedTicket;
+use super::scope::Touches;
+use super::{UNNAMED, backup, replication, rights, tickets};
 use crate::core::Core;
 use crate::etcd::keyspace;
 use crate::{integrity, upgrade, watches};
@@ -26,12 +33,13 @@ macro_rules! handlers {
         /// Handles one request.
         pub(super) async fn dispatch(
             core: &Core,
+            ticket: Option<&NamedTicket>,
             caller: Caller,
             request: EncodedRequest,
         ) -> EncodedResponse {
             $(if request.id() == <$request>::SPEC.id {
                 let handle = |decoded| $handler(core, caller, decoded);
-                return Box::pin(serve::<$request, _>(core, caller, &request, handle)).await;
+                return Box::pin(serve::<$request, _>(core, ticket, caller, &request, handle)).await;
             })+
             Err(RequestError::unsupported())
         }
@@ -54,18 +62,27 @@ handlers! {
     HasEtcdKeyspace => keyspace::exists,
     CreateEtcdKeyspace => keyspace::create,
     ProposeEtcd => super::data::propose_etcd,
+    IssueTicket => tickets::issue,
+    ReissueTicket => tickets::reissue,
+    RevokeTicket => tickets::revoke,
+    ListTickets => tickets::list,
+    GetCookies => tickets::cookies,
+    GetEtcdAlarms => keyspace::alarms,
+    SwapEtcdAuth => keyspace::swap_auth,
 }
 
-async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>>(
+async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(
     core: &Core,
+    ticket: Option<&NamedTicket>,
     caller: Caller,
     request: &EncodedRequest,
     handle: impl FnOnce(R) -> F,
 ) -> EncodedResponse {
     let began = runtime::now();
     let responding = async {
-        admit(core, caller, R::SPEC).await?;
-        let response = handle(request.decode()?).await.map_err(|error| locate(core, error))?;
+        let request = authorize(core, ticket, caller, request)?;
+        admit(core, R::SPEC).await?;
+        let response = handle(request).await.map_err(|error| locate(core, error))?;
         codec::encode(&response)
             .map_err(|error| RequestError::new(ErrorKind::Bug, error.to_string()).maybe_applied())
     };
@@ -74,8 +91,30 @@ async fn serve<R: Request, F: Future<Output = Result<R::Response, RequestError>>
     response
 }
 
-async fn admit(core: &Core, caller: Caller, spec: RequestSpec) -> Result<(), RequestError> {
-    rights::require(caller.rights, spec.rights).map_err(ReadError::Denied)?;
+/// Decodes a request that the caller may make, and writes the audit log.
+fn authorize<R: Touches>(
+    core: &Core,
+    ticket: Option<&NamedTicket>,
+    caller: Caller,
+    request: &EncodedRequest,
+) -> Result<R, RequestError> {
+    let (who, label) = (ticket.map_or(UNNAMED, |ticket| &ticket.who), R::SPEC.label);
+    let deny = |reason| {
+        core.audit.denied(who, format_args!("{label}: {reason}"));
+        ReadError::Denied(reason)
+    };
+    rights::require(caller.rights, R::SPEC.rights).map_err(deny)?;
+    let request: R = request.decode()?;
+    if let Some(scope) = ticket.and_then(|ticket| ticket.scope.as_ref()) {
+        scope.check_target(request.target()).map_err(deny)?;
+    }
+    if R::SPEC.rights == Rights::Admin && !core.directory.is_node(caller.endpoint) {
+        core.audit.action(who, format_args!("{label}{}", request.target()));
+    }
+    Ok(request)
+}
+
+async fn admit(core: &Core, spec: RequestSpec) -> Result<(), RequestError> {
     let no_member = core.refusal.lock().clone();
     if let Some(reason) = no_member {
         return Err(ReadError::Unavailable(reason).into());

@@ -1,21 +1,44 @@
 //! Access rights that each request needs.
 
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, ControlRequest, GroupId, LeaseRequest, ResizeRequest,
-    Rights,
+    ClientRequest, ClientResponse, Command, ControlRequest, GroupId, LeaseRequest, LoadStep,
+    ResizeRequest, Rights,
 };
 
+use super::owners::group_of;
 use super::refusal::Refusal;
+use crate::audit::AuditLog;
+use crate::registry::Registry;
 
-/// Lets a request pass, or answers it with a denial.
+/// Lets a request pass, or answers it with a denial. `who` is its sender in the audit log, or
+/// `None` for a node.
 pub(super) fn check(
+    registry: &Registry,
+    audit: &AuditLog,
+    who: impl Fn() -> Option<String>,
     rights: Rights,
     request: ClientRequest,
 ) -> Result<ClientRequest, ClientResponse> {
-    match require(rights, needed(&request)) {
-        Ok(()) => Ok(request),
-        Err(detail) => Err(Refusal::Denied(detail).answer(&request)),
+    // The registry can then hold the password hashes of etcd's users.
+    let is_secret = registry.etcd.topology.is_some() && group_of(&request) == Some(GroupId::META);
+    let needed = if is_secret { Rights::Admin } else { needed(&request) };
+    if let Err(detail) = require(rights, needed) {
+        audit.denied(&who().unwrap_or_default(), &detail);
+        return Err(Refusal::Denied(detail).answer(&request));
     }
+    if needed == Rights::Admin
+        && let Some(who) = who()
+    {
+        match &request {
+            ClientRequest::Control(request) => audit.action(&who, format_args!("{request:?}")),
+            ClientRequest::Propose { command: Command::Load(LoadStep::Add { .. }), .. } => {}
+            ClientRequest::Propose { command: Command::Load(_), group, .. } => {
+                audit.action(&who, format_args!("restore of {group}"));
+            }
+            _ => audit.action(&who, "direct access to the registry"),
+        }
+    }
+    Ok(request)
 }
 
 /// Fails with the reason if `rights` are less than `needed`.

@@ -9,7 +9,7 @@ use aspen_etcd::server::{MetricsPage, Server, Tls};
 use tokio::net::TcpListener;
 
 use crate::compose::ComposedNode;
-use crate::config::etcd::{EtcdSettings, LISTEN, ListenUrl};
+use crate::config::etcd::{EXPOSED, EtcdSettings, LISTEN, ListenUrl};
 use crate::config::{ConfigError, OpenSettings};
 use crate::core::Core;
 use crate::ops::Monitor;
@@ -18,14 +18,18 @@ const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Bound listeners. They are opened first, so that a node with a bad setting joins no cluster.
 pub(super) struct EtcdListeners {
-    listeners: Vec<(TcpListener, Option<Arc<Tls>>)>,
+    listeners: Vec<(TcpListener, Option<Arc<Tls>>, bool)>,
     name: Option<String>,
     urls: Vec<String>,
     options: GatewayOptions,
 }
 
 impl EtcdListeners {
-    pub(super) async fn bind(open: &OpenSettings) -> Result<Option<Self>, ConfigError> {
+    /// A node that `founds` its cluster has no users yet.
+    pub(super) async fn bind(
+        open: &OpenSettings,
+        founds: bool,
+    ) -> Result<Option<Self>, ConfigError> {
         let Some(EtcdSettings { listen, advertise, options }) = EtcdSettings::parse(open)? else {
             return Ok(None);
         };
@@ -33,15 +37,21 @@ impl EtcdListeners {
         if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
             let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;
             let unusable = |error| ConfigError::invalid(LISTEN, format!("cannot use TLS: {error}"));
-            tls = Some(Arc::new(loaded.map_err(unusable)?));
+            tls = Some(Arc::new(loaded.map_err(unusable)?.names_users(open.etcd_client_cert_auth)));
         }
         let (mut listeners, mut bound) = (Vec::new(), Vec::new());
-        for ListenUrl { address, is_tls } in listen {
+        for url in listen {
+            let (is_exposed, ListenUrl { address, is_tls }) = (url.is_exposed(open), url);
+            if is_exposed && founds {
+                return Err(ConfigError::invalid(LISTEN, EXPOSED));
+            } else if is_exposed {
+                tracing::info!(%address, "this etcd URL serves only while authentication is enabled");
+            }
             let failed = |it| ConfigError::invalid(LISTEN, format!("cannot bind {address}: {it}"));
             let listener = TcpListener::bind(address).await.map_err(failed)?;
             let scheme = if is_tls { "https" } else { "http" };
             bound.push(format!("{scheme}://{}", listener.local_addr().map_err(failed)?));
-            listeners.push((listener, tls.clone().filter(|_| is_tls)));
+            listeners.push((listener, tls.clone().filter(|_| is_tls), is_exposed));
         }
         tracing::info!(urls = bound.join(","), "listening for etcd clients");
         let urls = if advertise.is_empty() { bound } else { advertise };
@@ -59,8 +69,14 @@ impl EtcdListeners {
             })
         });
         let server = Server::new(gateway, calls, page);
-        for (listener, tls) in self.listeners {
-            node.start_task(serve_while_member(node.core().clone(), server.clone(), listener, tls));
+        for (listener, tls, is_exposed) in self.listeners {
+            node.start_task(serve_while_member(
+                node.core().clone(),
+                server.clone(),
+                listener,
+                tls,
+                is_exposed,
+            ));
         }
     }
 }
@@ -72,6 +88,7 @@ async fn serve_while_member(
     server: Arc<Server>,
     mut listener: TcpListener,
     tls: Option<Arc<Tls>>,
+    is_exposed: bool,
 ) {
     let is_member = || core.refusal.lock().is_none();
     while let Ok(address) = listener.local_addr() {
@@ -83,7 +100,7 @@ async fn serve_while_member(
         tokio::select! {
             biased;
             () = refused => tracing::warn!(%address, "not a member; the etcd gateway is closed"),
-            () = server.clone().serve(listener, tls.clone()) => {}
+            () = server.clone().serve(listener, tls.clone(), is_exposed) => {}
         }
         listener = loop {
             runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;

@@ -13,9 +13,14 @@ use crate::data_dir::DataDir;
 use crate::{Config, ConfigError, ReachSetting, SecretText, StartError};
 
 /// Opens the endpoint, at the address of the last run when the system is to choose it.
-pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>, StartError> {
+pub(super) async fn bind(
+    config: &Config,
+    open: &OpenSettings,
+    dir: &DataDir,
+) -> Result<Arc<NodeNet>, StartError> {
     let secret = secret_key(dir).await?;
     let cookie = cookie(config).await?;
+    let secondary = secondary_cookie(open, &cookie).await?;
     let options = NodeNetOptions {
         listen: dir.listen_address(config.listen),
         advertise: config.advertise.0.clone(),
@@ -23,6 +28,7 @@ pub(super) async fn bind(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>,
         ..NodeNetOptions::new(NodeId::new(config.id), secret, cookie)
     };
     let net = NodeNet::bind(options).await?;
+    secondary.into_iter().for_each(|cookie| net.set_secondary_cookie(cookie));
     net.set_rate_limits(RateLimits {
         operations_per_s: config.ticket_operations_per_s_max.and_then(NonZeroU64::new),
         bytes_per_s: config.ticket_bytes_per_s_max.and_then(NonZeroU64::new),
@@ -83,6 +89,20 @@ pub(super) async fn cookie(config: &Config) -> Result<Cookie, StartError> {
         Some(path) => Ok(Cookie::new(read_cookie(&path).await?)?),
         None => Ok(Cookie::new(config.cookie.reveal())?),
     }
+}
+
+async fn secondary_cookie(
+    open: &OpenSettings,
+    primary: &Cookie,
+) -> Result<Option<Cookie>, StartError> {
+    let text = match (&open.secondary_cookie_file, &open.secondary_cookie) {
+        (Some(path), _) => read_cookie(path).await?,
+        (None, Some(text)) => text.reveal().to_owned(),
+        (None, None) => return Ok(None),
+    };
+    let invalid =
+        || ConfigError::invalid("secondary_cookie", "must not be empty or equal `cookie`");
+    Ok(Some(Cookie::new(text).ok().filter(|cookie| cookie != primary).ok_or_else(invalid)?))
 }
 
 /// White space around the cookie comes from editors and is no part of it.

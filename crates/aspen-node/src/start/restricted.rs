@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, EndpointKey, JoinOptions, JoinReply, JoinRequest, Lane, NodeId,
@@ -155,6 +156,14 @@ impl Links for RestrictedNet {
 
     fn is_relayed(&self, node: NodeId) -> bool {
         self.net().is_some_and(|net| net.is_relayed(node))
+    }
+
+    fn named_grant(&self, ticket: &TicketRecord) -> Option<Grant> {
+        self.net()?.named_grant(ticket)
+    }
+
+    fn cookie_report(&self) -> Option<CookieReport> {
+        Some(self.net()?.cookie_report())
     }
 
     fn rate_limited(&self) -> RateLimited {

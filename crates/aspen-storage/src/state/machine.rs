@@ -140,6 +140,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// be finished everywhere, from memory; oldest first.
     fn held_transactions(&self) -> Vec<LockHeld>;
 
+    /// Returns the lease of each pin, for quotas. The default reports none.
+    fn pinning_leases(&self) -> Vec<LeaseId> {
+        Vec::new()
+    }
+
     /// The number of the resize that has closed the shard, from memory; `None` while it is open.
     /// What a caller has read before it looks here was read before the shard was closed.
     fn resize_number(&self) -> Option<u64> {

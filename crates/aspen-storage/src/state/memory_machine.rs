@@ -157,6 +157,10 @@ impl StateMachine for MemoryStateMachine {
         self.handle.peek().tables.group().transactions.locks().len()
     }
 
+    fn pinning_leases(&self) -> Vec<LeaseId> {
+        self.handle.peek().tables.group().pins.iter().map(|(_, lease)| lease).collect()
+    }
+
     fn held_transactions(&self) -> Vec<LockHeld> {
         self.handle.peek().tables.group().transactions.locks().held()
     }

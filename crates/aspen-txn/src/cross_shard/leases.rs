@@ -124,6 +124,13 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.pins_of(shard).map_err(|error| ReadError::Bug(error.to_string()))
     }
 
+    /// Grants a lease with a random id, or with another id that has the same home.
+    async fn grant_drawn(&self, lease: LeaseId, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
+        let home = self.home_of(lease);
+        let id = (!self.resolver.shard(home)?.chooses_lease_ids()).then_some(lease);
+        self.pins_of(home)?.grant(id, ttl_ms).await
+    }
+
     /// Runs a write that attaches keys to leases. When a shard refuses it because it has no lease
     /// of that id yet, the lease is granted there, and the write runs again.
     pub(super) async fn with_leases<'a, T>(
@@ -261,15 +268,17 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
                 .await
                 .unwrap_or(Ok(()))?;
         }
-        let lease = chosen.unwrap_or_else(|| LeaseId::drawn(runtime::random_u64()));
-        self.pins_of(self.home_of(lease))?.grant(Some(lease), ttl_ms).await
+        match chosen {
+            Some(lease) => self.pins_of(self.home_of(lease))?.grant(chosen, ttl_ms).await,
+            None => self.grant_drawn(LeaseId::draw_until(|_| true), ttl_ms).await,
+        }
     }
 
     async fn grant_for(&self, key: &Key, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
         let home = self.router().shard_for_key(key.as_bytes());
         let lease = LeaseId::draw_until(|lease| self.home_of(lease) == home);
-        let granted = self.pins_of(self.home_of(lease))?.grant(Some(lease), ttl_ms).await?;
-        self.lease_shards.add_complete(lease, self.home_of(lease));
+        let granted = self.grant_drawn(lease, ttl_ms).await?;
+        self.lease_shards.add_complete(granted.lease, self.home_of(lease));
         Ok(granted)
     }
 

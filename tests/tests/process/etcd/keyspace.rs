@@ -7,7 +7,7 @@ use aspen_tests::{ProcessCluster, program};
 use serde_json::json;
 
 use super::endpoint::{Endpoint, cluster, free_ports, keyspace};
-use crate::shell::{Daemon, aspen, eventually, output, with};
+use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
 fn run(cluster: &ProcessCluster, arguments: &str) -> Result<String, String> {
     output(&mut aspen(&cluster.ticket(), arguments))
@@ -71,7 +71,13 @@ async fn process_backups_keep_both_keyspaces_apart() {
     let (source, [endpoint]) = cluster("--shards 2").await;
     let dir = source.directory().display();
     let mut follow = aspen(&source.ticket(), &format!("backup --follow {dir}/live"));
-    let following = Daemon::start(&mut follow, source.directory().join("follow.log"));
+    let metrics = source.directory().join("metrics");
+    let following = Daemon::start(
+        follow.arg("--metrics-file").arg(&metrics),
+        source.directory().join("follow.log"),
+    );
+    eventually(|| read(&metrics));
+    assert!(aspen_backup::last_recorded_ms(&source.directory().join("live/etcd")).is_some());
     let wait_until_recorded = || {
         let now = Some(runtime::unix_time_ms());
         for path in ["live", "live/etcd"].map(|name| source.directory().join(name)) {
@@ -87,7 +93,9 @@ async fn process_backups_keep_both_keyspaces_apart() {
     run(&source, &format!("backup {dir}/file")).unwrap();
     wait_until_recorded();
     drop(following);
-    for (backup, native) in [("file", "native"), ("live", "native"), ("file --etcd", "")] {
+    for (backup, native) in
+        [("file", "native"), ("live", "native"), ("file --etcd", ""), ("live --etcd", "")]
+    {
         let (target, [restored]) = cluster("--shards 3").await;
         run(&target, &format!("restore {dir}/{backup}")).unwrap();
         assert!(restored.all_keys().await == endpoint.all_keys().await, "{backup}");

@@ -124,7 +124,7 @@ impl Patroni {
         let address = |port| format!("127.0.0.1:{port}");
         let config = json!({
             "scope": "test", "name": name, "watchdog": {"mode": "off"},
-            "etcd3": {"host": address(etcd.0)},
+            "etcd3": {"host": address(etcd.0), "username": "app", "password": "apppwd"},
             "restapi": {"listen": address(api), "connect_address": address(api)},
             "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 2, "retry_timeout": 9}},
             "postgresql": {
@@ -166,6 +166,9 @@ async fn process_patroni_fails_over() {
     let (mut cluster, endpoints) = cluster::<3>("").await;
     let dir = tempfile::tempdir().unwrap();
     std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o777)).unwrap();
+    // From `/service/` to `/service0`.
+    super::auth::add_users(endpoints[0], "L3NlcnZpY2Uv", "L3NlcnZpY2Uw");
+    endpoints[0].ok("auth/enable", json!({}));
     let first = Patroni::start(dir.path(), "first", endpoints[0]);
     first.wait_until("primary");
     let second = Patroni::start(dir.path(), "second", endpoints[1]);

@@ -2,14 +2,15 @@
 
 use aspen_etcd::import::RemoteEtcd;
 use aspen_etcd::proto::{
-    CampaignRequest, CampaignResponse, EventType, LeaderRequest, LeaderResponse, RangeRequest,
-    RangeStreamResponse, WatchCreateRequest,
+    CampaignRequest, CampaignResponse, EventType, GrantRoleRequest, LeaderRequest, LeaderResponse,
+    NameRef, RangeRequest, RangeStreamResponse, WatchCreateRequest,
 };
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::endpoint::{Endpoint, TIMEOUT, cluster, free_ports};
+use crate::shell::{aspen, output, with};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_candidates_win_in_order_and_one_that_leaves_is_withdrawn() {
@@ -68,7 +69,7 @@ async fn process_large_values_are_paged_fragmented_and_limited() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_an_alarm_stops_puts_and_leases_still_expire() {
-    let (_cluster, [endpoint]) = cluster("").await;
+    let (cluster, [endpoint]) = cluster("").await;
     assert_eq!(endpoint.ok("lease/grant", json!({"ID": 1}))["TTL"], "2");
     endpoint.ok("lease/grant", json!({"ID": 2, "TTL": 5}));
     let mut watch = endpoint.watch_all(endpoint.put("a", "v", 2).await.unwrap() + 1).await;
@@ -78,6 +79,7 @@ async fn process_an_alarm_stops_puts_and_leases_still_expire() {
     assert_eq!(refusal.message, "etcdserver: mvcc: database space exceeded");
     assert_eq!(endpoint.http("GET /health", "").unwrap().0, 503);
     assert_eq!(watch.next().await.events[0].kind, EventType::DELETE);
+    with("NOSPACE", output(&mut aspen(&cluster.ticket(), "doctor")).unwrap_err()).unwrap();
     endpoint.ok("maintenance/alarm", alarm("DEACTIVATE"));
     endpoint.put("b", "v", 0).await.unwrap();
     let (_, metrics) = endpoint.http("GET /metrics", "").unwrap();
@@ -97,14 +99,22 @@ async fn process_tls_admits_only_clients_with_a_trusted_certificate() {
     let [secure] = free_ports().map(|port| Endpoint(port).to_string().replace("http", "https"));
     let flags = format!(
         "--etcd-listen-client-urls {secure} --etcd-cert-file {0}/server --etcd-key-file {0}/server \
-         --etcd-trusted-ca-file {0}/client",
+         --etcd-trusted-ca-file {0}/client --etcd-client-cert-auth",
         dir.path().display()
     );
-    let _cluster = cluster::<1>(&flags).await;
+    let (_cluster, [plain]) = cluster(&flags).await;
     let read = async |identity| {
         RemoteEtcd::connect(&secure, Some(server.0.clone()), identity).await?.revision().await
     };
-    assert_eq!(read(Some(client)).await.unwrap().get(), 1);
+    assert_eq!(read(Some(client.clone())).await.unwrap().get(), 1);
     read(Some(stranger)).await.unwrap_err();
     read(None).await.unwrap_err();
+
+    let ([root, _], name) =
+        (super::auth::protect(plain).await, "rcgen self signed cert".to_owned());
+    assert_eq!(read(Some(client.clone())).await.unwrap_err().code, 7);
+    root.unary::<()>("/etcdserverpb.Auth/UserAdd", NameRef { name: name.clone() }).await.unwrap();
+    let grant = GrantRoleRequest { user: name, role: "root".to_owned() };
+    root.unary::<()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
+    read(Some(client)).await.unwrap();
 }

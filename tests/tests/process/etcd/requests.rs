@@ -8,7 +8,7 @@ use aspen_tests::workload::SeededRandom;
 use bytes::Bytes;
 
 /// Few enough that etcd's sort is stable.
-const KEYS: [&[u8]; 10] =
+pub(super) const KEYS: [&[u8]; 10] =
     [b"\0", b"a", b"a\0", b"a\0b", b"a/1", b"a/2", b"a0", b"b", b"c", b"\xff"];
 
 pub(super) struct Requests {

@@ -52,7 +52,8 @@ fn styled(bar: ProgressBar, template: &str) -> ProgressBar {
 
 /// A time in UTC, to the second.
 pub(in crate::commands) fn utc(unix_ms: u64) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(unix_ms);
+    // Years after 9999 cannot be formatted.
+    let time = UNIX_EPOCH + Duration::from_millis(unix_ms.min(253_402_300_799_000));
     humantime::format_rfc3339_seconds(time).to_string()
 }
 

@@ -13,13 +13,13 @@ async fn ended(store: &Arc<MemoryStore>, line: &[&str]) -> (String, Result<(), C
     let cli = Cli::try_parse_from(["aspen"].iter().chain(line)).unwrap();
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
-    let store = store.clone();
+    let (store, space) = (store.clone(), &cli.namespace().unwrap());
     let result = match cli.command {
-        Command::Doc(command) => Box::pin(run(store, command, &mut output)).await,
-        Command::Index(command) => Box::pin(index::run(store, command, &mut output)).await,
-        Command::Explain(args) => Box::pin(index::explain(store, args, &mut output)).await,
-        Command::Export(args) => Box::pin(export::run(&store, args, &mut output)).await,
-        Command::Import(args) => Box::pin(import::run(store, None, args, &mut output)).await,
+        Command::Doc(command) => Box::pin(run(store, space, command, &mut output)).await,
+        Command::Index(command) => Box::pin(index::run(store, space, command, &mut output)).await,
+        Command::Explain(args) => Box::pin(index::explain(store, space, args, &mut output)).await,
+        Command::Export(args) => Box::pin(export::run(&store, space, args, &mut output)).await,
+        Command::Import(args) => Box::pin(import::run(store, None, space, args, &mut output)).await,
         other => panic!("{other:?} is of no use here"),
     };
     (sink.text(), result)

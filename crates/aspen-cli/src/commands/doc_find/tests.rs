@@ -28,7 +28,9 @@ async fn found(line: &str) -> (String, String) {
     let Command::Doc(DocCommand::Find(args)) = cli.command else { panic!("the line finds") };
     let (sink, remarks) = (Captured::default(), Captured::default());
     let output = Output::new(cli.global.json, Box::new(sink.clone()));
-    find(&database, args, &mut output.with_remarks(Box::new(remarks.clone()))).await.unwrap();
+    find(&database, &Default::default(), args, &mut output.with_remarks(Box::new(remarks.clone())))
+        .await
+        .unwrap();
     (sink.text(), remarks.text())
 }
 

@@ -92,6 +92,15 @@ fn etcd(sample: &ClusterSample) -> Option<Finding> {
     sample.group(GroupId::ETCD).map(|_| Note.of("etcd_backups", problem, action))
 }
 
+pub(super) fn etcd_alarm((member, kind): (u64, i32)) -> Finding {
+    let (name, refused) = match kind {
+        aspen_etcd::proto::AlarmType::NOSPACE => ("NOSPACE", "puts"),
+        _ => ("CORRUPT", "reads and writes"),
+    };
+    let problem = format!("etcd's alarm {name} is raised for member {member}, so {refused} fail");
+    Critical.of("etcd_alarm", problem, "once its cause is gone, run `etcdctl alarm disarm`")
+}
+
 fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {
     sample.status.nodes.iter().find(|node| node.record.id == id)
 }

@@ -18,7 +18,8 @@ async fn aspen(store: &MemoryStore, line: &str, interrupts: Interrupts) -> (Stri
     let Command::Elect(args) = cli.command else { panic!("the line begins with elect") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
-    let result = run(Arc::new(store.clone()), args, interrupts, &mut output).await;
+    let result =
+        run(Arc::new(store.clone()), &Default::default(), args, interrupts, &mut output).await;
     (sink.text(), result.err().map_or(0, |error| error.status().code()))
 }
 

@@ -13,7 +13,7 @@ async fn export_to(store: &Arc<MemoryStore>, path: &Path, rest: &str) -> Result<
     let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
     let Command::Export(args) = cli.command else { panic!("another command") };
     let mut output = Output::new(cli.global.json, Box::new(Captured::default()));
-    run(store, args, &mut output).await?;
+    run(store, &Default::default(), args, &mut output).await?;
     Ok(fs::read_to_string(path).unwrap())
 }
 

@@ -24,7 +24,8 @@ async fn aspen_with(store: &MemoryStore, line: &[&str], interrupts: Interrupts) 
     };
     let sink = Captured::default();
     let mut output = Output::new(false, Box::new(sink.clone()));
-    let result = run(Arc::new(store.clone()), args, interrupts, &mut output).await;
+    let result =
+        run(Arc::new(store.clone()), &Default::default(), args, interrupts, &mut output).await;
     (sink.text(), result.err().map_or(0, |error| error.status().code()))
 }
 

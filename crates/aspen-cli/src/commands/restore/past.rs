@@ -8,7 +8,7 @@ use aspen_backup::{
     PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards, restore_past,
 };
 use aspen_client::Client;
-use aspen_core::{KeyRange, KeyValueStore, Revision, ScanRequest, ShardId, runtime};
+use aspen_core::{Revision, ShardId, runtime};
 
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::failed;
@@ -36,33 +36,40 @@ pub(super) async fn restore_at(
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
-    let state = find(directory.to_owned(), moment.clone()).await?;
-    let etcd = match etcd_directory(directory).filter(|_| args.etcd || args.prefix.is_none()) {
+    let recorded_etcd = etcd_directory(directory);
+    let state = match args.etcd {
+        true => find_etcd(recorded_etcd.clone().ok_or_else(super::no_etcd)?, &moment).await?,
+        false => find(directory.to_owned(), moment.clone()).await?,
+    };
+    let etcd = match recorded_etcd.filter(|_| !args.etcd && args.prefix.is_none()) {
         Some(directory) => Some(find_etcd(directory, &moment).await?),
         None => None,
     };
-    if etcd.is_some() && !args.etcd {
+    if etcd.is_some() {
         require_empty_etcd(client).await?;
     }
     let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
     // While the shards are idle, one position covers many states of the etcd keyspace.
-    let again = etcd.as_ref().map_or(format!("give --at {at}"), |_| "run this again".to_owned());
+    let again = if args.etcd || etcd.is_some() {
+        "run this again".into()
+    } else {
+        format!("give --at {at}")
+    };
     eprintln!("aspen: restoring the state of {time}; after an interruption, {again}");
     if let Some(difference) = difference(&moment, &state) {
         eprintln!("aspen: {difference}");
     }
-    let mut summary = if args.etcd { None } else { Some(load(store, &state, options).await?) };
+    let keyspace = async || client.create_etcd_keyspace().await.map(StoreShards::single);
+    let store = if args.etcd { &keyspace().await? } else { store };
+    let mut summary = load(store, &state, options).await?;
     if let Some(etcd) = etcd {
         let (time, at) = (utc_ms(etcd.time_ms), args.at.as_deref().map(|at| format!(" --at {at}")));
         eprintln!(
             "aspen: restoring the etcd keyspace as of {time}; after an interruption, give --etcd{}",
             at.unwrap_or_default()
         );
-        let keyspace = StoreShards::single(client.create_etcd_keyspace().await?);
-        let restored = load(&keyspace, &etcd, options).await?;
-        summary.get_or_insert(RestoreSummary { keys: 0, ..restored }).keys += restored.keys;
+        summary.keys += load(&keyspace().await?, &etcd, options).await?.keys;
     }
-    let summary = summary.ok_or_else(super::no_etcd)?;
     let requested_ms = match moment {
         PastMoment::Time(time_ms) => Some(time_ms),
         PastMoment::Latest | PastMoment::Position(_) => None,
@@ -91,9 +98,7 @@ async fn find_etcd(directory: PathBuf, moment: &PastMoment) -> Result<PastState,
 
 /// Refuses before the shards are restored, instead of afterwards.
 async fn require_empty_etcd(client: &Client) -> Result<(), CliError> {
-    let Some(keyspace) = client.etcd_keyspace().await? else { return Ok(()) };
-    let first = ScanRequest { limit: 1, ..ScanRequest::new(KeyRange::all()) };
-    if keyspace.scan(first).await?.entries.is_empty() {
+    if !super::has_etcd_keys(client).await? {
         return Ok(());
     }
     let detail = "the etcd keyspace is not empty, so nothing was restored; delete its keys, leave \

@@ -9,6 +9,7 @@ use aspen_core::{
     KeyValueStore, LoadEntry, MemoryStore, Operation, TRANSACTION_OPERATIONS_MAX, WriteCommand,
     runtime,
 };
+use aspen_layers::Namespace;
 
 use crate::commands::backup::failed;
 use crate::exit::CliError;
@@ -70,16 +71,24 @@ pub(in crate::commands) async fn read_all(
 
 /// The keys of a backup by which the directory layer finds its directories.
 #[derive(Default)]
-pub(in crate::commands) struct Directories(Vec<Operation>);
+pub(in crate::commands) struct Directories {
+    namespace: Namespace,
+    puts: Vec<Operation>,
+}
 
 impl Directories {
+    pub(super) fn of(namespace: &Namespace) -> Self {
+        Self { namespace: namespace.clone(), puts: Vec::new() }
+    }
+
     pub(in crate::commands) fn add(&mut self, block: &FileBlock) {
         let entries = match block {
             FileBlock::Keys { entries, .. } if !block.has_etcd_keys() => entries,
             _ => return,
         };
-        self.0.extend(entries.iter().filter_map(|loaded| match loaded {
-            LoadEntry::Put { entry, .. } if entry.key.as_bytes()[0] == DIRECTORIES => {
+        let nodes = self.namespace.join([DIRECTORIES]);
+        self.puts.extend(entries.iter().filter_map(|loaded| match loaded {
+            LoadEntry::Put { entry, .. } if entry.key.as_bytes().starts_with(&nodes) => {
                 Some(Operation::put(entry.key.clone(), entry.value.clone()))
             }
             _ => None,
@@ -89,7 +98,7 @@ impl Directories {
     /// A store that holds them and nothing else.
     pub(in crate::commands) async fn into_store(self) -> Result<MemoryStore, CliError> {
         let store = MemoryStore::new();
-        for operations in self.0.chunks(TRANSACTION_OPERATIONS_MAX) {
+        for operations in self.puts.chunks(TRANSACTION_OPERATIONS_MAX) {
             let operations = operations.to_vec();
             store.write(WriteCommand::Batch { operations }).await?;
         }

@@ -15,7 +15,7 @@ async fn aspen(store: &Arc<MemoryStore>, line: &str) -> (String, Result<(), CliE
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
     let Command::Ts(command) = cli.command else { panic!("{line}") };
-    let result = run(store.clone(), command, &mut output).await;
+    let result = run(store.clone(), &Default::default(), command, &mut output).await;
     (sink.text(), result)
 }
 

@@ -3,6 +3,7 @@
 use aspen_txn::{Database, RangeQuery, Transaction};
 
 use super::{Collection, CollectionOptions, DocumentError};
+use crate::Namespace;
 use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 
@@ -22,6 +23,11 @@ impl Collections {
     /// The collections in a directory layer; the default is the one of [`DirectoryLayer::new`].
     pub fn new(directories: DirectoryLayer) -> Self {
         Self { directories }
+    }
+
+    /// Returns the collections of a namespace.
+    pub fn in_namespace(namespace: &Namespace) -> Self {
+        Self::new(DirectoryLayer::in_namespace(namespace))
     }
 
     /// Creates a collection, and its missing parent directories.

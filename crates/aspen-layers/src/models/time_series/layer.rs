@@ -10,6 +10,7 @@ use super::keys::{CatalogKeys, RegistryKeys, id_in};
 use super::registry::SeriesRegistry;
 use super::rollup::corrupt;
 use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
+use crate::Namespace;
 use crate::boxed::boxed;
 
 /// The longest name of a collection, in bytes.
@@ -64,6 +65,12 @@ impl TimeSeriesLayer {
         };
         let database = database.with_options(options).unwrap_or_else(|_| database.clone());
         Self { database, prefix: Bytes::from_static(PREFIX_DEFAULT) }
+    }
+
+    /// Uses the default prefix within a namespace, instead of the current prefix.
+    #[must_use]
+    pub fn in_namespace(self, namespace: &Namespace) -> Self {
+        Self { prefix: namespace.join(PREFIX_DEFAULT), ..self }
     }
 
     /// The same with keys under another prefix than `timeseries/`. One that holds a zero byte keeps

@@ -1,6 +1,8 @@
 //! The commands of the etcd keyspace. A transaction's chosen path becomes a list of operations.
 
-use aspen_core::etcd::{Condition, EtcdCommand, KEY_NOT_FOUND, Keys, Step, TxnOutcome};
+use aspen_core::etcd::{
+    Condition, EtcdCommand, KEY_NOT_FOUND, Keys, PERMISSION_DENIED, Step, TxnOutcome,
+};
 use aspen_core::{
     DELETE_RANGE_KEYS_MAX, InvalidRequest, Key, KeyValue, LeaseId, Operation, Rejection, Reply,
     Revision, Value,
@@ -24,6 +26,13 @@ pub(super) fn apply<T: Tables + ?Sized>(
     let applied = match command {
         EtcdCommand::Txn(steps) => txn(tables, steps).map(|it| Reply::Transaction(it.into())),
         EtcdCommand::Compact(revision) => compact(tables, revision),
+        EtcdCommand::RevokeWithin(lease, allowed) => {
+            match tables.leased(lease, usize::MAX)?.iter().all(|it| allowed.contains(it.as_bytes()))
+            {
+                true => Ok(super::leases::revoke(tables, lease)?),
+                false => Err(Rejection::Invalid(PERMISSION_DENIED.to_owned()).into()),
+            }
+        }
     };
     match applied {
         Ok(reply) => Ok(reply),

@@ -125,6 +125,10 @@ impl StateMachine for SqliteStateMachine {
         self.core.prepared.load(Ordering::Acquire)
     }
 
+    fn pinning_leases(&self) -> Vec<LeaseId> {
+        self.core.head.read().registers.pins.iter().map(|(_, lease)| lease).collect()
+    }
+
     fn held_transactions(&self) -> Vec<LockHeld> {
         self.core.head.read().locks.held()
     }

@@ -1,0 +1,78 @@
+//! Building blocks of access control, shared by named tickets and etcd's roles.
+
+mod key_set;
+
+use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+
+use crate::request::RequestError;
+use crate::{LeaseId, RequestHandler, TicketId, runtime};
+pub use key_set::KeySet;
+
+/// The first bytes of a named ticket's id. The ids of other tickets are entirely random.
+const NAMED: &[u8; 8] = b"named\0\0\0";
+
+/// The first byte of the ids of leases that have an owner.
+const OWNED: u32 = 0x74;
+
+impl TicketId {
+    /// Draws the id of a new named ticket.
+    pub fn new_named() -> Self {
+        let mut bytes: [u8; 16] = runtime::random_bytes();
+        bytes[..NAMED.len()].copy_from_slice(NAMED);
+        Self::new(bytes)
+    }
+
+    /// Returns whether the ticket is valid only while the cluster's registry lists it.
+    pub fn is_named(self) -> bool {
+        self.as_bytes().starts_with(NAMED)
+    }
+
+    /// Overwrites the start of a client-chosen id with the random half of this one, so that the
+    /// holder cannot name anything of another client.
+    pub fn tag<const N: usize>(self, mut id: [u8; N]) -> [u8; N] {
+        id.iter_mut().zip(&self.as_bytes()[NAMED.len()..]).for_each(|(byte, own)| *byte = *own);
+        id
+    }
+}
+
+/// Serves one connection of a named ticket.
+#[async_trait]
+pub trait TicketHandler: RequestHandler {
+    /// Returns the ticket's own limits on operations and on bytes per second.
+    fn rate_limits(&self) -> (Option<NonZeroU64>, Option<NonZeroU64>);
+
+    /// Waits until the ticket is no longer honoured, and returns why.
+    async fn ended(&self) -> RequestError;
+}
+
+/// A block of lease ids that belongs to one scope.
+///
+/// Because the owner is part of the id, snapshots, resizes and backups preserve it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LeaseOwner(u32);
+
+impl LeaseOwner {
+    /// Returns the owner that the lowest 24 bits of a number select.
+    pub const fn new(number: u64) -> Self {
+        Self(OWNED << 24 | (number as u32 & 0xff_ffff))
+    }
+
+    /// Returns the owner of a lease, if it has one.
+    pub fn of(lease: LeaseId) -> Option<Self> {
+        Some(Self((lease.get() >> 32) as u32)).filter(|owner| owner.0 >> 24 == OWNED)
+    }
+
+    /// Returns the lease that the lowest 32 bits of a number select.
+    pub const fn lease(self, number: u64) -> LeaseId {
+        LeaseId::new((self.0 as u64) << 32 | (number as u32 as u64))
+    }
+
+    /// Returns all of its ids.
+    pub const fn leases(self) -> RangeInclusive<LeaseId> {
+        self.lease(0)..=self.lease(u64::MAX)
+    }
+}

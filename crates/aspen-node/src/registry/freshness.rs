@@ -1,0 +1,87 @@
+//! A registry that is recent enough for access decisions.
+//!
+//! A node that is cut off cannot learn of revocations. It therefore trusts its copy only for a
+//! while after a quorum has confirmed it. Confirmations run only while somebody needs them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::ReadError;
+use aspen_core::runtime::{self, Instant};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::Registry;
+use crate::core::Core;
+
+/// Long enough to outlast a failover of the meta group.
+const TRUSTED_FOR: Duration = Duration::from_secs(10);
+const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(crate) struct Freshness {
+    /// When the last successful confirmation began.
+    confirmed: Mutex<Option<Instant>>,
+    wanted: Notify,
+    advanced: Notify,
+    /// Lets all requests that notice a change share one load.
+    loading: tokio::sync::Mutex<()>,
+}
+
+impl Freshness {
+    fn is_within(&self, age: Duration) -> bool {
+        self.confirmed.lock().is_some_and(|at| runtime::now().saturating_duration_since(at) < age)
+    }
+}
+
+impl Core {
+    /// Returns the registry, unless it may lack a change that is older than [`TRUSTED_FOR`].
+    pub(crate) async fn trusted_registry(&self) -> Result<Arc<Registry>, ReadError> {
+        let freshness = &self.freshness;
+        if !freshness.is_within(CONFIRM_AFTER) {
+            freshness.wanted.notify_one();
+            let trusted =
+                runtime::wait_until(&freshness.advanced, || freshness.is_within(TRUSTED_FOR));
+            Box::pin(runtime::timeout(CONFIRM_TIMEOUT, trusted)).await.map_err(|_| {
+                let detail = "this node cannot check access rights, because it has no contact with \
+                              a majority of the nodes";
+                ReadError::Unavailable(detail.to_owned())
+            })?;
+        }
+        Ok(self.applied_registry().await)
+    }
+
+    /// Like [`Core::current_registry`], but cheap enough for every request.
+    pub(crate) async fn applied_registry(&self) -> Arc<Registry> {
+        let registry = self.registry();
+        if self.meta.read().0.state().revision() <= registry.revision {
+            return registry;
+        }
+        let _loading = self.freshness.loading.lock().await;
+        Box::pin(self.current_registry()).await
+    }
+
+    /// Returns a registry that has every change from before the call.
+    pub(crate) async fn confirmed_registry(&self) -> Result<Arc<Registry>, ReadError> {
+        let (began, revision) = (runtime::now(), self.meta().read_revision().await?);
+        let registry = self.applied_registry().await;
+        if registry.revision < revision {
+            return Err(ReadError::Unavailable("the registry cannot be read".to_owned()));
+        }
+        let mut confirmed = self.freshness.confirmed.lock();
+        *confirmed = (*confirmed).max(Some(began));
+        self.freshness.advanced.notify_waiters();
+        Ok(registry)
+    }
+}
+
+pub(crate) async fn confirm_on_demand(core: Arc<Core>) {
+    loop {
+        core.freshness.wanted.notified().await;
+        while !core.freshness.is_within(CONFIRM_AFTER) && core.confirmed_registry().await.is_err() {
+            runtime::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The handler of a named ticket's connection, which stands in front of the node's service.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::access::TicketHandler;
+use aspen_core::request::access::IssueTicket;
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
+use aspen_core::{
+    Caller, ClientRequest, ClientResponse, ControlRequest, EndpointKey, ErrorKind, JoinReply,
+    JoinRequest, RequestHandler, TicketId, runtime,
+};
+use async_trait::async_trait;
+
+use super::refusal::Refusal;
+use super::scope::{Afterwards, Scope};
+use super::{Service, requests};
+use crate::registry::Registry;
+
+/// How soon an idle connection or a waiting watch notices a revocation.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct NamedTicket {
+    service: Arc<Service>,
+    terms: IssueTicket,
+    /// The ticket as the audit log names it.
+    pub(super) who: String,
+    pub(super) scope: Option<Scope>,
+}
+
+impl NamedTicket {
+    pub(super) async fn admit(service: Arc<Service>, id: TicketId) -> Result<Self, RequestError> {
+        let core = service.core.clone();
+        let mut registry = core.trusted_registry().await?;
+        if registry.ticket(id).is_none() {
+            // It may have been issued a moment ago.
+            registry = core.confirmed_registry().await?;
+        }
+        let Some(record) = registry.ticket(id) else {
+            core.audit.denied(&format!("ticket {id}"), "it is no longer in the registry");
+            return Err(ended("the ticket", "revoked"));
+        };
+        let (terms, scope) = (record.terms.clone(), Scope::of(record));
+        let ticket = Self { service, who: format!("ticket {}", terms.name), terms, scope };
+        ticket.check().await.map(|_| ticket)
+    }
+
+    /// Returns the registry that shows the ticket to be active.
+    async fn check(&self) -> Result<Arc<Registry>, RequestError> {
+        let registry = self.service.core.trusted_registry().await?;
+        let record =
+            registry.tickets.get(&self.terms.name).filter(|it| it.terms.id == self.terms.id);
+        let Some(state) = record.map_or(Some("revoked"), |it| it.ended_at(runtime::unix_time_ms()))
+        else {
+            return Ok(registry);
+        };
+        self.service.core.audit.denied(&self.who, state);
+        Err(ended(&self.who, state))
+    }
+
+    /// Watch sessions are keyed by endpoint, and must not be polled with another ticket.
+    fn tagged(&self, caller: Caller) -> Caller {
+        Caller {
+            endpoint: EndpointKey::new(self.terms.id.tag(*caller.endpoint.as_bytes())),
+            ..caller
+        }
+    }
+
+    fn confine(
+        &self,
+        registry: &Registry,
+        request: &mut ClientRequest,
+    ) -> Result<Option<Afterwards>, Refusal> {
+        match (&self.scope, request) {
+            (_, ClientRequest::Control(ControlRequest::Ticket { .. })) => {
+                let detail = "a named ticket cannot issue an unnamed one, which would outlive it";
+                Err(Refusal::Denied(detail.to_owned()))
+            }
+            (Some(scope), request) => scope.confine(&self.service, registry, request),
+            (None, _) => Ok(None),
+        }
+    }
+
+    fn refuse(&self, refusal: Refusal, request: &ClientRequest) -> ClientResponse {
+        if let Refusal::Denied(reason) = &refusal {
+            self.service.core.audit.denied(&self.who, reason);
+        }
+        let response = refusal.answer(request);
+        self.service.core.requests.record(runtime::now(), std::slice::from_ref(&response));
+        response
+    }
+}
+
+fn ended(who: &str, state: &str) -> RequestError {
+    RequestError::new(ErrorKind::Denied, format!("{who} is {state}; ask for a new ticket"))
+}
+
+#[async_trait]
+impl RequestHandler for NamedTicket {
+    async fn handle(
+        &self,
+        caller: Caller,
+        mut requests: Vec<ClientRequest>,
+    ) -> Vec<ClientResponse> {
+        let checked = self.check().await;
+        let (mut exceptions, mut position) = (Vec::new(), 0);
+        requests.retain_mut(|request| {
+            let confined = match &checked {
+                Ok(registry) => self.confine(registry, request),
+                Err(error) if error.kind() == ErrorKind::Denied => {
+                    Err(Refusal::Denied(error.to_string()))
+                }
+                Err(error) => Err(Refusal::Behind(error.to_string())),
+            };
+            let passes = confined.is_ok();
+            if let Some(exception) = confined.transpose() {
+                exceptions.push((position, exception.map_err(|it| self.refuse(it, request))));
+            }
+            position += 1;
+            passes
+        });
+        drop(checked);
+        let mut responses = self.service.handle_as(&self.who, self.tagged(caller), requests).await;
+        for (position, exception) in exceptions {
+            match (exception, &self.scope, responses.get_mut(position)) {
+                (Err(refusal), ..) => responses.insert(position.min(responses.len()), refusal),
+                (Ok(afterwards), Some(scope), Some(response)) => scope.redact(afterwards, response),
+                (Ok(_), ..) => {}
+            }
+        }
+        responses
+    }
+
+    async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
+        self.check().await?;
+        requests::dispatch(&self.service.core, Some(self), self.tagged(caller), request).await
+    }
+
+    async fn join(&self, _: JoinRequest) -> JoinReply {
+        JoinReply::Refused("joining needs the cookie".to_owned())
+    }
+}
+
+#[async_trait]
+impl TicketHandler for NamedTicket {
+    fn rate_limits(&self) -> (Option<NonZeroU64>, Option<NonZeroU64>) {
+        (self.terms.operations_per_s, self.terms.bytes_per_s)
+    }
+
+    async fn ended(&self) -> RequestError {
+        loop {
+            runtime::sleep(CHECK_INTERVAL).await;
+            if let Err(error) = self.check().await {
+                return error;
+            }
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The declaration of what each request of the open set touches.
+
+use std::fmt;
+
+use aspen_core::KeyRange;
+use aspen_core::request::{Request, access, backup, etcd, integrity, replication, upgrade, watch};
+use aspen_net::Ticket;
+
+use super::{Scope, Verdict};
+
+pub(in crate::service) enum Target<'a> {
+    /// State of the caller's own connection.
+    Caller,
+    Keys(&'a KeyRange),
+    /// A named ticket.
+    Ticket(&'a str),
+    Cluster,
+}
+
+/// A request can be dispatched only if it implements this.
+pub(in crate::service) trait Touches: Request {
+    fn target(&self) -> Target<'_>;
+}
+
+macro_rules! targets {
+    ($($($request:ty),+ => |$it:tt| $target:expr;)+) => {$($(
+        impl Touches for $request {
+            fn target(&self) -> Target<'_> {
+                let $it = self;
+                $target
+            }
+        }
+    )+)+};
+}
+
+targets! {
+    watch::QueuePolls => |_| Target::Caller;
+    backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
+    access::IssueTicket, access::ReissueTicket, access::RevokeTicket
+        => |request| Target::Ticket(&request.name);
+    access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
+    etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
+    etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
+    replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
+    upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities
+        => |_| Target::Cluster;
+}
+
+impl Scope {
+    pub(in crate::service) fn check_target(&self, target: Target<'_>) -> Verdict {
+        match target {
+            Target::Caller => Ok(()),
+            Target::Keys(range) => self.check_range(range),
+            Target::Ticket(_) | Target::Cluster => Err(self.excludes("requests about the cluster")),
+        }
+    }
+}
+
+/// What the audit log adds to the request's label.
+impl fmt::Display for Target<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            // Somebody may pass the ticket itself instead of its name.
+            Self::Ticket(name) => write!(f, " {}", Ticket::redact(name)),
+            Self::Caller | Self::Keys(_) | Self::Cluster => Ok(()),
+        }
+    }
+}

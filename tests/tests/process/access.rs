@@ -1,0 +1,5 @@
+//! Named tickets and cookies on real nodes.
+
+mod confinement;
+mod lifecycle;
+mod requests;
