@@ -22,14 +22,14 @@ use prost::Message;
 
 use self::login::Logins;
 use self::store::Account;
-use crate::error::Result;
-use crate::gateway::in_time;
+use crate::error::{Result, require};
+use crate::gateway::{RETRY_INTERVAL, in_time};
 use crate::proto::{
     AuthStatusResponse, AuthStore, ChangePasswordRequest, Empty, GrantPermissionRequest,
     GrantRoleRequest, HeaderOnly, NameRef, RevokePermissionRequest, RevokeRoleRequest,
     RoleGetResponse, RoleRef, RolesResponse, User, UserAddRequest, UsersResponse,
 };
-use crate::{Error, Gateway, StoredAuth};
+use crate::{AuthAge, Error, Gateway, StoredAuth};
 pub(crate) use principal::Principal;
 
 #[derive(Default)]
@@ -50,6 +50,10 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.store.enabled
+    }
+
     fn new(StoredAuth { encoded, token_key, .. }: StoredAuth) -> Result<Self> {
         let mut store = AuthStore::decode(encoded.clone()).map_err(|_| Error::CORRUPT)?;
         store.revision = store.revision.max(1);
@@ -59,11 +63,24 @@ impl Policy {
 }
 
 impl Gateway {
-    /// Returns the local policy. The first one is always confirmed by a quorum, because an old
-    /// registry might not show that authentication is enabled.
-    pub(crate) async fn policy(&self) -> Result<Arc<Policy>> {
+    /// Returns a policy with every acknowledged change. Only a call that `is_local` makes do with
+    /// an older one while there is no leader, since the replica is then just as old.
+    pub(crate) async fn policy(&self, is_local: bool) -> Result<Arc<Policy>> {
         let known = self.auth.policy.read().clone();
-        let stored = self.backend.auth(known.as_ref().is_none_or(|it| it.1.store.enabled)).await?;
+        let fetching = async {
+            loop {
+                let age = match known.as_ref().filter(|_| is_local && !self.backend.has_leader()) {
+                    Some((_, policy)) if policy.store.enabled => AuthAge::Recent,
+                    Some(_) => AuthAge::Any,
+                    None => AuthAge::Current,
+                };
+                match (self.backend.auth(age).await, age) {
+                    (Err(_), AuthAge::Current) => runtime::sleep(RETRY_INTERVAL).await,
+                    (stored, _) => return stored,
+                }
+            }
+        };
+        let stored = in_time(fetching).await?;
         if let Some((_, policy)) = known.filter(|(seen, _)| *seen >= stored.revision) {
             return Ok(policy);
         }
@@ -76,75 +93,28 @@ impl Gateway {
         Ok(known.insert((revision, policy)).1.clone())
     }
 
-    /// Returns a policy with every change that was acknowledged before the call.
-    async fn latest_policy(&self) -> Result<Arc<Policy>> {
-        self.refresh_cluster().await?;
-        self.policy().await
-    }
-
-    async fn change_auth(
-        &self,
-        change: &(dyn Fn(&mut AuthStore) -> Result<()> + Sync),
-    ) -> Result<HeaderOnly> {
-        self.local_state().await?;
-        let changing = async {
-            let _turn = self.auth.changing.lock().await;
-            loop {
-                let old = self.latest_policy().await?;
-                let mut new = old.store.clone();
-                change(&mut new)?;
-                if new == old.store
-                    || self
-                        .backend
-                        .swap_auth(old.encoded.clone(), new.encode_to_vec().into())
-                        .await?
-                {
-                    return self.refresh_cluster().await;
-                }
-            }
-        };
-        in_time(changing).await.map(|()| HeaderOnly { header: self.current_header() })
-    }
-
     /// Reports whether authentication is enabled.
     pub async fn auth_status(&self, _: Empty) -> Result<AuthStatusResponse> {
-        let AuthStore { enabled, revision, .. } = self.latest_policy().await?.store;
+        let AuthStore { enabled, revision, .. } = self.policy(false).await?.store;
         Ok(AuthStatusResponse { header: self.current_header(), enabled, auth_revision: revision })
-    }
-
-    /// Adds a user without roles.
-    pub async fn user_add(&self, request: UserAddRequest) -> Result<HeaderOnly> {
-        let UserAddRequest { name, password, options, hashed } = request;
-        let password = self.auth.logins.hash(password, hashed).await?;
-        let user = User { name, password, roles: Vec::new(), options };
-        self.change_auth(&|store| store.add_user(user.clone())).await
-    }
-
-    /// Changes a password, which ends the user's tokens. An empty password prevents logins.
-    pub async fn user_change_password(&self, request: ChangePasswordRequest) -> Result<HeaderOnly> {
-        let hash = match request.password.is_empty() && request.hashed.is_empty() {
-            true => Bytes::new(),
-            false => self.auth.logins.hash(request.password, request.hashed).await?,
-        };
-        self.change_auth(&|store| store.set_password(&request.name, hash.clone())).await
     }
 
     /// Returns a user's roles.
     pub async fn user_get(&self, NameRef { name }: NameRef) -> Result<RolesResponse> {
-        let policy = self.latest_policy().await?;
+        let policy = self.policy(false).await?;
         let roles = policy.accounts.get(&name).ok_or(Error::USER_NOT_FOUND)?.user.roles.clone();
         Ok(RolesResponse { header: self.current_header(), roles })
     }
 
     /// Lists the users.
     pub async fn user_list(&self, _: Empty) -> Result<UsersResponse> {
-        let users = self.latest_policy().await?.accounts.keys().cloned().collect();
+        let users = self.policy(false).await?.accounts.keys().cloned().collect();
         Ok(UsersResponse { header: self.current_header(), users })
     }
 
     /// Returns a role's permissions.
     pub async fn role_get(&self, RoleRef { role }: RoleRef) -> Result<RoleGetResponse> {
-        let store = &self.latest_policy().await?.store;
+        let store = &self.policy(false).await?.store;
         let perm = store.roles[store.find_role(&role)?].permissions.clone();
         Ok(RoleGetResponse { header: self.current_header(), perm })
     }
@@ -152,16 +122,66 @@ impl Gateway {
     /// Lists the roles.
     pub async fn role_list(&self, _: Empty) -> Result<RolesResponse> {
         let roles =
-            self.latest_policy().await?.store.roles.iter().map(|it| it.name.clone()).collect();
+            self.policy(false).await?.store.roles.iter().map(|it| it.name.clone()).collect();
         Ok(RolesResponse { header: self.current_header(), roles })
+    }
+}
+
+impl Principal {
+    async fn change_auth(
+        &self,
+        change: &(dyn Fn(&mut AuthStore) -> Result<()> + Sync),
+    ) -> Result<HeaderOnly> {
+        self.gateway.local_state().await?;
+        let changing = async {
+            let _turn = self.gateway.auth.changing.lock().await;
+            loop {
+                self.gateway.refresh_cluster().await?;
+                let old = self.gateway.policy(false).await?;
+                // The caller may have lost its role since the call arrived.
+                require(self.restricted(&old)?.is_none(), Error::PERMISSION_DENIED)?;
+                let mut new = old.store.clone();
+                change(&mut new)?;
+                if new == old.store
+                    || self
+                        .gateway
+                        .backend
+                        .swap_auth(old.encoded.clone(), new.encode_to_vec().into())
+                        .await?
+                {
+                    return Ok::<_, Error>(());
+                }
+            }
+        };
+        in_time(changing).await.map(|()| HeaderOnly { header: self.gateway.current_header() })
+    }
+
+    /// Adds a user without roles.
+    pub(crate) async fn user_add(&self, request: UserAddRequest) -> Result<HeaderOnly> {
+        let UserAddRequest { name, password, options, hashed } = request;
+        let password = self.gateway.auth.logins.hash(password, hashed).await?;
+        let user = User { name, password, roles: Vec::new(), options };
+        self.change_auth(&|store| store.add_user(user.clone())).await
+    }
+
+    /// Changes a password, which ends the user's tokens. An empty password prevents logins.
+    pub(crate) async fn user_change_password(
+        &self,
+        request: ChangePasswordRequest,
+    ) -> Result<HeaderOnly> {
+        let hash = match request.password.is_empty() && request.hashed.is_empty() {
+            true => Bytes::new(),
+            false => self.gateway.auth.logins.hash(request.password, request.hashed).await?,
+        };
+        self.change_auth(&|store| store.set_password(&request.name, hash.clone())).await
     }
 }
 
 macro_rules! changes {
     ($($name:ident($request:ty): $doc:literal;)+) => {
-        impl Gateway {$(
+        impl Principal {$(
             #[doc = $doc]
-            pub async fn $name(&self, request: $request) -> Result<HeaderOnly> {
+            pub(crate) async fn $name(&self, request: $request) -> Result<HeaderOnly> {
                 self.change_auth(&|store| store.$name(&request)).await
             }
         )+}

@@ -30,6 +30,17 @@ pub struct StoredAuth {
     pub token_key: Option<[u8; 32]>,
 }
 
+/// How old the users and roles may be.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub enum AuthAge {
+    /// They include every acknowledged change.
+    Current,
+    /// They were current some seconds ago.
+    Recent,
+    Any,
+}
+
 /// A node with a replica of the etcd keyspace. Reads and watches use that replica; writes and
 /// leases go to the leader. Only `aspen-node` implements this trait.
 #[async_trait]
@@ -88,8 +99,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Raises or clears an alarm for the whole cluster.
     async fn set_alarm(&self, alarm: &AlarmMember, is_raised: bool) -> Result<(), WriteError>;
 
-    /// Returns the users and roles. With `confirmed`, fails if the node has been cut off for long.
-    async fn auth(&self, confirmed: bool) -> Result<StoredAuth, ReadError>;
+    /// Returns the users and roles. Fails if the node cannot tell that they are new enough.
+    async fn auth(&self, age: AuthAge) -> Result<StoredAuth, ReadError>;
 
     /// Replaces the users and roles unless they have changed, and returns whether it did.
     async fn swap_auth(&self, expected: Bytes, new: Bytes) -> Result<bool, Error>;

@@ -12,10 +12,9 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use crate::error::{Code, Error, Result};
 use crate::proto::{
     CampaignRequest, CampaignResponse, Compare, CompareTarget, DeleteRangeRequest, EventType,
-    HeaderOnly, LeaderKey, LeaderRequest, LeaderResponse, LeaseGrantRequest, LockResponse,
-    ProclaimRequest, PutRequest, RangeRequest, RequestOp, ResignRequest, ResponseHeader, SortOrder,
-    SortTarget, TxnRequest, TxnResponse, UnlockRequest, WatchCreateRequest, WatchRequest,
-    WatchResponse,
+    HeaderOnly, LeaderKey, LeaderRequest, LeaderResponse, LeaseGrantRequest, ProclaimRequest,
+    PutRequest, RangeRequest, RequestOp, ResignRequest, ResponseHeader, SortOrder, SortTarget,
+    TxnRequest, TxnResponse, UnlockRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use crate::{Gateway, Messages};
 
@@ -37,12 +36,6 @@ impl Drop for Candidacy {
 }
 
 impl Gateway {
-    /// Waits for a lock, and returns the key that holds it.
-    pub async fn lock(self: Arc<Self>, request: CampaignRequest) -> Result<LockResponse> {
-        let won = self.campaign(CampaignRequest { value: Bytes::new(), ..request }).await?;
-        Ok(LockResponse { header: won.header, key: won.leader.unwrap_or_default().key })
-    }
-
     /// Releases a lock.
     pub async fn unlock(&self, UnlockRequest { key }: UnlockRequest) -> Result<HeaderOnly> {
         let deleted = self.delete_range(DeleteRangeRequest { key, ..Default::default() }).await?;

@@ -20,7 +20,7 @@ use crate::{AutoCompaction, Backend, ReplicaState};
 
 /// How long a request waits for a leader or for the replica. A failover fits.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the leader must be missing before clients that require one are turned away.
@@ -99,7 +99,7 @@ impl Gateway {
             let needs_opening = || self.backend.state().is_ok_and(|it| it.revision == it.horizon);
             if (self.floor.load(Relaxed) == 0 || needs_opening())
                 && self.backend.catch_up().await.is_ok()
-                && self.policy().await.is_ok()
+                && self.policy(true).await.is_ok()
             {
                 self.floor.fetch_max(1, Relaxed);
                 if needs_opening() {

@@ -126,7 +126,7 @@ impl Gateway {
     }
 }
 
-fn is_serializable(request: &TxnRequest) -> bool {
+pub(crate) fn is_serializable(request: &TxnRequest) -> bool {
     let mut operations = request.success.iter().chain(&request.failure).peekable();
     operations.peek().is_some()
         && operations.all(|it| it.request_range.as_ref().is_some_and(|range| range.serializable))

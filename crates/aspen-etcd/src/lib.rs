@@ -26,7 +26,7 @@ mod maintenance;
 mod raw_codec;
 mod watch;
 
-pub use backend::{Backend, ReplicaState, StoredAuth};
+pub use backend::{AuthAge, Backend, ReplicaState, StoredAuth};
 pub use compactor::AutoCompaction;
 pub use error::{Code, Error};
 pub use gateway::{Gateway, GatewayOptions, Messages};

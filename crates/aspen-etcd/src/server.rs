@@ -12,6 +12,7 @@ mod tls;
 
 use std::sync::Arc;
 
+use aspen_core::trace::LogLimit;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -52,6 +53,7 @@ pub struct Server {
     connections: Budget,
     unary_calls: Budget,
     streams: Budget,
+    tls_failures: LogLimit,
 }
 
 impl Server {
@@ -60,7 +62,15 @@ impl Server {
         let [connections, unary_calls, streams] =
             [ETCD_CONNECTIONS_MAX, UNARY_CALLS_MAX, ETCD_STREAMS_MAX]
                 .map(|max| Budget::new(max, 0));
-        Arc::new(Self { gateway, metrics, metrics_page: page, connections, unary_calls, streams })
+        Arc::new(Self {
+            gateway,
+            metrics,
+            metrics_page: page,
+            connections,
+            unary_calls,
+            streams,
+            tls_failures: LogLimit::default(),
+        })
     }
 
     async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> Response {
@@ -70,7 +80,7 @@ impl Server {
         } else if let Some(method) = methods::by_json_path(request.uri().path()) {
             Box::pin(json::respond(&self, method, peer, request)).await
         } else {
-            Box::pin(http::respond(&self, request)).await
+            Box::pin(http::respond(&self, peer, request)).await
         };
         response.map(|body| match hyper::body::Body::size_hint(&body).exact() {
             Some(_) => body,

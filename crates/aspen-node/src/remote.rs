@@ -42,7 +42,7 @@ pub(crate) async fn leader_metrics(
     others.remove(&core.node);
     for node in std::iter::once(core.node).chain(others) {
         if let Some(metrics) = metrics_if_leader(core, node, group).await
-            && confirms_leadership(core, node, group).await
+            && reads_linearizably(core, node, group).await
             && commits_its_log(core, &metrics).await
         {
             return Some(metrics);
@@ -81,7 +81,7 @@ async fn commits_its_log(core: &Core, seen: &GroupMetrics) -> bool {
 }
 
 /// Whether the node answers for the group's majority.
-async fn confirms_leadership(core: &Core, node: NodeId, group: GroupId) -> bool {
+pub(crate) async fn reads_linearizably(core: &Core, node: NodeId, group: GroupId) -> bool {
     if node == core.node {
         let Some(local) = core.host.group(group) else { return false };
         return local.read_revision().await.is_ok();

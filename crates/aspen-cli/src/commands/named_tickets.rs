@@ -1,8 +1,10 @@
 //! The parts of `aspen ticket` that issue, list and revoke named tickets.
 
 use aspen_client::Client;
-use aspen_core::request::access::{IssueTicket, ListTickets, RevokeTicket, TicketRecord};
-use aspen_core::{Rights, runtime};
+use aspen_core::request::access::{
+    IssueTicket, ListTickets, RevokeTicket, TICKET_PREFIXES_MAX, TicketRecord,
+};
+use aspen_core::{InvalidRequest, Rights, runtime};
 use serde_json::{Map, Value as Json, json};
 
 use super::backup::shown::utc;
@@ -20,6 +22,7 @@ pub(super) async fn issue(
 ) -> Result<String, CliError> {
     let prefixes =
         args.prefix.iter().map(|it| args.key.bytes(it)).collect::<Result<Vec<_>, _>>()?;
+    InvalidRequest::check_limit("TICKET_PREFIXES_MAX", TICKET_PREFIXES_MAX, prefixes.len())?;
     let request = IssueTicket {
         ttl_ms: args.expires.map(milliseconds),
         operations_per_s: args.operations_per_s,

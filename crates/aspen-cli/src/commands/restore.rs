@@ -10,8 +10,8 @@ use aspen_backup::{
     BackupError, ETCD_SHARD, FileBlock, Progress, RestoreOptions, RestoreSummary, StoreShards,
     give_up_restore, restore, restore_blocks,
 };
-use aspen_client::Client;
 use aspen_client::txn::{Database, RangeQuery, Transaction};
+use aspen_client::{Client, ShardClient};
 use aspen_core::{KeyRange, KeyValueStore, Revision, ScanRequest, ShardId};
 use aspen_layers::Namespace;
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
@@ -98,7 +98,7 @@ async fn from_path(
     let mut header = reader.header().clone();
     let keyspace = match header.has_etcd() && (shards.is_none() || options.range == KeyRange::all())
     {
-        true => Some(client.create_etcd_keyspace().await?),
+        true => Some(etcd_target(client).await?),
         false => None,
     };
     let restored = if let Some(shards) = shards {
@@ -123,6 +123,11 @@ pub(super) async fn has_etcd_keys(client: &Client) -> Result<bool, CliError> {
     let Some(keyspace) = client.etcd_keyspace().await? else { return Ok(false) };
     let first = ScanRequest { limit: 1, ..ScanRequest::new(KeyRange::all()) };
     Ok(!keyspace.scan(first).await?.entries.is_empty())
+}
+
+async fn etcd_target(client: &Client) -> Result<ShardClient, CliError> {
+    eprintln!("aspen: backups have no etcd users or roles; only those of this cluster apply");
+    Ok(client.create_etcd_keyspace().await?)
 }
 
 fn no_etcd() -> CliError {

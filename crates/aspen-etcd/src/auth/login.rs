@@ -121,7 +121,7 @@ impl Policy {
 impl Gateway {
     /// Exchanges a password for a token.
     pub async fn authenticate(&self, request: AuthenticateRequest) -> Result<AuthenticateResponse> {
-        let policy = self.latest_policy().await?;
+        let policy = self.policy(false).await?;
         require(policy.store.enabled, Error::AUTH_NOT_ENABLED)?;
         let account = policy.accounts.get(&request.name);
         let checked = self.check_password(account, request.password).await;

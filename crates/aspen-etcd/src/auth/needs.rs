@@ -4,6 +4,7 @@ use aspen_core::KeyRange;
 use aspen_core::etcd::Keys;
 use bytes::Bytes;
 
+use crate::kv::is_serializable;
 use crate::proto::{
     AlarmAction, AlarmRequest, CampaignRequest, DeleteRangeRequest, LeaderKey, LeaderRequest,
     LeaseRef, LeaseTimeToLiveRequest, NameRef, PermissionType, PutRequest, RangeRequest, RequestOp,
@@ -18,6 +19,8 @@ const WRITE: i32 = PermissionType::WRITE;
 pub(crate) enum Need {
     /// Not even a user is needed.
     Public,
+    /// Comes first if the call is also served without a leader.
+    Local,
     Root,
     /// Like `Root`, and the call is logged with this subject.
     Admin(String),
@@ -57,7 +60,16 @@ pub(crate) fn admin(subject: &impl std::fmt::Debug) -> Vec<Need> {
 }
 
 pub(crate) fn range(request: &RangeRequest) -> Vec<Need> {
-    vec![keys(READ, &request.key, &request.range_end)]
+    let local = request.serializable.then_some(Need::Local);
+    local.into_iter().chain([keys(READ, &request.key, &request.range_end)]).collect()
+}
+
+pub(crate) fn inspect<R>(_: &R) -> Vec<Need> {
+    vec![Need::Local, Need::Root]
+}
+
+pub(crate) fn members<R>(_: &R) -> Vec<Need> {
+    vec![Need::Local]
 }
 
 pub(crate) fn put(request: &PutRequest) -> Vec<Need> {
@@ -68,7 +80,7 @@ pub(crate) fn delete(request: &DeleteRangeRequest) -> Vec<Need> {
     write(&request.key, &request.range_end, request.prev_kv, 0)
 }
 
-pub(crate) fn txn(TxnRequest { compare, success, failure }: &TxnRequest) -> Vec<Need> {
+pub(crate) fn txn(request @ TxnRequest { compare, success, failure }: &TxnRequest) -> Vec<Need> {
     let mut needs: Vec<_> = compare.iter().map(|it| keys(READ, &it.key, &it.range_end)).collect();
     for operation in success.iter().chain(failure) {
         let RequestOp { request_range, request_put, request_delete_range, request_txn } = operation;
@@ -77,11 +89,12 @@ pub(crate) fn txn(TxnRequest { compare, success, failure }: &TxnRequest) -> Vec<
         needs.extend(request_delete_range.iter().flat_map(|it| delete(it)));
         needs.extend(request_txn.iter().flat_map(|it| txn(it)));
     }
-    needs
+    needs.retain(|need| !matches!(need, Need::Local));
+    is_serializable(request).then_some(Need::Local).into_iter().chain(needs).collect()
 }
 
 pub(crate) fn watch(range: &KeyRange) -> Vec<Need> {
-    vec![Need::Keys(READ, range.clone())]
+    vec![Need::Local, Need::Keys(READ, range.clone())]
 }
 
 pub(crate) fn write_lease(request: &LeaseRef) -> Vec<Need> {
@@ -126,7 +139,7 @@ pub(crate) fn campaign(request: &CampaignRequest) -> Vec<Need> {
 }
 
 pub(crate) fn observe(request: &LeaderRequest) -> Vec<Need> {
-    watch(&candidates(&request.name))
+    vec![Need::Keys(READ, candidates(&request.name))]
 }
 
 pub(crate) fn lead(leader: &Option<LeaderKey>) -> Vec<Need> {

@@ -12,10 +12,12 @@ use super::needs::{self, Need};
 use super::store::{Account, ROOT};
 use crate::error::{Result, require};
 use crate::proto::{
-    self, Empty, HeaderOnly, LeaseLeasesResponse, LeaseRef, LeaseTimeToLiveRequest,
-    LeaseTimeToLiveResponse, PermissionType,
+    self, CampaignRequest, CampaignResponse, Empty, HeaderOnly, LeaseLeasesResponse, LeaseRef,
+    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LockResponse, PermissionType, ResignRequest,
 };
 use crate::{Code, Error, Gateway};
+
+const LOGGED_KEY_BYTES: usize = 48;
 
 pub(crate) struct Principal {
     pub(crate) gateway: Arc<Gateway>,
@@ -31,24 +33,29 @@ pub(crate) struct Principal {
 
 impl Principal {
     pub(crate) async fn authorize(&self, needs: &[Need]) -> Result<()> {
-        self.authorized(needs).await.map(drop)
-    }
-
-    /// Returns the policy that allows the call.
-    async fn authorized(&self, needs: &[Need]) -> Result<Arc<Policy>> {
-        let mut policy = self.gateway.policy().await?;
-        if self.check(&policy, needs).await.is_err() {
-            // The permission may have been granted through another gateway a moment ago.
-            policy = Box::pin(self.gateway.latest_policy()).await?;
-            self.check(&policy, needs).await.inspect_err(|error| {
-                self.gateway.audit(self.account(&policy).ok(), self.method, Some(error));
-            })?;
+        if matches!(needs, [Need::Public]) {
+            return Ok(());
         }
+        let policy = self.gateway.policy(matches!(needs, [Need::Local, ..])).await?;
+        self.check(&policy, needs).await.inspect_err(|error| {
+            let key = needs.iter().find_map(|need| match need {
+                Need::Keys(_, range) => {
+                    Some(range.start.slice(..range.start.len().min(LOGGED_KEY_BYTES)))
+                }
+                _ => None,
+            });
+            let key = key.map(|key| format!(" \"{}\"", key.escape_ascii())).unwrap_or_default();
+            self.gateway.audit(
+                self.account(&policy).ok(),
+                &format!("{}{key}", self.method),
+                Some(error),
+            );
+        })?;
         if let [Need::Admin(subject)] = needs {
             let what = format!("{} {subject}", self.method);
             self.gateway.audit(self.account(&policy).ok(), &what, None);
         }
-        Ok(policy)
+        Ok(())
     }
 
     fn account<'a>(&self, policy: &'a Policy) -> Result<&'a Account> {
@@ -63,7 +70,7 @@ impl Principal {
     }
 
     /// Returns the caller's account, or `None` if it may do everything.
-    fn restricted<'a>(&self, policy: &'a Policy) -> Result<Option<&'a Account>> {
+    pub(super) fn restricted<'a>(&self, policy: &'a Policy) -> Result<Option<&'a Account>> {
         match policy.store.enabled {
             true => Ok(Some(self.account(policy)?).filter(|account| !account.user.has_role(ROOT))),
             false if self.is_exposed => Err(Error::new(
@@ -76,13 +83,11 @@ impl Principal {
     }
 
     async fn check(&self, policy: &Policy, needs: &[Need]) -> Result<()> {
-        if matches!(needs, [Need::Public]) {
-            return Ok(());
-        }
         let Some(account) = self.restricted(policy)? else { return Ok(()) };
         let mut leases = BTreeSet::new();
         let is_met = |need: &Need| match need {
             Need::Public | Need::Root | Need::Admin(_) => false,
+            Need::Local => true,
             Need::User(name) => account.user.name == *name,
             Need::Role(role) => account.user.has_role(role),
             Need::Keys(kind, range) => account.keys(&policy.store, *kind).covers(range),
@@ -106,14 +111,27 @@ impl Principal {
         Ok(())
     }
 
+    /// Checks again after the wait, which may be long.
+    pub(crate) async fn campaign(&self, request: CampaignRequest) -> Result<CampaignResponse> {
+        let needs = needs::campaign(&CampaignRequest { lease: 0, ..request.clone() });
+        let won = self.gateway.clone().campaign(request).await?;
+        let Err(denial) = self.authorize(&needs).await else { return Ok(won) };
+        self.gateway.resign(ResignRequest { leader: won.leader }).await.and(Err(denial))
+    }
+
+    pub(crate) async fn lock(&self, request: CampaignRequest) -> Result<LockResponse> {
+        let won = self.campaign(CampaignRequest { value: Default::default(), ..request }).await?;
+        Ok(LockResponse { header: won.header, key: won.leader.unwrap_or_default().key })
+    }
+
     /// The replicas check the keys again, because some may be attached in the meantime.
     pub(crate) async fn lease_revoke(&self, request: LeaseRef) -> Result<HeaderOnly> {
-        let policy = self.authorized(&[]).await?;
+        let policy = self.gateway.policy(false).await?;
         let writable = |it: &Account| KeySet::clone(it.keys(&policy.store, PermissionType::WRITE));
         self.gateway.revoke_within(request, self.restricted(&policy)?.map(writable)).await
     }
 
-    /// Checks the keys of the response, for the same reason.
+    /// Checks the keys of the response too, for the same reason.
     pub(crate) async fn lease_time_to_live(
         &self,
         request: LeaseTimeToLiveRequest,

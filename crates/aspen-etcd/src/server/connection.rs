@@ -83,6 +83,12 @@ impl Server {
         is_exposed: bool,
     ) -> io::Result<()> {
         let opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)).await;
+        if let Ok(Err(error)) = &opened
+            && error.kind() == io::ErrorKind::InvalidData
+            && let Some(suppressed) = self.tls_failures.admit()
+        {
+            tracing::warn!(%error, suppressed, "the TLS handshake of an etcd client has failed");
+        }
         let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
         let peer = Peer { common_name, is_exposed };
         let is_http2 = first_bytes.starts_with(HTTP2_PREFACE);

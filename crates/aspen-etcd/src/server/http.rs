@@ -7,19 +7,24 @@ use hyper::{Method, StatusCode};
 use serde_json::json;
 use tonic::body::Body;
 
-use super::{Request, Response, Server};
+use super::{Peer, Request, Response, Server};
 use crate::{ETCD_VERSION, Gateway};
 
 pub(super) const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-pub(super) async fn respond(server: &Server, request: Request) -> Response {
+pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     if !matches!(path, "/version" | "/metrics" | "/health" | "/livez" | "/readyz") {
         return response(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
     }
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return method_not_allowed("GET, HEAD");
+    }
+    let is_guarded = peer.is_exposed && !matches!(path, "/version" | "/livez");
+    if is_guarded && !server.gateway.policy(true).await.is_ok_and(|policy| policy.is_enabled()) {
+        let reason = "this URL serves only while authentication is known to be enabled\n";
+        return response(StatusCode::SERVICE_UNAVAILABLE, TEXT, reason);
     }
     let status = |is_well| if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     match path {

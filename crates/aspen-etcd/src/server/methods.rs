@@ -110,7 +110,7 @@ static METHODS: &[Method] = methods! {
         LeaseLeases "lease/leases" => checked(lease_leases, needs::any_user),
     }
     "etcdserverpb.Cluster" {
-        MemberList "cluster/member/list" => unary(member_list, needs::any_user),
+        MemberList "cluster/member/list" => unary(member_list, needs::members),
         MemberAdd "cluster/member/add" => refuse(use_instead("aspen-node --join")),
         MemberRemove "cluster/member/remove" => refuse(use_instead("aspen cluster remove-node")),
         MemberUpdate "cluster/member/update" => refuse(use_instead("aspen cluster")),
@@ -118,10 +118,10 @@ static METHODS: &[Method] = methods! {
     }
     "etcdserverpb.Maintenance" {
         Alarm "maintenance/alarm" => unary(alarm, needs::alarm),
-        Status "maintenance/status" => unary(status, needs::root),
-        Defragment "maintenance/defragment" => unary(defragment, needs::root),
-        Hash "maintenance/hash" => unary(hash, needs::root),
-        HashKV "maintenance/hashkv" => unary(hash, needs::root),
+        Status "maintenance/status" => unary(status, needs::inspect),
+        Defragment "maintenance/defragment" => unary(defragment, needs::inspect),
+        Hash "maintenance/hash" => unary(hash, needs::inspect),
+        HashKV "maintenance/hashkv" => unary(hash, needs::inspect),
         MoveLeader "maintenance/transfer-leadership" => unary(move_leader, needs::admin),
         Snapshot "maintenance/snapshot" => refuse(use_instead("aspen backup")),
         Downgrade "maintenance/downgrade" => refuse(use_instead("aspen cluster upgrade")),
@@ -129,29 +129,29 @@ static METHODS: &[Method] = methods! {
     "etcdserverpb.Auth" {
         Authenticate "auth/authenticate" => unary(authenticate, needs::public),
         AuthStatus "auth/status" => unary(auth_status, needs::root),
-        AuthEnable "auth/enable" => unary(auth_enable, needs::admin),
-        AuthDisable "auth/disable" => unary(auth_disable, needs::admin),
-        UserAdd "auth/user/add" => unary(user_add, |it: &UserAddRequest| needs::admin(&it.name)),
+        AuthEnable "auth/enable" => checked(auth_enable, needs::admin),
+        AuthDisable "auth/disable" => checked(auth_disable, needs::admin),
+        UserAdd "auth/user/add" => checked(user_add, |it: &UserAddRequest| needs::admin(&it.name)),
         UserGet "auth/user/get" => unary(user_get, needs::same_user),
         UserList "auth/user/list" => unary(user_list, needs::root),
-        UserDelete "auth/user/delete" => unary(user_delete, needs::admin),
+        UserDelete "auth/user/delete" => checked(user_delete, needs::admin),
         UserChangePassword "auth/user/changepw"
-            => unary(user_change_password, |it: &ChangePasswordRequest| needs::admin(&it.name)),
-        UserGrantRole "auth/user/grant" => unary(user_grant_role, needs::admin),
-        UserRevokeRole "auth/user/revoke" => unary(user_revoke_role, needs::admin),
-        RoleAdd "auth/role/add" => unary(role_add, needs::admin),
+            => checked(user_change_password, |it: &ChangePasswordRequest| needs::admin(&it.name)),
+        UserGrantRole "auth/user/grant" => checked(user_grant_role, needs::admin),
+        UserRevokeRole "auth/user/revoke" => checked(user_revoke_role, needs::admin),
+        RoleAdd "auth/role/add" => checked(role_add, needs::admin),
         RoleGet "auth/role/get" => unary(role_get, needs::own_role),
         RoleList "auth/role/list" => unary(role_list, needs::root),
-        RoleDelete "auth/role/delete" => unary(role_delete, needs::admin),
-        RoleGrantPermission "auth/role/grant" => unary(role_grant_permission, needs::admin),
-        RoleRevokePermission "auth/role/revoke" => unary(role_revoke_permission, needs::admin),
+        RoleDelete "auth/role/delete" => checked(role_delete, needs::admin),
+        RoleGrantPermission "auth/role/grant" => checked(role_grant_permission, needs::admin),
+        RoleRevokePermission "auth/role/revoke" => checked(role_revoke_permission, needs::admin),
     }
     "v3lockpb.Lock" {
-        Lock "lock/lock" => unary(lock, needs::campaign),
+        Lock "lock/lock" => checked(lock, needs::campaign),
         Unlock "lock/unlock" => unary(unlock, |it: &UnlockRequest| needs::write_key(&it.key)),
     }
     "v3electionpb.Election" {
-        Campaign "election/campaign" => unary(campaign, needs::campaign),
+        Campaign "election/campaign" => checked(campaign, needs::campaign),
         Proclaim "election/proclaim"
             => unary(proclaim, |it: &ProclaimRequest| needs::lead(&it.leader)),
         Leader "election/leader" => unary(leader, needs::observe),

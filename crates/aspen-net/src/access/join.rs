@@ -16,7 +16,6 @@ use iroh::endpoint::{Connection, RecvStream, SendStream};
 
 use crate::access::channel_proof::JoinRole;
 use crate::access::hello::Refusal;
-use crate::access::keyring::Keyring;
 use crate::connection::close::{CloseCode, close, close_cause};
 use crate::connection::dial::Dialer;
 use crate::connection::endpoint::endpoint_key;
@@ -93,11 +92,11 @@ fn close_error(connection: &Connection, error: &io::Error) -> JoinError {
 /// Serves one joiner; the caller closes the connection when it is refused.
 pub(crate) async fn receive_join(
     connection: &Connection,
-    cookies: &Keyring,
+    cookie: &Cookie,
     handler: &dyn RequestHandler,
     timeout: Duration,
 ) -> Result<(), Refusal> {
-    let receiving = receive_request(connection, cookies);
+    let receiving = receive_request(connection, cookie);
     let (mut send, request, options) = runtime::timeout(timeout, receiving)
         .await
         .map_err(|_| refusal(CloseCode::Malformed, "no proof and request in time"))??;
@@ -113,18 +112,17 @@ pub(crate) async fn receive_join(
 
 async fn receive_request(
     connection: &Connection,
-    cookies: &Keyring,
+    cookie: &Cookie,
 ) -> Result<(SendStream, JoinRequest, JoinOptions), Refusal> {
     let malformed = |error: io::Error| refusal(CloseCode::Malformed, &error.to_string());
     let (mut send, mut recv) =
         connection.accept_bi().await.map_err(|error| malformed(error.into()))?;
     let theirs: Proof =
         read_frame(&mut recv, UNAUTHENTICATED_FRAME_BYTES_MAX).await.map_err(malformed)?;
-    let is_proved = |cookie: &&Cookie| cookie.join_proof(connection, JoinRole::Joiner) == theirs;
-    let Some(cookie) = cookies.accepted().find(is_proved) else {
+    if blake3::Hash::from_bytes(theirs) != cookie.join_proof(connection, JoinRole::Joiner) {
         let refusal = refusal(CloseCode::Cookie, "the cookie does not match this cluster's");
         return Err(refusal.closing(connection));
-    };
+    }
     let own: Proof = *cookie.join_proof(connection, JoinRole::Member).as_bytes();
     write_frame(&mut send, &own).await.map_err(malformed)?;
     let request = read_request(&mut recv).await.map_err(malformed)?;

@@ -326,7 +326,7 @@ impl NodeNet {
         Some(Grant::named(&self.options.cookie, self.members.cluster()?, ticket))
     }
 
-    /// Also accepts the tickets and joining nodes of another cookie. Only the first call counts.
+    /// Also accepts the tickets of another cookie, and joins with it. Only the first call counts.
     pub fn set_secondary_cookie(&self, cookie: Cookie) {
         self.cookies.secondary.get_or_init(|| cookie);
     }

@@ -212,9 +212,10 @@ impl Server {
             self.connections.count_rejected();
             return close(connection, CloseCode::Busy, "too many joins; try again");
         };
-        let timeout = self.timings.handshake_timeout();
+        // A node that knew only the secondary cookie would refuse the tickets that this one issues.
+        let (cookie, timeout) = (&self.cookies.primary, self.timings.handshake_timeout());
         if let Err(refusal) =
-            receive_join(connection, &self.cookies, self.requests.as_ref(), timeout).await
+            receive_join(connection, cookie, self.requests.as_ref(), timeout).await
         {
             self.connections.count_rejected();
             tracing::warn!(reason = refusal.reason, "refused a process that asked to join");

@@ -338,7 +338,7 @@ open {
     /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
     /// two nodes with this setting the same `id`.
     replace_lost: bool = false, Flag;
-    /// Another cookie whose tickets and joining nodes are accepted, while the cookie is rotated.
+    /// Another cookie whose tickets are accepted, while the cookie is rotated.
     secondary_cookie: Option<SecretText> = None, Text;
     /// A file that contains the secondary cookie, as an alternative to `secondary_cookie`.
     secondary_cookie_file: Option<PathBuf> = None, Text;

@@ -14,7 +14,7 @@ use aspen_core::{
     runtime,
 };
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
-use aspen_etcd::{Backend, Code, Error, ReplicaState, StoredAuth};
+use aspen_etcd::{AuthAge, Backend, Code, Error, ReplicaState, StoredAuth};
 use aspen_raft::Group;
 use aspen_storage::ChangesRequest;
 use async_trait::async_trait;
@@ -23,6 +23,7 @@ use bytes::Bytes;
 use crate::core::Core;
 use crate::disk_guard::DiskLevel;
 use crate::registry::etcd::set_alarm;
+use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
 use crate::remote::write_registry;
 
 /// How soon a new or rebuilt replica is noticed.
@@ -200,10 +201,11 @@ impl Backend for NodeBackend {
         write_registry(&self.core, set_alarm((alarm.member_id, alarm.alarm), is_raised)).await
     }
 
-    async fn auth(&self, confirmed: bool) -> Result<StoredAuth, ReadError> {
-        let registry = match confirmed {
-            true => self.core.trusted_registry().await?,
-            false => self.core.applied_registry().await,
+    async fn auth(&self, age: AuthAge) -> Result<StoredAuth, ReadError> {
+        let registry = match age {
+            AuthAge::Current => self.core.trusted_registry(CURRENT_FOR).await?,
+            AuthAge::Recent => self.core.trusted_registry(TRUSTED_FOR).await?,
+            AuthAge::Any => self.core.applied_registry().await,
         };
         let (encoded, token_key) = (registry.etcd.auth.clone(), registry.etcd.auth_key);
         Ok(StoredAuth { revision: registry.revision, encoded, token_key })

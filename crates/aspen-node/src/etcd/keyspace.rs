@@ -69,7 +69,11 @@ pub(crate) async fn swap_auth(
         Ok(if etcd.auth == expected { etcd::set_auth(value.clone(), key) } else { Vec::new() })
     };
     let before = registry::change::<RequestError>(&core.meta(), decide).await?.etcd.auth;
-    Ok(if before == expected { new } else { before })
+    let stored = if before == expected { new.clone() } else { before };
+    if stored == new {
+        core.propagate().await;
+    }
+    Ok(stored)
 }
 
 fn place(core: &Core, registry: &Registry) -> Result<Vec<Operation>, Box<dyn std::error::Error>> {

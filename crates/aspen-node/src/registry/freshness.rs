@@ -6,17 +6,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::ReadError;
 use aspen_core::runtime::{self, Instant};
+use aspen_core::{GroupId, ReadError};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Registry;
 use crate::core::Core;
+use crate::remote;
 
 /// Long enough to outlast a failover of the meta group.
-const TRUSTED_FOR: Duration = Duration::from_secs(10);
-const CONFIRM_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const TRUSTED_FOR: Duration = Duration::from_secs(10);
+/// A registry that was confirmed this recently has every change that [`Core::propagate`] has
+/// waited for.
+pub(crate) const CURRENT_FOR: Duration = Duration::from_millis(1_500);
+const CONFIRM_AFTER: Duration = Duration::from_millis(500);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -37,13 +42,12 @@ impl Freshness {
 }
 
 impl Core {
-    /// Returns the registry, unless it may lack a change that is older than [`TRUSTED_FOR`].
-    pub(crate) async fn trusted_registry(&self) -> Result<Arc<Registry>, ReadError> {
+    /// Returns the registry, unless it may lack a change that is older than `age`.
+    pub(crate) async fn trusted_registry(&self, age: Duration) -> Result<Arc<Registry>, ReadError> {
         let freshness = &self.freshness;
         if !freshness.is_within(CONFIRM_AFTER) {
             freshness.wanted.notify_one();
-            let trusted =
-                runtime::wait_until(&freshness.advanced, || freshness.is_within(TRUSTED_FOR));
+            let trusted = runtime::wait_until(&freshness.advanced, || freshness.is_within(age));
             Box::pin(runtime::timeout(CONFIRM_TIMEOUT, trusted)).await.map_err(|_| {
                 let detail = "this node cannot check access rights, because it has no contact with \
                               a majority of the nodes";
@@ -61,6 +65,19 @@ impl Core {
         }
         let _loading = self.freshness.loading.lock().await;
         Box::pin(self.current_registry()).await
+    }
+
+    /// Waits until each other node has the committed changes, or no longer takes its copy to be
+    /// current. As with a leader lease, clocks must run within 10 % of each other.
+    pub(crate) async fn propagate(&self) {
+        let others =
+            self.registry().nodes.keys().copied().filter(|it| *it != self.node).collect::<Vec<_>>();
+        let caught_up = others.into_iter().map(|node| async move {
+            while !remote::reads_linearizably(self, node, GroupId::META).await {
+                runtime::sleep(RETRY_INTERVAL).await;
+            }
+        });
+        let _ = runtime::timeout(CURRENT_FOR + CURRENT_FOR / 10, join_all(caught_up)).await;
     }
 
     /// Returns a registry that has every change from before the call.

@@ -14,9 +14,10 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use super::refusal::Refusal;
-use super::scope::{Afterwards, Scope};
+use super::scope::{Afterwards, Scope, commit_wait};
 use super::{Service, requests};
 use crate::registry::Registry;
+use crate::registry::freshness::TRUSTED_FOR;
 
 /// How soon an idle connection or a waiting watch notices a revocation.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +33,7 @@ pub(super) struct NamedTicket {
 impl NamedTicket {
     pub(super) async fn admit(service: Arc<Service>, id: TicketId) -> Result<Self, RequestError> {
         let core = service.core.clone();
-        let mut registry = core.trusted_registry().await?;
+        let mut registry = core.trusted_registry(TRUSTED_FOR).await?;
         if registry.ticket(id).is_none() {
             // It may have been issued a moment ago.
             registry = core.confirmed_registry().await?;
@@ -48,7 +49,7 @@ impl NamedTicket {
 
     /// Returns the registry that shows the ticket to be active.
     async fn check(&self) -> Result<Arc<Registry>, RequestError> {
-        let registry = self.service.core.trusted_registry().await?;
+        let registry = self.service.core.trusted_registry(TRUSTED_FOR).await?;
         let record =
             registry.tickets.get(&self.terms.name).filter(|it| it.terms.id == self.terms.id);
         let Some(state) = record.map_or(Some("revoked"), |it| it.ended_at(runtime::unix_time_ms()))
@@ -121,6 +122,11 @@ impl RequestHandler for NamedTicket {
             passes
         });
         drop(checked);
+        if self.scope.is_some()
+            && let Some(wait) = requests.iter().filter_map(commit_wait).max()
+        {
+            Box::pin(runtime::sleep(wait)).await;
+        }
         let mut responses = self.service.handle_as(&self.who, self.tagged(caller), requests).await;
         for (position, exception) in exceptions {
             match (exception, &self.scope, responses.get_mut(position)) {

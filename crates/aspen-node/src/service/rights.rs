@@ -26,7 +26,8 @@ pub(super) fn check(
         audit.denied(&who().unwrap_or_default(), &detail);
         return Err(Refusal::Denied(detail).answer(&request));
     }
-    if needed == Rights::Admin
+    let issues = matches!(request, ClientRequest::Control(ControlRequest::Ticket { .. }));
+    if (needed == Rights::Admin || issues)
         && let Some(who) = who()
     {
         match &request {

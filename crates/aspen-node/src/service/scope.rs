@@ -24,10 +24,14 @@ use crate::registry::Registry;
 pub(super) use pin_quota::PinQuota;
 pub(super) use redact::Afterwards;
 pub(super) use targets::Touches;
+pub(super) use writes::commit_wait;
 
 /// How much of a key, and how many prefixes, a denial shows.
 const SHOWN_BYTES: usize = 48;
 const SHOWN_PREFIXES: usize = 4;
+
+/// A denial of a key with one of these suggests a namespace.
+const LAYER_PREFIXES: [&[u8]; 4] = [b"coordination/", b"timeseries/", b"table/", b"\xfe"];
 
 /// The reason of a denial, if any.
 type Verdict = Result<(), String>;
@@ -146,7 +150,10 @@ impl Scope {
     fn check_key(&self, key: &Key) -> Verdict {
         match self.keys.contains(key.as_bytes()) {
             true => Ok(()),
-            false => Err(self.excludes_keys(&format!("the key {}", quoted(key.as_bytes())))),
+            false => {
+                Err(self
+                    .excludes_keys(key.as_bytes(), &format!("the key {}", quoted(key.as_bytes()))))
+            }
         }
     }
 
@@ -155,7 +162,10 @@ impl Scope {
             return Ok(());
         }
         let end = range.end.as_deref().map_or("the end".to_owned(), quoted);
-        Err(self.excludes_keys(&format!("the range from {} to {end}", quoted(&range.start))))
+        Err(self.excludes_keys(
+            &range.start,
+            &format!("the range from {} to {end}", quoted(&range.start)),
+        ))
     }
 
     fn owns(&self, lease: LeaseId) -> bool {
@@ -168,10 +178,11 @@ impl Scope {
         self.owns(lease).then_some(()).ok_or_else(foreign)
     }
 
-    fn excludes_keys(&self, what: &str) -> String {
-        let hint =
-            "locks, queues, documents and other layers need --namespace or `Aspen::namespace`";
-        format!("{} ({hint})", self.excludes(what))
+    fn excludes_keys(&self, first: &[u8], what: &str) -> String {
+        let is_of_layer =
+            LAYER_PREFIXES.iter().any(|it| first.windows(it.len()).any(|part| part == *it));
+        let hint = "; set --namespace or `Aspen::namespace` to one of its prefixes";
+        self.excludes(what) + if is_of_layer { hint } else { "" }
     }
 
     fn excludes(&self, what: &str) -> String {

@@ -96,7 +96,12 @@ async fn secondary_cookie(
     primary: &Cookie,
 ) -> Result<Option<Cookie>, StartError> {
     let text = match (&open.secondary_cookie_file, &open.secondary_cookie) {
-        (Some(path), _) => read_cookie(path).await?,
+        (Some(path), _) => read_cookie(path).await.map_err(|error| match error {
+            StartError::CookieFile { path, detail } => {
+                ConfigError::invalid("secondary_cookie_file", format!("({path}): {detail}")).into()
+            }
+            other => other,
+        })?,
         (None, Some(text)) => text.reveal().to_owned(),
         (None, None) => return Ok(None),
     };

@@ -223,6 +223,9 @@ async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
         let response = world.scoped.call(propose(Command::Commit(step))).await;
         assert!(format!("{response:?}").contains("Denied"), "{response:?}");
     }
+    let id = TransactionId { begun_ms: runtime::unix_time_ms() + 500, ..id };
+    world.scoped.call(propose(Command::Commit(CommitStep::Resolve { id, abort: true }))).await;
+    assert!(id.begun_ms <= runtime::unix_time_ms(), "an abort record lies in the future");
     watch_positions_name_no_foreign_key(&world, &requests).await;
 }
 

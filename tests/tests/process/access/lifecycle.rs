@@ -42,6 +42,7 @@ async fn process_commands_work_in_a_scope_and_denials_are_logged() {
     refused(app, "--namespace app/ kv del k", "give keys in full");
     refused(app, "kv set other private", "ticket app is limited");
     refused(app, "ticket", "cannot issue");
+    refused(admin, "ticket --name slow --names", "host name");
     refused(admin, "ticket --name app", "exists");
     refused(admin, "ticket --name root --rights admin --prefix p", "cannot have prefixes");
     refused(admin, &format!("ticket revoke {app}"), "no ticket has this name");
@@ -130,6 +131,10 @@ async fn process_the_cookie_is_rotated_without_a_failed_request() {
     roll(&mut cluster, &client, &["--secondary-cookie=new"]).await;
     roll(&mut cluster, &client, &["--cookie=new", "--secondary-cookie=process-test"]).await;
     refused(&cluster.ticket(), "doctor", "ticket app of the secondary cookie is in use");
+    let mut outdated = Command::new(program("aspen-node"));
+    outdated.args(["--id=4", "--cookie=process-test", "--join", old_admin.trim(), "--dir"]);
+    with("cookie does not match", output(outdated.arg(cluster.node_directory(4))).unwrap_err())
+        .unwrap();
 
     let client = Client::connect(&run(&old_admin, "ticket reissue app").unwrap()).await.unwrap();
     roll(&mut cluster, &client, &["--cookie=new"]).await;

@@ -177,6 +177,33 @@ async fn process_changes_of_users_reach_other_gateways_and_open_watches() {
     assert!(!logs.contains("pwd"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_gateway_that_missed_a_change_does_not_use_the_old_rules() {
+    let (mut cluster, [first, _, lagging]) = cluster("").await;
+    let anonymous = lagging.grpc().await;
+    anonymous.revision().await.unwrap();
+    cluster.pause(3);
+    protect(first).await;
+    let (put, grant) = (
+        PutRequest { key: "a".into(), ..Default::default() },
+        GrantRoleRequest { user: "app".into(), role: "root".into() },
+    );
+    let (put, grant, ()) = tokio::join!(
+        anonymous.unary::<()>("/etcdserverpb.KV/Put", put),
+        anonymous.unary::<()>("/etcdserverpb.Auth/UserGrantRole", grant),
+        async {
+            // Gives the calls a head start on replication.
+            tokio::time::sleep(TIMEOUT / 600).await;
+            cluster.resume(3);
+        }
+    );
+    assert!(put.is_err() && grant.is_err(), "{put:?} {grant:?}");
+    assert_eq!(
+        lagging.put("a", "", 0).await.unwrap_err().message,
+        "etcdserver: user name is empty"
+    );
+}
+
 #[test]
 fn process_a_public_url_needs_authentication() {
     isolated("etcd::auth::process_a_public_url_needs_authentication", async {
@@ -197,6 +224,7 @@ fn process_a_public_url_needs_authentication() {
         local.wait_until_healthy();
         assert_eq!(public.put("a", "", 0).await.unwrap_err().code, DENIED);
         assert_eq!(public.post("auth/user/add", json!({"name": "root"})).0, 403);
+        assert_eq!(public.http("GET /health", "").unwrap().0, 503);
         protect(local).await;
         public.grpc().await.login("root", "rootpwd").await.unwrap().revision().await.unwrap();
     });

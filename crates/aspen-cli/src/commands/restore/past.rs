@@ -59,7 +59,7 @@ pub(super) async fn restore_at(
     if let Some(difference) = difference(&moment, &state) {
         eprintln!("aspen: {difference}");
     }
-    let keyspace = async || client.create_etcd_keyspace().await.map(StoreShards::single);
+    let keyspace = async || super::etcd_target(client).await.map(StoreShards::single);
     let store = if args.etcd { &keyspace().await? } else { store };
     let mut summary = load(store, &state, options).await?;
     if let Some(etcd) = etcd {

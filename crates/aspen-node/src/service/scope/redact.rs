@@ -1,8 +1,8 @@
 //! Removal of what lies outside the scope from responses.
 
 use aspen_core::{
-    ClientResponse, ClusterStatus, ControlResponse, GroupStatus, LeaseResponse, LeaseStatus,
-    Revision, Told, WatchError, WatchId, WatchPosition,
+    ClientResponse, ClusterStatus, ControlResponse, GroupStatus, LeaseResponse, LeaseStatus, Told,
+    WatchError, WatchId, WatchPosition,
 };
 
 use super::Scope;
@@ -64,7 +64,7 @@ fn keep_routes(status: &mut ClusterStatus) {
     status.nodes.iter_mut().for_each(|node| node.disk_used_percent = None);
     for GroupStatus { metrics } in &mut status.groups {
         (metrics.last_log, metrics.committed, metrics.applied) = (None, None, None);
-        (metrics.snapshot, metrics.purged, metrics.revision) = (None, None, Revision::ZERO);
+        (metrics.snapshot, metrics.purged) = (None, None);
         metrics.replication.clear();
     }
 }

@@ -14,6 +14,7 @@ pub(in crate::service) enum Target<'a> {
     Keys(&'a KeyRange),
     /// A named ticket.
     Ticket(&'a str),
+    NewTicket(&'a access::IssueTicket),
     Cluster,
 }
 
@@ -36,8 +37,8 @@ macro_rules! targets {
 targets! {
     watch::QueuePolls => |_| Target::Caller;
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
-    access::IssueTicket, access::ReissueTicket, access::RevokeTicket
-        => |request| Target::Ticket(&request.name);
+    access::IssueTicket => |request| Target::NewTicket(request);
+    access::ReissueTicket, access::RevokeTicket => |request| Target::Ticket(&request.name);
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
     etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
@@ -51,7 +52,9 @@ impl Scope {
         match target {
             Target::Caller => Ok(()),
             Target::Keys(range) => self.check_range(range),
-            Target::Ticket(_) | Target::Cluster => Err(self.excludes("requests about the cluster")),
+            Target::Ticket(_) | Target::NewTicket(_) | Target::Cluster => {
+                Err(self.excludes("requests about the cluster"))
+            }
         }
     }
 }
@@ -62,6 +65,9 @@ impl fmt::Display for Target<'_> {
         match self {
             // Somebody may pass the ticket itself instead of its name.
             Self::Ticket(name) => write!(f, " {}", Ticket::redact(name)),
+            Self::NewTicket(access::IssueTicket { name, id, rights, prefixes, .. }) => {
+                write!(f, " {}", Ticket::redact(&format!("{name} {id} {rights:?} {prefixes:?}")))
+            }
             Self::Caller | Self::Keys(_) | Self::Cluster => Ok(()),
         }
     }

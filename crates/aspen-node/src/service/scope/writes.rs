@@ -1,8 +1,10 @@
 //! Replicated commands of a scoped ticket.
 
+use std::time::Duration;
+
 use aspen_core::{
-    Access, ClientId, Command, CommitStep, GroupId, LeaseId, Operation, ShardId, Span, Transaction,
-    runtime,
+    Access, ClientId, ClientRequest, Command, CommitStep, GroupId, LeaseId, Operation, ShardId,
+    Span, Transaction, runtime,
 };
 use aspen_sharding::Router;
 
@@ -11,9 +13,24 @@ use crate::registry::{GroupEra, Registry};
 use crate::service::Service;
 use crate::service::refusal::Refusal;
 
-/// How far ahead of this node's clock a transaction may begin. Aborts of later ones would raise the
-/// shard's floor above the transactions of other clients.
-const SCOPED_AHEAD_MS_MAX: u64 = 60_000;
+/// How far ahead of this node's clock a transaction may begin.
+const SCOPED_AHEAD_MS_MAX: u64 = 5_000;
+
+/// Returns how long a request must wait until its transaction has begun by this node's clock.
+/// Records of future transactions would raise the shard's floor above those of other clients.
+pub(in crate::service) fn commit_wait(request: &ClientRequest) -> Option<Duration> {
+    let ClientRequest::Propose { command: Command::Commit(step), .. } = request else {
+        return None;
+    };
+    let (CommitStep::Prepare { id, .. }
+    | CommitStep::Decide { id, .. }
+    | CommitStep::Resolve { id, .. }) = step
+    else {
+        return None;
+    };
+    Some(Duration::from_millis(id.begun_ms.saturating_sub(runtime::unix_time_ms())))
+        .filter(|wait| !wait.is_zero())
+}
 
 impl Scope {
     pub(super) fn tag_session(&self, client: &mut ClientId) {
