@@ -4,11 +4,13 @@
 //! a new node gets what the logs no longer hold from a snapshot; once faults stop, every member is
 //! a voter that has everything.
 
+use aspen_core::{ControlRequest, GroupId, NodeId};
 use aspen_tests::ProcessCluster;
 use aspen_tests::workload::SeededRandom;
 
 use crate::load::Load;
 use crate::operator::snapshot;
+use crate::shell::{eventually, read, with};
 
 /// How often the membership changes.
 const CHANGES: u64 = 4;
@@ -52,4 +54,22 @@ async fn process_nodes_come_and_go_while_leaders_are_killed() {
     }
     cluster.wait_converged().await;
     load.finish(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_removal_returns_although_the_meta_leader_changes() {
+    let cluster =
+        ProcessCluster::start_with(4, |_| vec!["--replication=3".into(), "--shards=4".into()])
+            .await;
+    let client = cluster.client().await;
+    let lead = |to| {
+        client.control(ControlRequest::TransferLeader { group: GroupId::META, to: NodeId::new(to) })
+    };
+    lead(1).await.unwrap();
+    let (remover, node) = (client.clone(), NodeId::new(3));
+    let removal =
+        tokio::spawn(async move { remover.control(ControlRequest::RemoveNode { node }).await });
+    eventually(|| with("the node was removed", read(&cluster.node_directory(1).join("log"))?));
+    lead(2).await.unwrap();
+    removal.await.unwrap().unwrap();
 }

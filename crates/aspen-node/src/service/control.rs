@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use aspen_core::{
-    Caller, ClusterController, Consistency, ControlError, ControlRequest, ControlResponse, GroupId,
+    Caller, ClusterController, ControlError, ControlRequest, ControlResponse, GroupId,
     GroupMetrics, NodeId, NotLeader, Operation, ReadError, Rights, ShardMap, WriteError,
     WriteFailure, runtime,
 };
@@ -199,8 +199,7 @@ async fn wait_for_all_groups(
     core: &Core,
     reached: impl Fn(&DesiredMembers, &GroupMetrics) -> bool,
 ) -> Outcome {
-    let registry = runtime::timeout(MEMBERSHIP_TIMEOUT, placed_registry(core)).await;
-    let registry = registry.map_err(|_| late(GroupId::META))?;
+    let registry = placement_requests::wait_until(core, |_| false).await?;
     let reached_in =
         |group: GroupId, metrics: &GroupMetrics| reached(&registry.desired_members(group), metrics);
     let reached_meta = |metrics: &GroupMetrics| reached_in(GroupId::META, metrics);
@@ -213,19 +212,6 @@ async fn wait_for_all_groups(
         converged.map_err(|_| late(group))?;
     }
     Ok(ControlResponse::Done)
-}
-
-/// The newest registry, once placement has nothing to do on it.
-async fn placed_registry(core: &Core) -> Registry {
-    let mut newest: Option<Registry> = None;
-    loop {
-        let at_rest = core.placement_result.lock().at_rest;
-        match newest {
-            Some(registry) if at_rest == Some(registry.revision) => return registry,
-            _ => newest = Registry::load(&core.meta(), Consistency::Linearizable).await.ok(),
-        }
-        runtime::sleep(CHECK_EVERY).await;
-    }
 }
 
 /// A group that has not converged in time.

@@ -1,7 +1,8 @@
 //! Requests to move replicas: single moves, balance and drains.
 
 use aspen_core::{
-    Consistency, ControlError, ControlResponse, GroupId, GroupMetrics, NodeId, ShardId, runtime,
+    ClientRequest, ClientResponse, Consistency, ControlError, ControlRequest, ControlResponse,
+    GroupId, GroupMetrics, NodeId, ShardId, runtime,
 };
 use aspen_sharding::ShardPlacement;
 use aspen_sharding::placement::MoveRequest;
@@ -10,6 +11,7 @@ use super::{CHECK_EVERY, MEMBERSHIP_TIMEOUT, Outcome, late, request, require_reg
 use crate::core::Core;
 use crate::placement::placement_name;
 use crate::registry::{self, Registry};
+use crate::remote;
 use crate::service::wait_for_members::wait_for_shard_members;
 
 /// Moves a replica, and waits until the new node is a member of its group and the old one is not.
@@ -76,16 +78,17 @@ fn held_by(registry: &Registry, node: NodeId) -> Option<&ShardPlacement> {
 }
 
 /// Waits until the registry is as expected, or placement has nothing to do on it; returns it.
-async fn wait_until(
+pub(super) async fn wait_until(
     core: &Core,
     reached: impl Fn(&Registry) -> bool,
 ) -> Result<Registry, ControlError> {
     let waited = runtime::timeout(MEMBERSHIP_TIMEOUT, async {
         loop {
             let at_rest = core.placement_result.lock().at_rest;
+            let rests_elsewhere = rests_on_new_leader(core).await;
             let newest = Registry::load(&core.meta(), Consistency::Linearizable).await;
             if let Ok(registry) = newest
-                && (reached(&registry) || at_rest == Some(registry.revision))
+                && (reached(&registry) || at_rest == Some(registry.revision) || rests_elsewhere)
             {
                 return registry;
             }
@@ -93,6 +96,17 @@ async fn wait_until(
         }
     });
     waited.await.map_err(|_| late(GroupId::META))
+}
+
+/// Placement moves with the meta group's leadership, which can change while a request waits.
+async fn rests_on_new_leader(core: &Core) -> bool {
+    let Some(leader) = core.meta_leader().filter(|it| *it != core.node) else { return false };
+    match remote::ask(core, leader, ClientRequest::Control(ControlRequest::Status)).await {
+        Some(ClientResponse::Control(Ok(ControlResponse::Status(status)))) => {
+            status.placement.is_some_and(|placement| placement.at_rest)
+        }
+        _ => false,
+    }
 }
 
 /// Waits until the members of every shard's group are as expected, by the word of its leader.
