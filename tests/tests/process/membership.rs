@@ -58,9 +58,10 @@ async fn process_nodes_come_and_go_while_leaders_are_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_removal_returns_although_the_meta_leader_changes() {
-    let cluster =
-        ProcessCluster::start_with(4, |_| vec!["--replication=3".into(), "--shards=4".into()])
-            .await;
+    let cluster = ProcessCluster::start_with(4, |_| {
+        vec!["--replication".into(), "3".into(), "--shards=4".into()]
+    })
+    .await;
     let client = cluster.client().await;
     let lead = |to| {
         client.control(ControlRequest::TransferLeader { group: GroupId::META, to: NodeId::new(to) })

@@ -9,25 +9,38 @@ use aspen_core::{Caller, ClusterController, ErrorKind, GroupId, Operation, Value
 use aspen_sharding::placement::place_new_generation;
 use aspen_sharding::{Epoch, ShardCount, ShardPlacement, Topology};
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 use crate::core::Core;
 use crate::placement::{node_views, replication};
 use crate::registry::{self, Registry, etcd};
+use crate::remote;
 use crate::remote::write_registry;
 
-/// After this long without a quorum, the local registry decides whether the keyspace exists. A
+/// After this long without a quorum, the reachable nodes decide whether the keyspace exists. A
 /// backup must be possible without the meta group.
 const QUORUM_WAIT: Duration = Duration::from_secs(2);
 
+/// A wrong `false` would make a backup omit the keyspace.
 pub(crate) async fn exists(
     core: &Core,
-    _: Caller,
-    _: HasEtcdKeyspace,
+    caller: Caller,
+    request: HasEtcdKeyspace,
 ) -> Result<bool, RequestError> {
-    if core.current_registry().await.etcd.topology.is_none() {
-        let _ = runtime::timeout(QUORUM_WAIT, core.latest_registry()).await;
+    // After a restart, the registry can be older than the groups in the log.
+    let is_known = core.current_registry().await.etcd.topology.is_some()
+        || core.host.group(GroupId::ETCD).is_some();
+    if is_known {
+        return Ok(true);
     }
-    Ok(core.registry().etcd.topology.is_some())
+    if let Ok(Ok(registry)) = runtime::timeout(QUORUM_WAIT, core.latest_registry()).await {
+        return Ok(registry.etcd.topology.is_some());
+    }
+    let asking =
+        core.nodes_to_ask(caller).into_iter().map(|it| remote::request(core, it, &request));
+    let exists = join_all(asking).await.contains(&Some(Ok(true)));
+    let is_new = || RequestError::new(ErrorKind::Unavailable, "this node has no registry yet");
+    (exists || core.registry().nodes.contains_key(&core.node)).then_some(exists).ok_or_else(is_new)
 }
 
 pub(crate) async fn create(
