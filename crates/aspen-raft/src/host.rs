@@ -123,6 +123,11 @@ impl RaftHost {
         self.node
     }
 
+    /// Returns the options of its groups.
+    pub fn options(&self) -> &RaftOptions {
+        &self.options
+    }
+
     /// An open group.
     pub fn group(&self, id: GroupId) -> Option<Arc<Group>> {
         self.groups.read().get(&id).cloned()

@@ -84,6 +84,8 @@ impl ReplicaBuilder {
             state: self.state,
             applied,
             shared_index,
+            fastest_followers: Default::default(),
+            old_leader_until: Default::default(),
             durability,
             log_end,
             transport: self.transport,

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, Transport};
+use aspen_core::{
+    GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, Transport, runtime,
+};
 use aspen_storage::{GroupLog, StateMachine};
 use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -25,6 +27,7 @@ use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::message_checks::KnownCommit;
 use crate::peers::vote_holdoff::VoteHoldoff;
 use crate::peers::watch_interest::WatchInterest;
+use crate::reads::leadership::FastestFollowers;
 use crate::reads::sole_member::SharedIndex;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
@@ -38,6 +41,9 @@ pub(crate) struct Replica {
     pub(crate) state: Arc<dyn StateMachine>,
     pub(crate) applied: Arc<AppliedIndex>,
     pub(crate) shared_index: Arc<SharedIndex>,
+    pub(crate) fastest_followers: FastestFollowers,
+    /// Until when the leader is taken to be older than 0.1.2.
+    pub(crate) old_leader_until: parking_lot::Mutex<Option<runtime::Instant>>,
     pub(crate) durability: Arc<Durability>,
     pub(crate) log_end: Arc<LogEnd>,
     pub(crate) transport: Arc<dyn Transport>,

@@ -97,9 +97,10 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
     match kind {
         MessageKind::Vote | MessageKind::PreVote => RPCTypes::Vote,
         MessageKind::TransferLeader => RPCTypes::TransferLeader,
-        MessageKind::Append | MessageKind::PipelinedAppend | MessageKind::ReadIndex => {
-            RPCTypes::AppendEntries
-        }
+        MessageKind::Append
+        | MessageKind::PipelinedAppend
+        | MessageKind::ReadIndex
+        | MessageKind::ReadIndexWithVote => RPCTypes::AppendEntries,
         MessageKind::SnapshotBegin
         | MessageKind::SnapshotAnyOrder
         | MessageKind::SnapshotChunk

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::adapter::types::LeaderId;
 use crate::leases::clock::LeaseKeeper;
 use crate::leases::copies::follow_homes;
-use crate::reads::read_rounds::local_index;
+use crate::reads::read_index::local_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
 use crate::writes::proposer::encode_batch;
@@ -101,7 +101,7 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
 async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> {
     let replica = &keeper.replica;
     let index = in_time(replica, async {
-        let index = local_index(replica, false).await;
+        let index = local_index(replica, false, None).await;
         index.map_err(|error| ReadError::Unavailable(error.to_string()))
     });
     let index = index.await?;

@@ -40,6 +40,9 @@ pub(crate) enum MessageKind {
     /// The id of a transfer whose chunks may arrive in any order → nothing. Versions before 0.1.2
     /// reject it.
     SnapshotAnyOrder = 13,
+    /// [`FollowerState`] → [`ReadIndexReply`], for a linearizable read. Versions before 0.1.2
+    /// reject it.
+    ReadIndexWithVote = 14,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -59,6 +62,7 @@ impl TryFrom<u8> for MessageKind {
             Self::Repair,
             Self::PipelinedAppend,
             Self::SnapshotAnyOrder,
+            Self::ReadIndexWithVote,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))
@@ -199,6 +203,13 @@ pub(crate) struct ReadIndexMessage {
     pub(crate) lease: bool,
 }
 
+/// What lets the leader count a follower towards the quorum for that follower's own read.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FollowerState {
+    pub(crate) vote: WireVote,
+    pub(crate) last_log: Option<WireLogId>,
+}
+
 /// The answer to a [`ReadIndexMessage`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ReadIndexReply {
@@ -296,7 +307,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

@@ -17,11 +17,11 @@ use crate::group::Group;
 use crate::integrity::digest_round::DigestProgress;
 use crate::integrity::snapshot_files;
 use crate::peers::message::{
-    self, AppendMessage, AppendReply, FollowerReply, MessageKind, SnapshotBegin, SnapshotFinish,
-    TransferMessage, TransferReply, VoteMessage, VoteReply,
+    self, AppendMessage, AppendReply, FollowerReply, MessageKind, ReadIndexMessage, SnapshotBegin,
+    SnapshotFinish, TransferMessage, TransferReply, VoteMessage, VoteReply,
 };
 use crate::peers::message_checks::{check_append, check_candidate, check_committed, check_sender};
-use crate::reads::read_rounds::answer_read_index;
+use crate::reads::read_index::answer_read_index;
 use crate::replica::Replica;
 
 /// How long a pipelined append waits for those that it has overtaken. After that it is refused,
@@ -78,7 +78,13 @@ async fn answer(
         MessageKind::Vote => reply(&vote(group, from, payload, false).await?),
         MessageKind::PreVote => reply(&vote(group, from, payload, true).await?),
         MessageKind::TransferLeader => reply(&transfer(group, from, decode(payload)?).await?),
-        MessageKind::ReadIndex => reply(&answer_read_index(replica, from, decode(payload)?).await),
+        MessageKind::ReadIndex => {
+            let ReadIndexMessage { lease } = decode(payload)?;
+            reply(&answer_read_index(replica, from, lease, None).await)
+        }
+        MessageKind::ReadIndexWithVote => {
+            reply(&answer_read_index(replica, from, false, Some(decode(payload)?)).await)
+        }
         MessageKind::SnapshotBegin => reply(&begin_snapshot(group, from, decode(payload)?).await?),
         MessageKind::SnapshotAnyOrder => {
             reply(&group.snapshots.allow_any_order(decode(payload)?).await?)

@@ -4,21 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::trace::{Stage, Timeline};
-use aspen_core::{
-    Key, Lane, NodeId, PeerRequest, ReadError, ReadReply, Revision, TransportError, runtime,
-};
+use aspen_core::{Key, ReadError, ReadReply, Revision, runtime};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use openraft::errors::{LinearizableReadError, QuorumNotEnough, RaftError};
-use openraft::{LinearizerOption, ReadPolicy};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::adapter::types::TypeConfig;
 use crate::pacer::Pacer;
-use crate::peers::message::{self, AppendMessage, MessageKind, ReadIndexMessage, ReadIndexReply};
-use crate::peers::requests::{self, check_history};
-use crate::reads::leadership::confirmed_read_index;
 use crate::reads::lock_wait::{check_keys, wait_for_keys};
+use crate::reads::read_index::read_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
 use crate::writes::in_flight::{InFlight, InFlightPermit};
@@ -29,9 +22,6 @@ pub(crate) type ReadResults = Vec<Result<ReadReply, ReadError>>;
 /// How many requests one call of the state machine reads. More pays the hop to a reader thread less
 /// often; fewer lets more threads share the work.
 const READ_REQUESTS_MAX: usize = 64;
-
-/// How long a follower waits for its leader's read index before it looks for the present leader.
-const READ_INDEX_RETRY: Duration = Duration::from_secs(1);
 
 /// How many rounds of one consistency may overlap.
 const ROUNDS_IN_FLIGHT_MAX: usize = 128;
@@ -106,6 +96,7 @@ async fn run(replica: Arc<Replica>, mut queue: mpsc::Receiver<RoundWaiter>, leas
     let replica = &replica;
     let mut pacer = Pacer::new(1, ROUNDS_IN_FLIGHT_MAX);
     let (mut rounds, mut waiters) = (FuturesUnordered::new(), Vec::new());
+    let mut is_busy = false;
     loop {
         let (start, is_wanted) = (pacer.start(rounds.len()), !waiters.is_empty());
         tokio::select! {
@@ -115,8 +106,13 @@ async fn run(replica: Arc<Replica>, mut queue: mpsc::Receiver<RoundWaiter>, leas
                 break;
             },
             () = start, if is_wanted => {
+                // Under load, requests that have already arrived get to join.
+                if is_busy {
+                    tokio::task::yield_now().await;
+                }
                 // Later arrivals may not use this round: its index may be older than their read.
                 waiters.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+                is_busy = waiters.len() > 1;
                 let waiters = std::mem::take(&mut waiters);
                 rounds.push(async move {
                     let result = in_time(replica, round(replica, lease)).await;
@@ -219,130 +215,7 @@ async fn round(replica: &Replica, lease: bool) -> Result<(), ReadError> {
     if runtime::buggify("raft-read-index-late") {
         runtime::sleep(ROUND_DELAY).await;
     }
-    let index = match replica.is_leader() {
-        true => local_index(replica, lease).await.map_err(|error| read_error(replica, error))?,
-        false => remote_index(replica, lease).await?,
-    };
+    let index = read_index(replica, lease).await?;
     replica.applied.wait_for(index).await;
     Ok(())
-}
-
-/// The read index of a leader.
-pub(crate) async fn local_index(
-    replica: &Replica,
-    lease: bool,
-) -> Result<u64, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> {
-    if lease {
-        // A lease that lapsed, or that a fresh leader does not have yet, costs a round after all.
-        let trusted = LinearizerOption::new(Some(replica.options.trusted_lease()), false);
-        let trusted = trusted.with_wait_timeout(Duration::ZERO);
-        if let Ok(linearizer) = replica.raft.get_read_linearizer(trusted).await {
-            return Ok(linearizer.read_log_id().index());
-        }
-    }
-    if let Some(index) = confirmed_read_index(replica).await {
-        return Ok(index);
-    }
-    let linearizer = replica.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-    Ok(linearizer.read_log_id().index())
-}
-
-fn read_error(
-    replica: &Replica,
-    error: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>,
-) -> ReadError {
-    match error {
-        RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
-            replica.redirect(forward.leader_id, forward.leader_node.as_ref()).into()
-        }
-        RaftError::APIError(LinearizableReadError::QuorumNotEnough(error)) => {
-            ReadError::Unavailable(no_majority(replica, &error))
-        }
-        RaftError::Fatal(fatal) => ReadError::Unavailable(fatal.to_string()),
-    }
-}
-
-/// The error text that names the voters which answer this leader.
-fn no_majority(replica: &Replica, error: &QuorumNotEnough<TypeConfig>) -> String {
-    let list = |nodes: &mut dyn Iterator<Item = u64>| {
-        let nodes: Vec<String> = nodes.map(|node| node.to_string()).collect();
-        nodes.join(", ")
-    };
-    let voters = replica.with_metrics(|metrics| list(&mut metrics.membership_config.voter_ids()));
-    let got = list(&mut error.got.iter().copied());
-    format!("{} has no majority: of the voters {voters} only {got} answer", replica.group)
-}
-
-/// The leader's read index, requested over the network. Without an answer the leader may have died
-/// and another been elected meanwhile: the request is repeated until the round's time is over.
-async fn remote_index(replica: &Replica, lease: bool) -> Result<u64, ReadError> {
-    loop {
-        let this = replica.node;
-        let leader = replica.leader().filter(|leader| *leader != this);
-        let Some(leader) = leader else { return Err(replica.not_leader().into()) };
-        match ask_leader(replica, leader, lease).await {
-            Err(ReadError::Timeout(_)) => {}
-            answer => return answer,
-        }
-    }
-}
-
-async fn ask_leader(replica: &Replica, leader: NodeId, lease: bool) -> Result<u64, ReadError> {
-    let payload = message::encode(&ReadIndexMessage { lease });
-    let payload = payload.map_err(|error| ReadError::Bug(error.to_string()))?;
-    let kind = MessageKind::ReadIndex as u8;
-    let request = PeerRequest { group: replica.group, kind, payload };
-    let timeout = replica.options.read_timeout().min(READ_INDEX_RETRY);
-    let answer = replica.transport.call(leader, Lane::Consensus, request, timeout).await;
-    let answer = answer.map_err(|error| unreachable_leader(leader, &error))?;
-    match message::decode(&answer).map_err(|error| ReadError::Bug(error.to_string()))? {
-        ReadIndexReply::Index(index, notice) => {
-            // The index is valid only if the leader's log agrees with what is committed here.
-            if let Err(problem) = check_history(replica, leader, &notice.header()) {
-                return Err(ReadError::Unavailable(format!("leader {leader}: {problem}")));
-            }
-            if !replica.applied.has(index) {
-                // If it fails, the next entry or heartbeat tells of the commit.
-                let _ = requests::append(replica, leader, notice).await;
-            }
-            Ok(index)
-        }
-        ReadIndexReply::NotLeader(known) => Err(replica.redirect(known, None).into()),
-        ReadIndexReply::NoQuorum(detail) => Err(ReadError::Unavailable(detail)),
-    }
-}
-
-fn unreachable_leader(leader: NodeId, error: &TransportError) -> ReadError {
-    match error {
-        TransportError::Timeout { .. } => ReadError::Timeout(error.to_string()),
-        _ => ReadError::Unavailable(format!("leader {leader} gives no read index: {error}")),
-    }
-}
-
-/// Answers a follower that asks for the read index.
-pub(crate) async fn answer_read_index(
-    replica: &Replica,
-    from: NodeId,
-    question: ReadIndexMessage,
-) -> ReadIndexReply {
-    // The follower checks for locks in its own state, and does not report which it meets.
-    if replica.state.prepared_transactions() > 0 {
-        replica.lock_contended.notify_one();
-    }
-    if let Some(problem) = replica.log_conflicts.with(from) {
-        return ReadIndexReply::NoQuorum(format!("{from} may not answer: {problem}"));
-    }
-    match local_index(replica, question.lease).await {
-        Ok(index) => {
-            replica.shared_index.raise(index);
-            ReadIndexReply::Index(index, AppendMessage::without_entries(replica.known_commit()))
-        }
-        Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-            ReadIndexReply::NotLeader(forward.leader_id)
-        }
-        Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(error))) => {
-            ReadIndexReply::NoQuorum(no_majority(replica, &error))
-        }
-        Err(RaftError::Fatal(fatal)) => ReadIndexReply::NoQuorum(fatal.to_string()),
-    }
 }

@@ -4,6 +4,7 @@
 mod cluster;
 mod log_double;
 mod network;
+mod read_index;
 mod replica;
 mod wire;
 
