@@ -28,6 +28,12 @@ const SENDERS_MAX: usize = 4;
 /// lowers the latency on slow networks; longer saves CPU time under load.
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
+/// A node that has answered this quickly within [`NEAR_FOR`] is slow only because it is busy, and
+/// further batches would add to its load. They are then sent at the longer interval.
+const NEAR_LATENCY: Duration = Duration::from_millis(2);
+const NEAR_FOR: Duration = Duration::from_secs(1);
+const NEAR_BATCH_INTERVAL: Duration = Duration::from_millis(8);
+
 /// No paced batch is sent while those in flight hold this many bytes.
 const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
 
@@ -47,6 +53,7 @@ struct Queue<R: Batched> {
     last_batch: usize,
     /// When the next paced batch is due.
     paced_due: Instant,
+    near_until: Instant,
     /// Whether the task that sends paced batches is running.
     is_pacing: bool,
     /// The paced batches in flight, and their bytes.
@@ -78,6 +85,11 @@ impl<R: Batched> Queue<R> {
             && self.paced_bytes < PACED_WINDOW_BYTES
     }
 
+    fn after_interval(&self) -> Instant {
+        let now = runtime::now();
+        now + if now < self.near_until { NEAR_BATCH_INTERVAL } else { BATCH_INTERVAL }
+    }
+
     /// Takes the requests that wait, up to a full batch.
     fn take_batch(&mut self) -> Option<Batch<R>> {
         let mut batch = Batch { requests: Vec::new(), waiters: VecDeque::new(), bytes: 0 };
@@ -100,8 +112,8 @@ impl<R: Batched> Queue<R> {
         }
         self.last_batch = batch.requests.len();
         // Requests that did not fit gain nothing by waiting.
-        let pause = if self.waiting.is_empty() { BATCH_INTERVAL } else { Duration::ZERO };
-        self.paced_due = runtime::now() + pause;
+        self.paced_due =
+            if self.waiting.is_empty() { self.after_interval() } else { runtime::now() };
         Some(batch)
     }
 }
@@ -136,6 +148,7 @@ impl<R: Batched> BatchLane<R> {
             senders: 0,
             last_batch: 0,
             paced_due: runtime::now(),
+            near_until: runtime::now(),
             is_pacing: false,
             paced: 0,
             paced_bytes: 0,
@@ -176,7 +189,7 @@ impl<R: Batched> BatchLane<R> {
         queue.waiting.push_back(PendingRequest { id, request, bytes, waiter });
         if queue.wants_sender(self.eager_batches) {
             queue.senders += 1;
-            queue.paced_due = runtime::now() + BATCH_INTERVAL;
+            queue.paced_due = queue.after_interval();
             runtime::spawn(Arc::clone(self).run_sender());
         } else {
             self.start_pacing(&mut queue);
@@ -259,6 +272,7 @@ impl<R: Batched> BatchLane<R> {
     async fn exchange(&self, requests: Vec<R>, mut waiters: VecDeque<Waiter<R>>) {
         // The latest deadline: a waiter with an earlier one gives up on its own.
         let Some(deadline) = waiters.iter().map(|waiter| waiter.deadline).max() else { return };
+        let began = runtime::now();
         let failure = match within(deadline, self.slot.connection()).await {
             None => Some(not_sent()),
             Some(Err(error)) => Some(error.into()),
@@ -274,6 +288,9 @@ impl<R: Batched> BatchLane<R> {
                 }
             }
         };
+        if failure.is_none() && runtime::now() < began + NEAR_LATENCY {
+            self.queue.lock().near_until = began + NEAR_FOR;
+        }
         let failure = failure.unwrap_or_else(too_few_responses);
         waiters.into_iter().for_each(|waiter| waiter.answer(Err(failure.clone())));
     }
