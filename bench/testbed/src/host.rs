@@ -7,15 +7,21 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::process::Command;
 
 use rustix::fs::{Mode, OFlags};
-use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
+use rustix::ioctl::{IntegerSetter, Opcode, Updater, ioctl, opcode};
 use rustix::thread::{UnshareFlags, move_into_link_name_space, unshare_unsafe};
 
 /// Host `n` has the address 10.77.0.n.
 pub const SUBNET: [u8; 3] = [10, 77, 0];
 
 const TUNSETIFF: Opcode = opcode::write::<i32>(b'T', 202);
-/// `IFF_TUN | IFF_NO_PI`: plain IP packets.
-const TUN_FLAGS: u16 = 0x1001;
+/// `IFF_TUN | IFF_NO_PI | IFF_VNET_HDR`: IP packets behind a header that describes offloads.
+const TUN_FLAGS: u16 = 0x5001;
+pub const OFFLOAD_HEADER_BYTES: usize = 10;
+
+const TUNSETOFFLOAD: Opcode = opcode::write::<u32>(b'T', 208);
+/// `TUN_F_CSUM | TUN_F_TSO4 | TUN_F_USO4 | TUN_F_USO6`: checksums and segmentation are offloaded,
+/// as with a real network card. Otherwise the router's cost per packet would bound bulk transfers.
+const OFFLOADS: usize = 0x63;
 
 /// `struct ifreq`, as `TUNSETIFF` uses it.
 #[repr(C, align(8))]
@@ -43,6 +49,8 @@ impl Host {
         let mut request = InterfaceRequest { name, flags: TUN_FLAGS, padding: [0; 22] };
         // SAFETY: the request has the layout of the `struct ifreq` that this opcode takes.
         unsafe { ioctl(&device, Updater::<TUNSETIFF, _>::new(&mut request)) }?;
+        // SAFETY: this opcode takes its flags as an integer.
+        unsafe { ioctl(&device, IntegerSetter::<TUNSETOFFLOAD>::new_usize(OFFLOADS)) }?;
         let address = Ipv4Addr::new(SUBNET[0], SUBNET[1], SUBNET[2], number);
         ip(&format!("address add {address}/24 dev tun0"))?;
         ip("link set tun0 up txqueuelen 10000")?;

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
-use crate::host::SUBNET;
+use crate::host::{OFFLOAD_HEADER_BYTES, SUBNET};
 
-const MTU: usize = 1500;
+/// With offloads, several segments travel as one packet.
+const PACKET_BYTES_MAX: usize = OFFLOAD_HEADER_BYTES + 64 * 1024;
 /// Further packets are dropped, as by a real router.
 const QUEUE_PACKETS_MAX: usize = 65_536;
 /// A real network does not slow down when the hosts are busy.
@@ -39,7 +40,7 @@ pub fn run(devices: &[File], delay: Duration) -> io::Result<Infallible> {
     prioritize()?;
     let mut polled: Vec<_> = devices.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
     let mut queue = VecDeque::<Packet<'_>>::new();
-    let mut buffer = [0; MTU];
+    let mut buffer = [0; PACKET_BYTES_MAX];
     loop {
         let wait = queue.front().map(|next| next.due.saturating_duration_since(Instant::now()));
         match poll(&mut polled, wait.and_then(|wait| Timespec::try_from(wait).ok()).as_ref()) {
@@ -62,6 +63,7 @@ pub fn run(devices: &[File], delay: Duration) -> io::Result<Infallible> {
 }
 
 fn destination<'a>(packet: &[u8], devices: &'a [File]) -> Option<&'a File> {
+    let packet = packet.get(OFFLOAD_HEADER_BYTES..)?;
     let (host, subnet) = packet.get(16..20)?.split_last()?;
     let is_routed = packet[0] >> 4 == 4 && subnet == SUBNET;
     devices.get(usize::from(*host).checked_sub(1)?).filter(|_| is_routed)

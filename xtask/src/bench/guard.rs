@@ -1,7 +1,7 @@
 //! `cargo xtask bench --guard`: the working tree against a commit, in turns on this machine.
 //!
 //! The clock of a shared machine is noisy, so rows are judged by what the nodes spend on an
-//! operation: instructions where `perf` can count them, and processor time.
+//! operation: instructions where `perf` can count them, and processor time. Peak memory counts too.
 
 use super::aspen::MeasuredAspen;
 use super::instructions::Counter;
@@ -25,6 +25,7 @@ struct Spending {
     ops_per_s: f64,
     cpu_us: f64,
     instructions: Option<f64>,
+    peak_mib: Option<f64>,
 }
 
 /// Builds the programs of a commit, in a clone that stays for the next time.
@@ -71,8 +72,8 @@ pub(super) fn compare(
     let pids = [sides[0].pids(), sides[1].pids()].concat();
     println!("The working tree, and its ratio to the commit:");
     println!(
-        "{:18}{:>8}{:>17}{:>17}{:>17}",
-        "workload", "clients", "op/s", "CPU µs", "instructions"
+        "{:18}{:>8}{:>17}{:>17}{:>17}{:>17}",
+        "workload", "clients", "op/s", "CPU µs", "instructions", "peak MiB"
     );
     let mut dearer = Vec::new();
     for (workload, clients) in plan.pairs() {
@@ -99,8 +100,11 @@ fn measure(side: &MeasuredAspen, workload: Workload, clients: u64) -> Outcome<Sp
     let counter = Counter::start(side.pids());
     let row = side.row(workload, clients)?;
     let instructions = counter.and_then(Counter::per_s).map(|per_s| per_s / row.ops_per_s);
+    let peak_mib = row.rss_mib_max.map(|mib| mib as f64);
     match (row.errors, row.cpu_us_per_op) {
-        (0, Some(cpu_us)) => Ok(Spending { ops_per_s: row.ops_per_s, cpu_us, instructions }),
+        (0, Some(cpu_us)) => {
+            Ok(Spending { ops_per_s: row.ops_per_s, cpu_us, instructions, peak_mib })
+        }
         (0, None) => Err(Failure::new("the processor time of the nodes cannot be read")),
         (errors, _) => Err(Failure::new(format!("{errors} operations of {workload} have failed"))),
     }
@@ -116,6 +120,7 @@ fn judge(turns: &[[Spending; 2]], margin_percent: u32) -> (String, bool) {
         column(|it| Some(it.ops_per_s)),
         column(|it| Some(it.cpu_us)),
         column(|it| it.instructions),
+        column(|it| it.peak_mib),
     ];
     let limit = 1.0 + f64::from(margin_percent) / 100.0;
     let cells = columns.map(|cell| match cell {
@@ -130,9 +135,15 @@ mod tests {
     use super::*;
 
     fn holds(cpu_us: [f64; 3], instructions: Option<f64>) -> bool {
-        let commit = Spending { ops_per_s: 900.0, cpu_us: 100.0, instructions: Some(100.0) };
-        judge(&cpu_us.map(|cpu_us| [commit, Spending { ops_per_s: 1.0, cpu_us, instructions }]), 15)
-            .1
+        let commit =
+            Spending { ops_per_s: 900.0, cpu_us: 100.0, instructions: Some(100.0), peak_mib: None };
+        judge(
+            &cpu_us.map(|cpu_us| {
+                [commit, Spending { ops_per_s: 1.0, cpu_us, instructions, ..commit }]
+            }),
+            15,
+        )
+        .1
     }
 
     #[test]
