@@ -43,7 +43,7 @@ pub(super) async fn run(
         Checkpoint::new(args.format.records()?, &prefix(&args)?).of_cluster(cluster);
     checkpoint = checkpoint.of_columns(chosen_columns(&args));
     if let Some(collection) = &args.collection {
-        checkpoint = checkpoint.of_documents(document_checkpoint(collection, &args)?);
+        checkpoint = checkpoint.of_documents(document_checkpoint(namespace, collection, &args)?);
     }
     if let Some(path) = &args.resume {
         checkpoint = Checkpoint::load(path, checkpoint)?;
@@ -87,6 +87,7 @@ pub(super) async fn run(
 }
 
 fn document_checkpoint(
+    namespace: &Namespace,
     collection: &str,
     args: &ImportArgs,
 ) -> Result<DocumentCheckpoint, CliError> {
@@ -95,7 +96,8 @@ fn document_checkpoint(
     }
     let line_ids = LineIds::generate().to_hex();
     let (collection, id_field) = (collection.to_owned(), args.id_field.clone());
-    Ok(DocumentCheckpoint { collection, id_field, line_ids })
+    let namespace_hex = text::hex(&namespace.join([]));
+    Ok(DocumentCheckpoint { namespace_hex, collection, id_field, line_ids })
 }
 
 async fn document_import(
@@ -103,7 +105,7 @@ async fn document_import(
     namespace: &Namespace,
     documents: &DocumentCheckpoint,
 ) -> Result<DocumentImport, CliError> {
-    let DocumentCheckpoint { collection, id_field, line_ids } = documents;
+    let DocumentCheckpoint { collection, id_field, line_ids, .. } = documents;
     let id_field = id_field.as_deref().map(FieldPath::new).transpose()?;
     let damaged = || CliError::Invalid("the state file's line_ids are damaged".to_owned());
     let line_ids = LineIds::parse(line_ids).ok_or_else(damaged)?;

@@ -49,6 +49,8 @@ pub(crate) struct Checkpoint {
 /// The settings of an import of documents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DocumentCheckpoint {
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) namespace_hex: String,
     /// The collection's path.
     pub(crate) collection: String,
     /// The field of the documents' ids.
@@ -135,14 +137,15 @@ impl Checkpoint {
         }
         let settings = |checkpoint: &Self| {
             let documents = checkpoint.documents.clone();
-            let documents = documents.map(|documents| (documents.collection, documents.id_field));
+            let documents = documents.map(|it| (it.namespace_hex, it.collection, it.id_field));
             let Self { version, format, prefix_hex, columns, .. } = checkpoint.clone();
             (version, format, prefix_hex, columns, documents)
         };
         match settings(&found) == settings(&fresh) {
             true => Ok(Self { cluster: fresh.cluster, ..found }),
             false => {
-                let what = "other version, --format, --prefix, columns, --collection or --id-field";
+                let what = "other version, --format, --prefix, columns, --namespace, \
+                            --collection or --id-field";
                 Err(damaged(what.to_owned()))
             }
         }

@@ -285,8 +285,11 @@ async fn an_import_that_goes_on_writes_no_line_twice() {
     let sorted = ["doc", "find", "issues", "n >= 0", "--order-by", "@id", "--all"];
     let found = lines(&store, &sorted).await;
     assert!(found.iter().map(|found| found["document"]["n"].as_u64().unwrap()).is_sorted());
-    let other = [&import[..], &["--id-field", "n"]].concat();
-    assert_eq!(refused(&store, &other).await.0, 2);
+    ok(&store, &["doc", "create", "issues", "--namespace", "n/"]).await;
+    for flag in ["--id-field", "--namespace"] {
+        let (code, error) = refused(&store, &[&import[..], &[flag, "n/"]].concat()).await;
+        assert!(code == 2 && error.contains(flag), "{error}");
+    }
 }
 
 /// An import stored `{"id": …, "document": …}` as a document of its own.
