@@ -169,9 +169,13 @@ impl Gateway {
     }
 }
 
+pub(crate) fn candidate_keys(name: &[u8]) -> KeyRange {
+    KeyRange::prefix([name, b"/"].concat())
+}
+
 /// Returns a request for the oldest or the newest candidates.
 fn candidates(name: &[u8], sort_order: i32, limit: i64) -> RangeRequest {
-    let KeyRange { start: key, end } = KeyRange::prefix([name, b"/"].concat());
+    let KeyRange { start: key, end } = candidate_keys(name);
     let (range_end, sort_target) = (end.unwrap_or_default(), SortTarget::CREATE);
     RangeRequest { key, range_end, limit, sort_order, sort_target, ..RangeRequest::default() }
 }

@@ -5,6 +5,7 @@ mod client_suite;
 mod differential;
 mod endpoint;
 mod keyspace;
+mod limits;
 mod programs;
 mod protocol;
 mod requests;

@@ -4,6 +4,7 @@ use aspen_core::KeyRange;
 use aspen_core::etcd::Keys;
 use bytes::Bytes;
 
+use crate::concurrency::candidate_keys;
 use crate::kv::is_serializable;
 use crate::proto::{
     AlarmAction, AlarmRequest, CampaignRequest, DeleteRangeRequest, LeaderKey, LeaderRequest,
@@ -129,17 +130,13 @@ pub(crate) fn own_role(request: &RoleRef) -> Vec<Need> {
     vec![Need::Role(request.role.clone())]
 }
 
-fn candidates(name: &[u8]) -> KeyRange {
-    KeyRange::prefix([name, b"/"].concat())
-}
-
 pub(crate) fn campaign(request: &CampaignRequest) -> Vec<Need> {
-    let KeyRange { start, end } = candidates(&request.name);
+    let KeyRange { start, end } = candidate_keys(&request.name);
     write(&start, &end.unwrap_or_default(), true, request.lease)
 }
 
 pub(crate) fn observe(request: &LeaderRequest) -> Vec<Need> {
-    vec![Need::Keys(READ, candidates(&request.name))]
+    vec![Need::Keys(READ, candidate_keys(&request.name))]
 }
 
 pub(crate) fn lead(leader: &Option<LeaderKey>) -> Vec<Need> {

@@ -16,11 +16,11 @@ use super::format::Format;
 use super::methods::{Handler, Method};
 use super::metrics::CallTimer;
 use super::{Peer, Server};
+use crate::Messages;
 use crate::auth::Principal;
 use crate::budget::Charge;
 use crate::error::{Code, Error, Result};
 use crate::gateway::SMALL_MESSAGE_BYTES;
-use crate::{Gateway, Messages};
 
 /// How long a client may take to send a request, except on a bidirectional stream.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +34,6 @@ pub(super) enum Responses {
 }
 
 pub(super) struct Call {
-    gateway: Arc<Gateway>,
     principal: Arc<Principal>,
     method: &'static Method,
     requires_leader: bool,
@@ -68,15 +67,7 @@ impl Call {
             is_exposed: peer.is_exposed,
             was_accepted: false.into(),
         });
-        Ok(Self {
-            gateway: server.gateway.clone(),
-            principal,
-            method,
-            requires_leader,
-            timer,
-            memory,
-            _slot,
-        })
+        Ok(Self { principal, method, requires_leader, timer, memory, _slot })
     }
 
     pub(super) fn has_many_requests(&self) -> bool {
@@ -86,7 +77,7 @@ impl Call {
     pub(super) fn message_bytes_max(&self) -> usize {
         match self.has_many_requests() {
             true => SMALL_MESSAGE_BYTES,
-            false => self.gateway.options.max_request_bytes + MESSAGE_OVERHEAD_BYTES,
+            false => self.principal.gateway.options.max_request_bytes + MESSAGE_OVERHEAD_BYTES,
         }
     }
 
@@ -108,7 +99,7 @@ impl Call {
     ) -> Result<Responses> {
         let started = tokio::select! {
             biased;
-            () = self.gateway.leader_lost(), if self.requires_leader && self.is_cancellable() => {
+            () = self.principal.gateway.leader_lost(), if self.requires_leader && self.is_cancellable() => {
                 Err(Error::NO_LEADER)
             }
             started = self.start(format, requests) => started,
@@ -124,7 +115,7 @@ impl Call {
 
     /// `no leader` means that nothing happened, so it must not interrupt a write.
     fn is_cancellable(&self) -> bool {
-        self.method.is_lasting() || self.gateway.leader_lost().now_or_never().is_some()
+        self.method.is_lasting() || self.principal.gateway.leader_lost().now_or_never().is_some()
     }
 
     async fn start(&self, format: Format, requests: Messages<Bytes>) -> Result<Responses> {
@@ -142,7 +133,7 @@ impl Call {
 
     /// Keeps the call open until its responses end or fail, or the required leader is lost.
     fn follow(mut self, mut responses: Messages<Bytes>) -> Messages<Bytes> {
-        let gateway = self.gateway.clone();
+        let gateway = self.principal.gateway.clone();
         let mut lost = match self.requires_leader {
             true => async move { gateway.leader_lost().await }.boxed(),
             false => future::pending().boxed(),
