@@ -15,6 +15,10 @@ pub use key_set::KeySet;
 /// The first bytes of a named ticket's id. The ids of other tickets are entirely random.
 const NAMED: &[u8; 8] = b"named\0\0\0";
 
+/// The first bytes of a tagged id. A random id that has them is alone with its tag, and no quota
+/// of a shard rejects a first entry, so older replicas treat it the same.
+const TAGGED: &[u8; 3] = b"\xa5t\xe7";
+
 /// The first byte of the ids of leases that have an owner.
 const OWNED: u32 = 0x74;
 
@@ -31,12 +35,40 @@ impl TicketId {
         self.as_bytes().starts_with(NAMED)
     }
 
-    /// Overwrites the start of a client-chosen id with the random half of this one, so that the
-    /// holder cannot name anything of another client.
-    pub fn tag<const N: usize>(self, mut id: [u8; N]) -> [u8; N] {
-        id.iter_mut().zip(&self.as_bytes()[NAMED.len()..]).for_each(|(byte, own)| *byte = *own);
+    /// Returns the tag of the ticket's sessions, transactions and watches.
+    pub fn tag(self) -> TicketTag {
+        let [.., a, b, c, d, e] = *self.as_bytes();
+        TicketTag([a, b, c, d, e])
+    }
+}
+
+/// Marks the ids that a scoped ticket chooses, so that it cannot name anything of another client,
+/// and so that shards can count what it holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TicketTag([u8; 5]);
+
+impl TicketTag {
+    /// Returns the tag of an id, if it has one.
+    pub fn of(id: &[u8]) -> Option<Self> {
+        id.strip_prefix(TAGGED)?.first_chunk().copied().map(Self)
+    }
+
+    /// Overwrites the first eight bytes of an id.
+    pub fn mark<const N: usize>(self, mut id: [u8; N]) -> [u8; N] {
+        id.iter_mut().zip(TAGGED.iter().chain(&self.0)).for_each(|(byte, own)| *byte = *own);
         id
     }
+
+    /// Returns the nonce that is reserved for the record of the ticket's transaction floor.
+    pub fn floor_nonce(self) -> [u8; 16] {
+        self.mark(*b"........(floor!)")
+    }
+}
+
+/// Returns how much of a shared limit one scoped ticket may use: a quarter.
+// Replicas must agree on it, so a change needs a capability.
+pub const fn quota(limit: usize) -> usize {
+    limit.div_ceil(4)
 }
 
 /// Serves one connection of a named ticket.
@@ -44,6 +76,9 @@ impl TicketId {
 pub trait TicketHandler: RequestHandler {
     /// Returns the ticket's own limits on operations and on bytes per second.
     fn rate_limits(&self) -> (Option<NonZeroU64>, Option<NonZeroU64>);
+
+    /// Returns whether the ticket has prefixes, and therefore [quotas](quota).
+    fn is_scoped(&self) -> bool;
 
     /// Waits until the ticket is no longer honoured, and returns why.
     async fn ended(&self) -> RequestError;

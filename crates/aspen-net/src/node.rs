@@ -8,3 +8,4 @@ pub(crate) mod peer_transport;
 pub(crate) mod rate_limit;
 pub(crate) mod serve;
 pub(crate) mod streams;
+pub(crate) mod ticket_quota;

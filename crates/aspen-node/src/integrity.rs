@@ -14,7 +14,6 @@ use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Verdict};
 use aspen_core::{Caller, NodeId};
 use aspen_raft::Group;
 use aspen_storage::state::Checksums;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 pub(crate) use self::checksums::{enable_for_new_states, migrate};
@@ -62,9 +61,7 @@ pub(crate) async fn status(
 
 /// Returns this node's status and that of the `others` that respond, by id.
 async fn collect(core: &Core, others: Vec<NodeId>) -> Vec<NodeIntegrity> {
-    let asking = others.into_iter().map(|node| remote::request(core, node, &GetIntegrity));
-    let mut all: Vec<_> =
-        join_all(asking).await.into_iter().flatten().flatten().flatten().collect();
+    let mut all = remote::request_all(core, others, &GetIntegrity).await.concat();
     all.push(own_status(core));
     all.sort_by_key(|status| status.node);
     all

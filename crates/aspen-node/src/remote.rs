@@ -12,6 +12,7 @@ use aspen_core::{
 };
 use aspen_net::PeerAddress;
 use aspen_sharding::ShardPlacement;
+use futures_util::future::join_all;
 
 use crate::core::Core;
 
@@ -114,6 +115,16 @@ pub(crate) async fn request<R: Request>(
     let (peer, encoded) = (online_peer(core, node)?, EncodedRequest::new(request).ok()?);
     let response = core.links.request(&peer, encoded, ANSWER_TIMEOUT).await;
     response.ok().map(decode_response::<R>)
+}
+
+/// Sends a request to several nodes at once, and returns the successful responses.
+pub(crate) async fn request_all<R: Request>(
+    core: &Core,
+    nodes: Vec<NodeId>,
+    sent: &R,
+) -> Vec<R::Response> {
+    let asking = nodes.into_iter().map(|node| request(core, node, sent));
+    join_all(asking).await.into_iter().flatten().flatten().collect()
 }
 
 /// Writes to the registry through the meta group's leader. The operation must be safe to repeat.

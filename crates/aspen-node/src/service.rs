@@ -50,7 +50,7 @@ pub(crate) struct Service {
     all_shards: OnceLock<Weak<AllShardsSql>>,
     slow_log: SlowLog,
     stranded: StrandedWatches,
-    pin_quota: scope::PinQuota,
+    quotas: scope::Quotas,
 }
 
 impl Service {
@@ -61,7 +61,7 @@ impl Service {
             all_shards: OnceLock::new(),
             slow_log: SlowLog::default(),
             stranded: StrandedWatches::default(),
-            pin_quota: scope::PinQuota::default(),
+            quotas: scope::Quotas::default(),
         }
     }
 

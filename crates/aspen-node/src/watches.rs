@@ -5,6 +5,7 @@
 //! any node, from where its watches stand. Changes are never queued for a client: a poll collects
 //! them from the state's memory or history when it comes.
 
+mod counts;
 mod index;
 mod previous;
 mod reply;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use aspen_core::access::{TicketTag, quota};
 use aspen_core::request::RequestError;
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::{
@@ -25,6 +27,7 @@ use aspen_core::{
 use aspen_raft::Group;
 use parking_lot::Mutex;
 
+use self::counts::WatchCounts;
 use self::session::Session;
 use crate::core::Core;
 
@@ -34,9 +37,6 @@ const SESSION_IDLE: Duration = Duration::from_millis(2 * aspen_core::WATCH_WAIT_
 
 /// How many watch sessions a node keeps. Each costs about a kilobyte beside its watches.
 pub(crate) const WATCH_SESSIONS_MAX: usize = 10_000;
-
-/// How many watches the sessions of a node hold together, at some 300 bytes each.
-pub(crate) const WATCHES_MAX: usize = 200_000;
 
 type SessionKey = (GroupId, EndpointKey, u64);
 
@@ -73,15 +73,27 @@ impl Watches {
         }
         let now = runtime::now();
         sessions.retain(|_, session| !session.is_idle(now, SESSION_IDLE));
+        let too_many =
+            |name: &str, limit| WatchPollError::TooMany { name: name.into(), limit: limit as u64 };
         if sessions.len() >= WATCH_SESSIONS_MAX {
-            let (name, limit) = ("WATCH_SESSIONS_MAX".to_owned(), WATCH_SESSIONS_MAX as u64);
-            return Err(WatchPollError::TooMany { name, limit });
+            return Err(too_many("WATCH_SESSIONS_MAX", WATCH_SESSIONS_MAX));
+        }
+        let mut of_ticket = None;
+        if let tag @ Some(_) = TicketTag::of(key.1.as_bytes()) {
+            let mut own = sessions.iter().filter(|(key, _)| TicketTag::of(key.1.as_bytes()) == tag);
+            let limit = quota(WATCH_SESSIONS_MAX);
+            if own.clone().count() >= limit {
+                return Err(too_many("a ticket's quota of WATCH_SESSIONS_MAX", limit));
+            }
+            of_ticket =
+                Some(own.find_map(|(_, it)| it.counts.of_ticket.clone()).unwrap_or_default());
         }
         // A session that is there already was opened by an earlier copy of the same poll.
         match sessions.entry(key) {
             Entry::Occupied(_) => Err(WatchPollError::UnknownSession),
             Entry::Vacant(entry) => {
-                let session = Arc::new(Session::new(self.count.clone()));
+                let counts = WatchCounts { of_node: self.count.clone(), of_ticket };
+                let session = Arc::new(Session::new(counts));
                 Ok(entry.insert(session).clone())
             }
         }

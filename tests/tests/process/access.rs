@@ -2,4 +2,5 @@
 
 mod confinement;
 mod lifecycle;
+mod quotas;
 mod requests;

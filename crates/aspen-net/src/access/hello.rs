@@ -15,6 +15,7 @@ use crate::access::keyring::Keyring;
 use crate::access::members::Members;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::frame::{UNAUTHENTICATED_FRAME_BYTES_MAX, read_frame, write_frame};
+use crate::node::ticket_quota::{TicketQuota, TicketQuotas};
 
 /// The message that the dialling side sends on its first stream.
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,6 +75,8 @@ pub(crate) struct Admitted {
     pub(crate) is_secondary: bool,
     /// The handler of a named ticket.
     pub(crate) named: Option<Arc<dyn TicketHandler>>,
+    /// The budgets of a scoped ticket.
+    pub(crate) quota: Option<Arc<TicketQuota>>,
 }
 
 /// Why a hello is refused.
@@ -117,6 +120,7 @@ pub(crate) async fn receive_hello(
     members: &Members,
     cookies: &Keyring,
     requests: &Arc<dyn RequestHandler>,
+    quotas: &TicketQuotas,
 ) -> Result<Admitted, Refusal> {
     let malformed = |error: io::Error| Refusal {
         code: CloseCode::Malformed,
@@ -130,7 +134,10 @@ pub(crate) async fn receive_hello(
     let mut admitted = checked.map_err(|refusal| refusal.closing(connection))?;
     if let Some(ticket) = admitted.ticket.filter(|ticket| ticket.is_named()) {
         let handler = requests.clone().for_ticket(ticket).await;
-        admitted.named = Some(handler.map_err(|error| Refusal::from(error).closing(connection))?);
+        let handler = handler.map_err(|error| Refusal::from(error).closing(connection))?;
+        let quota = handler.is_scoped().then(|| quotas.connect(ticket)).transpose();
+        admitted.quota = quota.map_err(|refusal| refusal.closing(connection))?;
+        admitted.named = Some(handler);
     }
     write_frame(&mut send, &Welcome).await.map_err(malformed)?;
     Ok(admitted)
@@ -161,6 +168,7 @@ fn authenticate(
             ticket: None,
             is_secondary: false,
             named: None,
+            quota: None,
         }),
         Credential::Member { node } => {
             Err(Refusal { code: CloseCode::NotMember, reason: not_member(node) })
@@ -188,6 +196,7 @@ fn check_grant(cookie: Option<usize>, claims: &GrantClaims) -> Result<Admitted, 
         ticket: Some(TicketId::new(claims.nonce)),
         is_secondary: cookie != Some(0),
         named: None,
+        quota: None,
     })
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::access::quota;
 use iroh::endpoint::{Connection, VarInt};
 use parking_lot::Mutex;
 
@@ -44,16 +45,26 @@ impl Default for WindowBudget {
 }
 
 impl WindowBudget {
-    /// Widens the window of an authenticated client, as far as the budget allows.
-    pub(crate) fn widen_for_client(&self, connection: &Connection) -> WindowShare {
-        let share = self.take();
-        widen(connection, UNAUTHENTICATED_WINDOW_BYTES + share.bytes);
-        share
+    /// Returns the budget of one scoped ticket.
+    pub(crate) fn quota() -> Self {
+        Self(Arc::new(Mutex::new(quota(CLIENTS_WINDOW_BYTES as usize) as u32)))
     }
 
-    fn take(&self) -> WindowShare {
+    /// Widens the window of an authenticated client, as far as the budget and its quota allow.
+    pub(crate) fn widen_for_client(
+        &self,
+        connection: &Connection,
+        quota: Option<&Self>,
+    ) -> (WindowShare, Option<WindowShare>) {
+        let own = quota.map(|quota| quota.take(CONNECTION_WINDOW_BYTES));
+        let share = self.take(own.as_ref().map_or(CONNECTION_WINDOW_BYTES, |own| own.bytes));
+        widen(connection, UNAUTHENTICATED_WINDOW_BYTES + share.bytes);
+        (share, own)
+    }
+
+    fn take(&self, bytes_max: u32) -> WindowShare {
         let mut left = self.0.lock();
-        let bytes = (*left / SHARE_DIVISOR).min(CONNECTION_WINDOW_BYTES);
+        let bytes = (*left / SHARE_DIVISOR).min(bytes_max);
         *left -= bytes;
         WindowShare { budget: self.clone(), bytes }
     }
@@ -82,9 +93,10 @@ mod tests {
     #[test]
     fn many_clients_share_what_one_had_and_give_it_back() {
         let budget = WindowBudget::default();
-        let first = budget.take();
+        let first = budget.take(CONNECTION_WINDOW_BYTES);
         assert_eq!(first.bytes, CONNECTION_WINDOW_BYTES);
-        let others: Vec<WindowShare> = (0..10_000).map(|_| budget.take()).collect();
+        let others: Vec<WindowShare> =
+            (0..10_000).map(|_| budget.take(CONNECTION_WINDOW_BYTES)).collect();
         let given: u64 = others.iter().map(|share| u64::from(share.bytes)).sum();
         assert!(given + u64::from(first.bytes) <= u64::from(CLIENTS_WINDOW_BYTES));
         drop((first, others));

@@ -225,7 +225,7 @@ impl NodeNet {
             cookies: Arc::clone(&self.cookies),
             refusal_log: LogLimit::default(),
             timings: self.options.timings.clone(),
-            budgets: Budgets::new(self.options.inbound_bytes_max),
+            budgets: Budgets::new(self.options.inbound_bytes_max, self.options.connections_max),
             peers,
             requests,
             limits: Limits::new(self.options.connections_max),

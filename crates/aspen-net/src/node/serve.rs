@@ -22,6 +22,7 @@ use crate::node::client_connection::ClientConnection;
 use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::RateLimiter;
 use crate::node::streams::{InboundBudget, serve_streams};
+use crate::node::ticket_quota::TicketQuotas;
 use crate::protocol::{ClientService, PeerMessage, PeerService, Protocol};
 use crate::{NetTimings, RateLimits};
 
@@ -55,13 +56,16 @@ pub(crate) struct Budgets {
     consensus: InboundBudget,
     bulk: InboundBudget,
     client: InboundBudget,
+    tickets: TicketQuotas,
 }
 
 impl Budgets {
     /// `bytes_max` for each.
-    pub(crate) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize, connections_max: usize) -> Self {
         let budget = || InboundBudget::new(bytes_max);
-        Self { consensus: budget(), bulk: budget(), client: budget() }
+        let client = budget();
+        let tickets = TicketQuotas::new(connections_max, client.clone());
+        Self { consensus: budget(), bulk: budget(), client, tickets }
     }
 }
 
@@ -144,7 +148,8 @@ impl Server {
 
     /// Waits for the hello within the deadline; closes the connection otherwise.
     async fn admit(&self, connection: &Connection) -> Option<Admitted> {
-        let hello = receive_hello(connection, &self.members, &self.cookies, &self.requests);
+        let Self { members, cookies, requests, budgets, .. } = self;
+        let hello = receive_hello(connection, members, cookies, requests, &budgets.tickets);
         let (code, reason) = match runtime::timeout(self.timings.handshake_timeout(), hello).await {
             Ok(Ok(admitted)) => return Some(admitted),
             Ok(Err(refusal)) => (refusal.code, refusal.reason),
@@ -180,7 +185,8 @@ impl Server {
 
     async fn serve_client(&self, connection: &Connection) {
         let Some(admitted) = self.admit(connection).await else { return };
-        let _window = self.window_budget.widen_for_client(connection);
+        let quota = admitted.quota.as_deref();
+        let _window = self.window_budget.widen_for_client(connection, quota.map(|it| &it.windows));
         let endpoint = endpoint_key(connection.remote_id());
         let secondary = admitted.ticket.filter(|_| admitted.is_secondary);
         let _use = secondary.map(|ticket| self.cookies.track(ticket, connection));
@@ -196,7 +202,7 @@ impl Server {
         });
         let serving = serve_streams::<ClientService, _, _>(
             connection,
-            &self.budgets.client,
+            quota.map_or(&self.budgets.client, |it| &it.inbound),
             move |message| Arc::clone(&client).answer(message),
         );
         let Some(named) = admitted.named else { return serving.await };

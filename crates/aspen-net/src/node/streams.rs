@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::access::quota;
 use aspen_core::runtime;
 use futures_util::FutureExt;
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
@@ -30,18 +31,38 @@ const BUDGET_UNIT: usize = 1024;
 
 /// Limits the bytes of requests in memory, over all connections.
 #[derive(Clone, Debug)]
-pub(crate) struct InboundBudget(Arc<Semaphore>);
+pub(crate) struct InboundBudget {
+    units: usize,
+    room: Arc<Semaphore>,
+    /// The budget that this one is a part of.
+    whole: Option<Arc<Semaphore>>,
+}
+
+type Reserved = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 impl InboundBudget {
     /// A budget of `bytes_max` bytes.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self(Arc::new(Semaphore::new((bytes_max / BUDGET_UNIT).min(Semaphore::MAX_PERMITS))))
+        let units = (bytes_max / BUDGET_UNIT).min(Semaphore::MAX_PERMITS);
+        Self { units, room: Arc::new(Semaphore::new(units)), whole: None }
+    }
+
+    /// Returns a scoped ticket's part of the budget, which fits any one request.
+    pub(crate) fn quota(&self) -> Self {
+        let bytes_max = quota(self.units * BUDGET_UNIT).max(REQUEST_BYTES_MAX + BUDGET_UNIT);
+        Self { whole: Some(self.room.clone()), ..Self::new(bytes_max) }
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.room) > 1
     }
 
     /// Reserves room for one request; `None` when the endpoint closes.
-    async fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn reserve(&self, bytes: usize) -> Option<Reserved> {
         let units = u32::try_from(bytes / BUDGET_UNIT + 1).ok()?;
-        Arc::clone(&self.0).acquire_many_owned(units).await.ok()
+        let own = self.room.clone().acquire_many_owned(units).await.ok()?;
+        let Some(whole) = self.whole.clone() else { return Some((own, None)) };
+        Some((own, Some(whole.acquire_many_owned(units).await.ok()?)))
     }
 }
 
@@ -75,7 +96,7 @@ async fn read_request<S: Request>(
     mut send: SendStream,
     mut recv: RecvStream,
     budget: &InboundBudget,
-) -> Option<(S::Message, OwnedSemaphorePermit)> {
+) -> Option<(S::Message, Reserved)> {
     let read = runtime::timeout(REQUEST_READ_TIMEOUT, read_value::<S>(&mut recv, budget));
     let code = match read.await {
         Ok(Ok((value, reserved))) => {
@@ -114,7 +135,7 @@ fn refusal_code(error: &io::Error) -> u32 {
 async fn read_value<S: Request>(
     recv: &mut RecvStream,
     budget: &InboundBudget,
-) -> io::Result<(S, OwnedSemaphorePermit)> {
+) -> io::Result<(S, Reserved)> {
     let len = recv.read_varint_u64().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let len = usize::try_from(len).unwrap_or(usize::MAX);
     if len > REQUEST_BYTES_MAX {

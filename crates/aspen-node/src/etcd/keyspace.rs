@@ -9,7 +9,6 @@ use aspen_core::{Caller, ClusterController, ErrorKind, GroupId, Operation, Value
 use aspen_sharding::placement::place_new_generation;
 use aspen_sharding::{Epoch, ShardCount, ShardPlacement, Topology};
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use crate::core::Core;
 use crate::placement::{node_views, replication};
@@ -36,9 +35,8 @@ pub(crate) async fn exists(
     if let Ok(Ok(registry)) = runtime::timeout(QUORUM_WAIT, core.latest_registry()).await {
         return Ok(registry.etcd.topology.is_some());
     }
-    let asking =
-        core.nodes_to_ask(caller).into_iter().map(|it| remote::request(core, it, &request));
-    let exists = join_all(asking).await.contains(&Some(Ok(true)));
+    let exists =
+        remote::request_all(core, core.nodes_to_ask(caller), &request).await.contains(&true);
     let is_new = || RequestError::new(ErrorKind::Unavailable, "this node has no registry yet");
     (exists || core.registry().nodes.contains_key(&core.node)).then_some(exists).ok_or_else(is_new)
 }

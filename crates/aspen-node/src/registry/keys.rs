@@ -138,10 +138,7 @@ pub(crate) fn removal(record: &NodeRecord, voters: Option<&BTreeSet<NodeId>>) ->
 
 /// Lets these nodes vote; `None` lets every node, the future ones included.
 pub(crate) fn set_voters(voters: Option<&BTreeSet<NodeId>>) -> Vec<Operation> {
-    vec![match voters {
-        Some(voters) => Operation::put(key(VOTERS), encode(voters)),
-        None => Operation::Delete { key: key(VOTERS) },
-    }]
+    vec![put_or_delete(key(VOTERS), voters)]
 }
 
 /// Marks a node as draining, or removes the mark.
@@ -152,20 +149,12 @@ pub(crate) fn set_draining(node: NodeId, drain: bool) -> Operation {
 
 /// Sets the zone of a node, or removes it.
 pub(crate) fn set_zone(node: NodeId, zone: Option<&Zone>) -> Operation {
-    let key = node_key(ZONE, node);
-    match zone {
-        Some(zone) => Operation::put(key, encode(zone)),
-        None => Operation::Delete { key },
-    }
+    put_or_delete(node_key(ZONE, node), zone)
 }
 
 /// Asks to move a replica of a shard, or drops the request.
 pub(crate) fn set_move_request(shard: ShardId, request: Option<&MoveRequest>) -> Operation {
-    let key = key(&format!("{MOVE}{:05}", shard.get()));
-    match request {
-        Some(request) => Operation::put(key, encode(request)),
-        None => Operation::Delete { key },
-    }
+    put_or_delete(key(&format!("{MOVE}{:05}", shard.get())), request)
 }
 
 /// Places the shards on nodes.
@@ -202,11 +191,7 @@ pub(crate) fn set_since(since: Revision) -> Operation {
 
 /// Keeps earlier shards readable, or forgets them.
 pub(crate) fn set_past(epoch: u64, past: Option<&PastShards>) -> Operation {
-    let key = key(&format!("{PAST}{epoch:020}"));
-    match past {
-        Some(past) => Operation::put(key, encode(past)),
-        None => Operation::Delete { key },
-    }
+    put_or_delete(key(&format!("{PAST}{epoch:020}")), past)
 }
 
 /// Sets the replication factor.
@@ -226,11 +211,7 @@ pub(crate) fn set_required(required: &Capabilities) -> Operation {
 
 /// Records what a node supports, or removes the record.
 pub(crate) fn set_support(node: NodeId, record: Option<&SupportRecord>) -> Operation {
-    let key = node_key(SUPPORT, node);
-    match record {
-        Some(record) => Operation::put(key, encode(record)),
-        None => Operation::Delete { key },
-    }
+    put_or_delete(node_key(SUPPORT, node), record)
 }
 
 /// Stores a named ticket, or forgets it.

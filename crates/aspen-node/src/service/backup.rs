@@ -7,7 +7,6 @@ use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
 use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
-use futures_util::future::join_all;
 
 use super::damage;
 use super::data::not_here;
@@ -42,9 +41,7 @@ pub(super) async fn granted_ttls(
     let mut ttls = ttls.map_err(|error| damage::redirect(core, error.into()))?;
     // A replica that was built from a snapshot lacks the leases that had ended by then.
     if ttls.contains(&None) {
-        let others = core.nodes_to_ask(caller).into_iter();
-        let asking = others.map(|node| remote::request(core, node, &request));
-        for theirs in join_all(asking).await.into_iter().flatten().flatten() {
+        for theirs in remote::request_all(core, core.nodes_to_ask(caller), &request).await {
             ttls.iter_mut().zip(theirs).for_each(|(own, theirs)| *own = own.or(theirs));
         }
     }
@@ -61,8 +58,7 @@ pub(super) async fn restoring_groups(
 
 /// Returns the groups that a restore has closed, of those that this node or one of `others` leads.
 pub(crate) async fn restoring(core: &Core, others: Vec<NodeId>) -> Vec<GroupId> {
-    let asking = others.into_iter().map(|node| remote::request(core, node, &GetRestoringGroups));
-    let others = join_all(asking).await.into_iter().flatten().flatten().flatten();
+    let others = remote::request_all(core, others, &GetRestoringGroups).await.into_iter().flatten();
     let own = core.host.groups().into_iter().filter(|it| it.is_being_restored()).map(|it| it.id());
     own.chain(others).collect::<BTreeSet<_>>().into_iter().collect()
 }

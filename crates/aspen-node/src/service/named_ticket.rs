@@ -9,12 +9,12 @@ use aspen_core::request::access::IssueTicket;
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ControlRequest, EndpointKey, ErrorKind, JoinReply,
-    JoinRequest, RequestHandler, TicketId, runtime,
+    JoinRequest, ReadError, RequestHandler, TicketId, runtime,
 };
 use async_trait::async_trait;
 
 use super::refusal::Refusal;
-use super::scope::{Afterwards, Scope, commit_wait};
+use super::scope::{Afterwards, Reservation, Scope, commit_wait};
 use super::{Service, requests};
 use crate::registry::Registry;
 use crate::registry::freshness::TRUSTED_FOR;
@@ -60,12 +60,14 @@ impl NamedTicket {
         Err(ended(&self.who, state))
     }
 
-    /// Watch sessions are keyed by endpoint, and must not be polled with another ticket.
+    /// Watch sessions are keyed by endpoint, and a scoped ticket must not poll those of another.
     fn tagged(&self, caller: Caller) -> Caller {
-        Caller {
-            endpoint: EndpointKey::new(self.terms.id.tag(*caller.endpoint.as_bytes())),
-            ..caller
-        }
+        let Some(scope) = &self.scope else { return caller };
+        Caller { endpoint: EndpointKey::new(scope.tag.mark(*caller.endpoint.as_bytes())), ..caller }
+    }
+
+    fn reservation(&self) -> Option<Reservation<'_>> {
+        Some(self.service.quotas.reservation(&self.service.core, self.scope.as_ref()?))
     }
 
     fn confine(
@@ -99,28 +101,29 @@ fn ended(who: &str, state: &str) -> RequestError {
 
 #[async_trait]
 impl RequestHandler for NamedTicket {
-    async fn handle(
-        &self,
-        caller: Caller,
-        mut requests: Vec<ClientRequest>,
-    ) -> Vec<ClientResponse> {
+    async fn handle(&self, caller: Caller, batch: Vec<ClientRequest>) -> Vec<ClientResponse> {
         let checked = self.check().await;
-        let (mut exceptions, mut position) = (Vec::new(), 0);
-        requests.retain_mut(|request| {
-            let confined = match &checked {
-                Ok(registry) => self.confine(registry, request),
+        let (mut exceptions, mut requests) = (Vec::new(), Vec::with_capacity(batch.len()));
+        let mut reservation = self.reservation();
+        for (position, mut request) in batch.into_iter().enumerate() {
+            let mut confined = match &checked {
+                Ok(registry) => self.confine(registry, &mut request),
                 Err(error) if error.kind() == ErrorKind::Denied => {
                     Err(Refusal::Denied(error.to_string()))
                 }
                 Err(error) => Err(Refusal::Behind(error.to_string())),
             };
-            let passes = confined.is_ok();
-            if let Some(exception) = confined.transpose() {
-                exceptions.push((position, exception.map_err(|it| self.refuse(it, request))));
+            if let (Ok(_), Some(reservation)) = (&confined, &mut reservation) {
+                confined = reservation.add(&request).await.and(confined);
             }
-            position += 1;
-            passes
-        });
+            match confined {
+                Ok(afterwards) => {
+                    exceptions.extend(afterwards.map(|it| (position, Ok(it))));
+                    requests.push(request);
+                }
+                Err(refusal) => exceptions.push((position, Err(self.refuse(refusal, &request)))),
+            }
+        }
         drop(checked);
         if self.scope.is_some()
             && let Some(wait) = requests.iter().filter_map(commit_wait).max()
@@ -140,6 +143,11 @@ impl RequestHandler for NamedTicket {
 
     async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
         self.check().await?;
+        let mut reservation = self.reservation();
+        reservation
+            .as_mut()
+            .map_or(Ok(()), |it| it.add_read(None))
+            .map_err(ReadError::Overloaded)?;
         requests::dispatch(&self.service.core, Some(self), self.tagged(caller), request).await
     }
 
@@ -152,6 +160,10 @@ impl RequestHandler for NamedTicket {
 impl TicketHandler for NamedTicket {
     fn rate_limits(&self) -> (Option<NonZeroU64>, Option<NonZeroU64>) {
         (self.terms.operations_per_s, self.terms.bytes_per_s)
+    }
+
+    fn is_scoped(&self) -> bool {
+        self.scope.is_some()
     }
 
     async fn ended(&self) -> RequestError {

@@ -29,6 +29,8 @@ pub(super) enum Refusal {
     NoMember(String),
     /// This node's registry is too old to judge the request.
     Behind(String),
+    /// The caller has too much in flight, and may retry.
+    Overloaded(String),
     /// The group's replicas differ, and it is unknown which are right.
     Disputed(String),
     /// The keys are in another group.
@@ -51,6 +53,11 @@ impl Refusal {
             Self::NoMember(why) | Self::Behind(why) | Self::Disputed(why) => (
                 ReadError::Unavailable(why.clone()),
                 WriteFailure::Unavailable(why.clone()),
+                ControlError::Unavailable(why),
+            ),
+            Self::Overloaded(why) => (
+                ReadError::Overloaded(why.clone()),
+                WriteFailure::Overloaded(why.clone()),
                 ControlError::Unavailable(why),
             ),
             Self::Moved(moved) => (

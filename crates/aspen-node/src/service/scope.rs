@@ -6,22 +6,22 @@
 //! Shards store no owners. Instead, the ids of sessions and transactions are tagged with the
 //! ticket's id on their way in, and leases must have ids from the scope's own block.
 
-mod pin_quota;
+mod quotas;
 mod redact;
 mod targets;
 mod writes;
 
-use aspen_core::access::{KeySet, LeaseOwner};
+use aspen_core::access::{KeySet, LeaseOwner, TicketTag};
 use aspen_core::request::access::{IssueTicket, TicketRecord};
 use aspen_core::{
-    ClientRequest, ControlRequest, Key, KeyRange, LeaseId, LeaseRequest, ReadConflict, TicketId,
-    WatchError, WatchPoll,
+    ClientRequest, ControlRequest, Key, KeyRange, LeaseId, LeaseRequest, ReadConflict, WatchError,
+    WatchPoll,
 };
 
 use super::refusal::Refusal;
 use super::{Service, owners};
 use crate::registry::Registry;
-pub(super) use pin_quota::PinQuota;
+pub(super) use quotas::{Quotas, Reservation};
 pub(super) use redact::Afterwards;
 pub(super) use targets::Touches;
 pub(super) use writes::commit_wait;
@@ -37,7 +37,7 @@ const LAYER_PREFIXES: [&[u8]; 4] = [b"coordination/", b"timeseries/", b"table/",
 type Verdict = Result<(), String>;
 
 pub(super) struct Scope {
-    id: TicketId,
+    pub(super) tag: TicketTag,
     keys: KeySet,
     owner: LeaseOwner,
     who: String,
@@ -57,7 +57,7 @@ impl Scope {
         shown.extend((terms.prefixes.len() > SHOWN_PREFIXES).then(|| "…".to_owned()));
         let (who, keys) = (format!("ticket {}", terms.name), keys_of(terms));
         (!terms.prefixes.is_empty()).then(|| Self {
-            id: terms.id,
+            tag: terms.id.tag(),
             keys,
             owner: *lease_owner,
             who,
@@ -89,7 +89,7 @@ impl Scope {
             ClientRequest::Parts { request, .. } => self.check_range(&request.range),
             ClientRequest::Propose { group, session, command } => {
                 session.iter_mut().for_each(|stamp| self.tag_session(&mut stamp.client));
-                return self.confine_command(service, registry, *group, command);
+                return self.confine_command(registry, *group, command).map(|()| None);
             }
             ClientRequest::Watch { poll, .. } => return Ok(Some(self.confine_poll(service, poll))),
             ClientRequest::Lease { request, .. } => {

@@ -7,7 +7,6 @@ use aspen_core::request::access::{
 };
 use aspen_core::{Caller, ErrorKind, InvalidRequest, NodeId, Operation, Rights, codec, runtime};
 use aspen_net::Ticket;
-use futures_util::future::join_all;
 
 use super::scope::keys_of;
 use crate::core::Core;
@@ -32,7 +31,8 @@ pub(super) async fn issue(core: &Core, caller: Caller, terms: IssueTicket) -> Re
         let (terms, lease_owner) = (terms.clone(), lease_owner(registry, &keys_of(&terms)));
         TicketRecord { terms, issued_ms, expires_ms, revoked_ms: None, lease_owner }
     };
-    let decide = |registry: &Registry| match registry.ticket(terms.id) {
+    let has_tag = |it: &&TicketRecord| it.terms.id.tag() == terms.id.tag();
+    let decide = |registry: &Registry| match registry.tickets.values().find(has_tag) {
         Some(issued) if issued.terms == terms => Ok(Vec::new()),
         Some(_) => Err(RequestError::invalid("id: another ticket has it")),
         None => insertion(registry, &record(registry)),
@@ -142,8 +142,7 @@ pub(super) async fn cookies(
     for user in own.iter_mut().flat_map(|report| &mut report.users) {
         user.name = registry.ticket(user.ticket).map(|record| record.terms.name.clone());
     }
-    let asking =
-        core.nodes_to_ask(caller).into_iter().map(|it| remote::request(core, it, &request));
-    let others = join_all(asking).await.into_iter().flatten().flatten().flatten();
+    let others =
+        remote::request_all(core, core.nodes_to_ask(caller), &request).await.into_iter().flatten();
     Ok(others.chain(own.map(|report| (core.node, report))).collect())
 }

@@ -16,8 +16,8 @@ use crate::core::Core;
 /// How often to check for held transactions. Shorter finds abandoned ones sooner.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a transaction may keep an expired lease from ending, whatever its `lock_ms`.
-const BLOCKS_EXPIRY_MAX: Duration = CHECK_EVERY;
+/// How long a transaction may block the expiry of a lease or a cutover, whatever its `lock_ms`.
+const BLOCKING_MAX: Duration = CHECK_EVERY;
 
 /// How long resolving may take before the next check: a shard that does not answer must not delay
 /// the transactions of others.
@@ -71,8 +71,8 @@ async fn held(core: &Core) -> Vec<Held> {
         let blocking = group.transactions_blocking_expiry().await;
         held.extend(locks.into_iter().map(|lock| {
             let mut patience = Duration::from_millis(lock.lock_ms);
-            if blocking.contains(&lock.holder) {
-                patience = patience.min(BLOCKS_EXPIRY_MAX);
+            if blocking.contains(&lock.holder) || group.state().resize_number().is_some() {
+                patience = patience.min(BLOCKING_MAX);
             }
             Held { shard: placement.shard, lock, patience: leads.then_some(patience) }
         }));

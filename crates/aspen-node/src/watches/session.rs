@@ -1,8 +1,7 @@
 //! Watch session of one client: its watches, and the polls that ask for their changes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Elapsed, Instant};
@@ -14,7 +13,7 @@ use aspen_raft::Group;
 use parking_lot::Mutex;
 use tokio::sync::{MutexGuard, Notify};
 
-use super::WATCHES_MAX;
+use super::counts::{WatchCounts, too_many};
 use super::index::{WatchIndex, Watcher};
 use super::reply::ReplyBuilder;
 use super::round;
@@ -36,6 +35,7 @@ pub(super) struct Session {
     /// Notifies polls that arrived too early that another has begun.
     begun: Notify,
     polled: Mutex<Instant>,
+    pub(super) counts: WatchCounts,
     state: tokio::sync::Mutex<SessionState>,
 }
 
@@ -51,19 +51,18 @@ pub(super) struct SessionState {
     pub(super) front: WatchPosition,
     /// The other watches, with their positions.
     pub(super) unsynced: BTreeMap<WatchId, WatchPosition>,
-    /// Watches of the whole node.
-    count: Arc<AtomicUsize>,
+    counts: WatchCounts,
 }
 
 impl Session {
-    pub(super) fn new(count: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(counts: WatchCounts) -> Self {
         let state = SessionState {
             next: 0,
             watchers: BTreeMap::new(),
             synced: WatchIndex::default(),
             front: WatchPosition::through(Revision::ZERO),
             unsynced: BTreeMap::new(),
-            count,
+            counts: counts.clone(),
         };
         Self {
             latest: AtomicU64::new(0),
@@ -72,6 +71,7 @@ impl Session {
             arrived: Notify::new(),
             begun: Notify::new(),
             polled: Mutex::new(runtime::now()),
+            counts,
             state: tokio::sync::Mutex::new(state),
         }
     }
@@ -216,9 +216,8 @@ impl SessionState {
             let (name, limit) = ("WATCH_SESSION_WATCHES_MAX", WATCH_SESSION_WATCHES_MAX);
             return reply.end(add.id, too_many(name, limit));
         }
-        if self.count.fetch_add(1, Ordering::AcqRel) >= WATCHES_MAX {
-            self.count.fetch_sub(1, Ordering::AcqRel);
-            return reply.end(add.id, too_many("WATCHES_MAX", WATCHES_MAX));
+        if let Err(error) = self.counts.add() {
+            return reply.end(add.id, error);
         }
         let WatchAdd { id, range, filter, previous, after } = add;
         self.watchers.insert(id, Watcher { range, filter, previous });
@@ -228,19 +227,15 @@ impl SessionState {
     /// Ends a watch; nothing happens when it has ended.
     pub(super) fn remove(&mut self, id: WatchId) {
         let Some(watcher) = self.watchers.remove(&id) else { return };
-        self.count.fetch_sub(1, Ordering::AcqRel);
+        self.counts.remove(1);
         if self.unsynced.remove(&id).is_none() {
             self.synced.remove(id, &watcher.range);
         }
     }
 }
 
-fn too_many(name: &str, limit: usize) -> WatchError {
-    WatchError::TooMany { name: name.to_owned(), limit: limit as u64 }
-}
-
 impl Drop for SessionState {
     fn drop(&mut self) {
-        self.count.fetch_sub(self.watchers.len(), Ordering::AcqRel);
+        self.counts.remove(self.watchers.len());
     }
 }

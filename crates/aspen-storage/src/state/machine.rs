@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::runtime::watch;
 use aspen_core::{
     Access, Key, LeaseId, LockHeld, LogIndex, PartsReply, PartsRequest, ReadConflict, ReadReply,
@@ -143,6 +144,28 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Returns the lease of each pin, for quotas. The default reports none.
     fn pinning_leases(&self) -> Vec<LeaseId> {
         Vec::new()
+    }
+
+    /// Counts a scope's leases: those of `owner`, and the TTLs of `keys`. A result below
+    /// `exact_from` may be an upper bound.
+    async fn count_leases(
+        &self,
+        owner: LeaseOwner,
+        keys: KeySet,
+        exact_from: usize,
+    ) -> Result<usize, StateError> {
+        let (leases, mut count) = (self.leases().await?, 0);
+        if leases.len() < exact_from {
+            return Ok(leases.len());
+        }
+        for (lease, _) in leases {
+            if !lease.is_private() {
+                count += usize::from(LeaseOwner::of(lease) == Some(owner));
+            } else if let Some(leased) = self.leased(lease, 1).await? {
+                count += leased.keys.iter().filter(|key| keys.contains(key.as_bytes())).count();
+            }
+        }
+        Ok(count)
     }
 
     /// The number of the resize that has closed the shard, from memory; `None` while it is open.

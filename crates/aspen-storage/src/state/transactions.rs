@@ -1,9 +1,12 @@
 //! The records that a group keeps of transactions over several shards.
 
+mod quotas;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::Arc;
 
+use aspen_core::access::TicketTag;
 use aspen_core::{
     ABORT_RECORDS_MAX, COMMIT_RECORDS_MAX, FINISHED_RECORDS_MAX, LockHeld, PREPARED_BYTES_MAX,
     PREPARED_COUNT_MAX, PartState, PartsReply, PartsRequest, RANGE_LOCKS_MAX, Revision, ShardId,
@@ -11,6 +14,7 @@ use aspen_core::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::quotas::Quotas;
 use super::{LockTable, PartTable, Prepared, StateError};
 
 /// A commit record.
@@ -50,6 +54,7 @@ pub struct TransactionTable {
     prepared_bytes: usize,
     aborted: BTreeSet<TransactionId>,
     finished: BTreeSet<TransactionId>,
+    quotas: Quotas,
     /// Those that have changed since the last [`TransactionTable::take_changes`].
     changed: BTreeSet<TransactionId>,
     parts: PartTable,
@@ -139,6 +144,11 @@ impl TransactionTable {
         self.floor_ms
     }
 
+    /// Returns the floor that applies to a transaction: the shard's, or its ticket's if higher.
+    pub(super) fn floor_ms_of(&self, id: TransactionId) -> u64 {
+        self.quotas.floor(id).map_or(0, |floor| floor.begun_ms).max(self.floor_ms)
+    }
+
     /// The locks of prepared transactions.
     pub fn locks(&self) -> &LockTable {
         &self.locks
@@ -146,12 +156,13 @@ impl TransactionTable {
 
     /// Whether a transaction can never be committed here.
     pub fn is_aborted(&self, id: TransactionId) -> bool {
-        self.aborted.contains(&id) || id.begun_ms <= self.floor_ms
+        self.aborted.contains(&id) || id.begun_ms <= self.floor_ms_of(id)
     }
 
     /// # Errors
     /// Names the oldest prepared transaction when there is no room for one more.
-    pub(super) fn check_room(&self, more: &Transaction) -> Result<(), LockHeld> {
+    pub(super) fn check_room(&self, id: TransactionId, more: &Transaction) -> Result<(), LockHeld> {
+        self.blocked_by(self.quotas.blocks_prepare(id, more))?;
         let full = self.locks.len() >= PREPARED_COUNT_MAX
             || self.prepared_bytes + more.len_bytes() > PREPARED_BYTES_MAX
             || self.locks.ranges() + ranges(more) > RANGE_LOCKS_MAX;
@@ -163,10 +174,21 @@ impl TransactionTable {
 
     /// # Errors
     /// Names the oldest committed transaction when there is no room for one more record.
-    pub(super) fn check_records(&self) -> Result<(), LockHeld> {
+    pub(super) fn check_records(&self, id: TransactionId) -> Result<(), LockHeld> {
+        self.blocked_by(self.quotas.blocks_commit(id))?;
         let mut records = self.locks.records();
         let full = records.len() >= COMMIT_RECORDS_MAX;
         records.next().filter(|_| full).map_or(Ok(()), Err)
+    }
+
+    fn blocked_by(&self, holder: Option<TransactionId>) -> Result<(), LockHeld> {
+        let Some(holder) = holder else { return Ok(()) };
+        let (coordinator, lock_ms) = match self.states.get(&holder) {
+            Some(TransactionState::Prepared(it)) => (it.coordinator, it.lock_ms),
+            Some(TransactionState::Committed(it)) => (it.coordinator, it.lock_ms),
+            _ => return Ok(()),
+        };
+        Err(LockHeld { holder, coordinator, lock_ms })
     }
 
     /// Keeps a transaction as prepared.
@@ -182,8 +204,7 @@ impl TransactionTable {
     /// Writes an abort record, and drops the oldest when there are too many.
     pub(super) fn abort(&mut self, id: TransactionId) {
         self.set(id, TransactionState::Aborted);
-        let oldest = self.aborted.first().copied();
-        self.drop_record(oldest.filter(|_| self.aborted.len() > ABORT_RECORDS_MAX));
+        self.evict(id);
     }
 
     /// Every participant has finished a committed transaction: removes the record, or keeps the
@@ -196,11 +217,26 @@ impl TransactionTable {
             }
             Some(TransactionState::Committed(_)) => {
                 self.set(id, TransactionState::Finished);
-                let oldest = self.finished.first().copied();
-                self.drop_record(oldest.filter(|_| self.finished.len() > FINISHED_RECORDS_MAX));
+                self.evict(id);
             }
             _ => {}
         }
+    }
+
+    /// Evicts the outcomes that exceed a limit since that of `added` was stored.
+    fn evict(&mut self, added: TransactionId) {
+        if let Some((oldest, tag)) = self.quotas.excess(added).zip(TicketTag::of(&added.nonce)) {
+            let begun_ms = self.floor_ms_of(oldest).max(oldest.begun_ms);
+            for replaced in self.quotas.floor(oldest).into_iter().chain([oldest]) {
+                self.remove(replaced);
+            }
+            let floor = TransactionId { begun_ms, nonce: tag.floor_nonce() };
+            self.set(floor, TransactionState::Aborted);
+        }
+        let oldest = self.aborted.first().copied();
+        self.drop_record(oldest.filter(|_| self.aborted.len() > ABORT_RECORDS_MAX));
+        let oldest = self.finished.first().copied();
+        self.drop_record(oldest.filter(|_| self.finished.len() > FINISHED_RECORDS_MAX));
     }
 
     /// Drops a record, and with it whatever began no later and is not decided.
@@ -215,6 +251,7 @@ impl TransactionTable {
     pub(super) fn remove(&mut self, id: TransactionId) -> Option<TransactionState> {
         let removed = self.states.remove(&id)?;
         self.changed.insert(id);
+        self.quotas.remove(id, &removed);
         match &removed {
             TransactionState::Prepared(prepared) => {
                 self.locks.remove(id);
@@ -238,6 +275,7 @@ impl TransactionTable {
             TransactionState::Aborted => drop(self.aborted.insert(id)),
             TransactionState::Finished => drop(self.finished.insert(id)),
         }
+        self.quotas.insert(id, &state);
         self.states.insert(id, state);
         self.changed.insert(id);
     }
@@ -295,12 +333,12 @@ mod tests {
             participants: Vec::new(),
         };
         for begun_ms in 1..=COMMIT_RECORDS_MAX as u64 {
-            assert_eq!(table.check_records(), Ok(()));
+            assert_eq!(table.check_records(id(0)), Ok(()));
             table.commit(id(begun_ms), record(begun_ms));
         }
         let oldest = LockHeld { holder: id(1), coordinator: ShardId::new(1), lock_ms: 1 };
-        assert_eq!(table.check_records(), Err(oldest));
+        assert_eq!(table.check_records(id(0)), Err(oldest));
         table.remove(id(1));
-        assert_eq!(table.check_records(), Ok(()));
+        assert_eq!(table.check_records(id(0)), Ok(()));
     }
 }

@@ -16,6 +16,7 @@ mod refusals;
 mod ring;
 mod snapshots;
 mod support;
+mod untrusted;
 mod visibility;
 mod watches;
 mod writes;

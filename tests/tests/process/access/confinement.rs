@@ -45,7 +45,7 @@ impl Raw {
         self.0.call(&self.1, request, PATIENCE).await
     }
 
-    async fn call(&self, request: ClientRequest) -> ClientResponse {
+    pub(super) async fn call(&self, request: ClientRequest) -> ClientResponse {
         self.try_call(request).await.unwrap()
     }
 }

@@ -6,7 +6,6 @@ use aspen_core::{
 };
 
 use super::Scope;
-use super::pin_quota::Reservation;
 
 /// What remains to be done once a request has its response.
 pub(in crate::service) enum Afterwards {
@@ -14,7 +13,6 @@ pub(in crate::service) enum Afterwards {
     Watch { denied: Vec<(WatchId, WatchError)> },
     LeaseStatus { with_keys: bool },
     LeaseList,
-    Pin { _reserved: Reservation },
 }
 
 impl Scope {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use aspen_core::access::quota;
 use aspen_core::{
-    Access, ClientId, ClientRequest, Command, CommitStep, GroupId, LeaseId, Operation, ShardId,
-    Span, Transaction, runtime,
+    Access, ClientId, ClientRequest, Command, CommitStep, GroupId, InvalidRequest, LeaseId,
+    Operation, RANGE_LOCKS_MAX, ShardId, Span, Transaction, runtime,
 };
 use aspen_sharding::Router;
 
-use super::{Afterwards, Scope, Verdict};
+use super::{Scope, Verdict};
 use crate::registry::{GroupEra, Registry};
-use crate::service::Service;
 use crate::service::refusal::Refusal;
 
 /// How far ahead of this node's clock a transaction may begin.
@@ -34,16 +34,15 @@ pub(in crate::service) fn commit_wait(request: &ClientRequest) -> Option<Duratio
 
 impl Scope {
     pub(super) fn tag_session(&self, client: &mut ClientId) {
-        *client = ClientId::new(self.id.tag(*client.as_bytes()));
+        *client = ClientId::new(self.tag.mark(*client.as_bytes()));
     }
 
     pub(super) fn confine_command(
         &self,
-        service: &Service,
         registry: &Registry,
         group: GroupId,
         command: &mut Command,
-    ) -> Result<Option<Afterwards>, Refusal> {
+    ) -> Result<(), Refusal> {
         let verdict = match command {
             Command::Transaction(transaction) => self.check_transaction(transaction),
             Command::OpenSession { client } => {
@@ -57,20 +56,15 @@ impl Scope {
                 *lease = LeaseId::draw_for(Some(self.owner), is_home);
                 Ok(())
             }
-            Command::GrantLease { lease, .. } | Command::RevokeLease { lease } => {
-                self.check_lease(*lease)
-            }
-            Command::PinRevision { lease, .. } => {
-                self.check_lease(*lease).map_err(Refusal::Denied)?;
-                let reserved = service.pin_quota.reserve(&service.core, group, self.owner)?;
-                return Ok(Some(Afterwards::Pin { _reserved: reserved }));
-            }
+            Command::GrantLease { lease, .. }
+            | Command::RevokeLease { lease }
+            | Command::PinRevision { lease, .. } => self.check_lease(*lease),
             Command::Commit(step) => self.confine_step(group, router(registry, group)?, step),
             Command::Compact { .. } | Command::ExpireLeases { .. } | Command::Load(_) => {
                 Err(self.excludes("commands that affect a whole shard"))
             }
         };
-        verdict.map(|()| None).map_err(Refusal::Denied)
+        verdict.map_err(Refusal::Denied)
     }
 
     fn check_transaction(&self, transaction: &Transaction) -> Verdict {
@@ -103,7 +97,14 @@ impl Scope {
         let exists = |shard: &ShardId| router.is_none_or(|it| shard.get() < it.count().get());
         // With wrong shards, no leader could ever clear the lock or the record.
         let (id, is_resolvable) = match step {
-            CommitStep::Prepare { id, coordinator, .. } => (id, exists(coordinator)),
+            CommitStep::Prepare { id, coordinator, transaction, .. } => {
+                // The shard admits a ticket's first transaction whatever its size.
+                let ranges = transaction.accesses().filter(|it| matches!(it.span, Span::Range(_)));
+                let name = "a ticket's quota of RANGE_LOCKS_MAX";
+                InvalidRequest::check_limit(name, quota(RANGE_LOCKS_MAX), ranges.count())
+                    .map_err(|error| error.to_string())?;
+                (id, exists(coordinator))
+            }
             CommitStep::Decide { id, coordinator, participants, .. } => {
                 (id, group.shard_id() == Some(*coordinator) && participants.iter().all(exists))
             }
@@ -117,7 +118,10 @@ impl Scope {
                  of the node's; set the clocks"
             ));
         }
-        id.nonce = self.id.tag(id.nonce);
+        id.nonce = self.tag.mark(id.nonce);
+        if id.nonce == self.tag.floor_nonce() {
+            return Err("the transaction's id is reserved; draw another".to_owned());
+        }
         is_resolvable.then_some(()).ok_or_else(|| "the transaction names the wrong shards".into())
     }
 }

@@ -75,7 +75,7 @@ fn prepare<T: Tables + ?Sized>(
         Some(_) => return Err(decided_here()),
         None => {}
     }
-    transactions.check_room(&prepared.transaction).map_err(Rejection::from)?;
+    transactions.check_room(id, &prepared.transaction).map_err(Rejection::from)?;
     transactions.locks().check(prepared.transaction.accesses()).map_err(Rejection::from)?;
     let results = expected_results(tables, prepared.transaction.clone())?;
     tables.group_mut().transactions.prepare(id, prepared);
@@ -112,11 +112,11 @@ fn decide<T: Tables + ?Sized>(
         }
         Some(TransactionState::Prepared(_)) => return Err(decided_here()),
         _ if transactions.is_aborted(id) => {
-            return Err(Rejection::Aborted { floor_ms: transactions.floor_ms() }.into());
+            return Err(Rejection::Aborted { floor_ms: transactions.floor_ms_of(id) }.into());
         }
         _ => {}
     }
-    transactions.check_records().map_err(Rejection::from)?;
+    transactions.check_records(id).map_err(Rejection::from)?;
     transactions.locks().check(transaction.accesses()).map_err(Rejection::from)?;
     let before = tables.group().revision;
     let outcome = transaction::execute(tables, transaction)?;
@@ -196,7 +196,7 @@ fn resolve<T: Tables + ?Sized>(tables: &mut T, id: TransactionId, abort: bool) -
             return Resolution::Committed { participants: Vec::new() };
         }
         Some(TransactionState::Aborted) => return Resolution::Aborted,
-        None if id.begun_ms <= transactions.floor_ms() => return Resolution::Unknown,
+        None if id.begun_ms <= transactions.floor_ms_of(id) => return Resolution::Unknown,
         // One that is prepared here named the wrong coordinator: no shard can decide it.
         Some(TransactionState::Prepared(_)) | None if !abort => return Resolution::Undecided,
         Some(TransactionState::Prepared(_)) | None => {}

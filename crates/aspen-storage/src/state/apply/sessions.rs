@@ -2,13 +2,15 @@
 //!
 //! See the Raft dissertation, section 6.3.
 
+use aspen_core::access::quota;
 use aspen_core::{
     ClientId, Conflict, KeyRange, Rejection, Reply, Revision, SESSION_COUNT_MAX,
     SESSION_RESULTS_MAX, SESSION_TTL_MS, SESSION_WINDOW_MAX, SessionStamp, runtime,
 };
 
 use super::results::reply_len_bytes;
-use crate::state::GroupState;
+use crate::state::sessions::{Pool, pools_of};
+use crate::state::{GroupState, Sessions};
 
 /// The largest reply that a session keeps, in bytes: the results of some thousand puts or deletes
 /// and of small reads, but no pages. A larger reply is lost to a retry, which then learns only that
@@ -52,16 +54,22 @@ pub(super) fn advance_clock(group: &mut GroupState, time_ms: u64) {
     }
 }
 
+fn limit_of(pool: Pool, limit: usize) -> usize {
+    if pool.is_some() { quota(limit) } else { limit }
+}
+
 /// Opens a session, or marks an open one as used. When there are too many, those that have expired
 /// end, or else the one that was idle the longest.
 pub(super) fn open(group: &mut GroupState, client: ClientId) -> Reply {
     let (sessions, clock_ms) = (&mut group.sessions, group.clock_ms);
-    let is_full = |open: usize| open >= SESSION_COUNT_MAX;
-    if !sessions.contains_key(&client) && is_full(sessions.len()) {
-        sessions.drop_expired(clock_ms);
-        if is_full(sessions.len()) && !sessions.evict_idle(clock_ms) {
-            let limit = SESSION_COUNT_MAX as u64;
-            return Reply::Rejected(Rejection::TooManySessions { limit });
+    for pool in pools_of(client) {
+        let limit = limit_of(pool, SESSION_COUNT_MAX);
+        let is_full = |sessions: &Sessions| sessions.usage(pool).by_use.len() >= limit;
+        if !sessions.contains_key(&client) && is_full(sessions) {
+            sessions.drop_expired(clock_ms);
+            if is_full(sessions) && !sessions.evict_idle(pool, clock_ms) {
+                return Reply::Rejected(Rejection::TooManySessions { limit: limit as u64 });
+            }
         }
     }
     sessions.open(client, clock_ms);
@@ -79,16 +87,17 @@ pub(super) fn admit(group: &mut GroupState, stamp: SessionStamp) -> Option<Reply
     if !(floor..end).contains(&sequence) {
         return Some(Reply::Rejected(Rejection::OutsideWindow { sequence, floor, end }));
     }
-    session.results.get(&sequence).cloned().or_else(|| make_room(group))
+    let kept = session.results.get(&sequence).cloned();
+    kept.or_else(|| pools_of(stamp.client).find_map(|pool| make_room(group, pool)))
 }
 
 /// Makes room for one more result, or returns the rejection. Without room a write must not run: its
 /// retry would run it again.
-fn make_room(group: &mut GroupState) -> Option<Reply> {
-    while group.sessions.results() >= SESSION_RESULTS_MAX {
-        if !group.sessions.evict_idle(group.clock_ms) {
-            let limit = SESSION_RESULTS_MAX as u64;
-            return Some(Reply::Rejected(Rejection::TooManyResults { limit }));
+fn make_room(group: &mut GroupState, pool: Pool) -> Option<Reply> {
+    let limit = limit_of(pool, SESSION_RESULTS_MAX);
+    while group.sessions.usage(pool).results >= limit {
+        if !group.sessions.evict_idle(pool, group.clock_ms) {
+            return Some(Reply::Rejected(Rejection::TooManyResults { limit: limit as u64 }));
         }
     }
     None
@@ -102,16 +111,18 @@ pub(super) fn remember(group: &mut GroupState, stamp: SessionStamp, reply: &Repl
     }
     let sessions = &mut group.sessions;
     let Some(session) = sessions.get(&stamp.client) else { return };
-    let in_session = KEPT_SESSION_BYTES_MAX.saturating_sub(session.results_bytes);
+    let mut room = KEPT_SESSION_BYTES_MAX.saturating_sub(session.results_bytes);
     let len = reply_len_bytes(reply);
-    if len > SMALL_REPLY_BYTES && len <= in_session.min(KEPT_REPLY_BYTES_MAX) {
+    for pool in pools_of(stamp.client).filter(|_| len > SMALL_REPLY_BYTES) {
+        let limit = limit_of(pool, KEPT_GROUP_BYTES_MAX as usize) as u64;
         // This session was just used, so it is never the one that is evicted.
-        while sessions.results_bytes() + len > KEPT_GROUP_BYTES_MAX
-            && sessions.evict_idle(group.clock_ms)
+        while len <= room.min(KEPT_REPLY_BYTES_MAX)
+            && sessions.usage(pool).results_bytes + len > limit
+            && sessions.evict_idle(pool, group.clock_ms)
         {}
+        room = room.min(limit.saturating_sub(sessions.usage(pool).results_bytes));
     }
-    let in_group = KEPT_GROUP_BYTES_MAX.saturating_sub(sessions.results_bytes());
-    let kept = kept_form(reply, in_session.min(in_group), group.revision);
+    let kept = kept_form(reply, room, group.revision);
     sessions.keep(stamp.client, stamp.sequence, kept);
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
+use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::runtime::watch;
 use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
@@ -12,6 +13,8 @@ use async_trait::async_trait;
 use tokio::sync::oneshot;
 
 use super::apply::applier::ApplyJob;
+use super::body::lease_rows::count_ttls;
+use super::body::schema::{self, Role};
 use super::flush::flusher::FlushJob;
 use super::read::pool::ReadJob;
 use super::{
@@ -127,6 +130,28 @@ impl StateMachine for SqliteStateMachine {
 
     fn pinning_leases(&self) -> Vec<LeaseId> {
         self.core.head.read().registers.pins.iter().map(|(_, lease)| lease).collect()
+    }
+
+    async fn count_leases(
+        &self,
+        owner: LeaseOwner,
+        keys: KeySet,
+        exact_from: usize,
+    ) -> Result<usize, StateError> {
+        let scope = keys.clone();
+        let counting = self.between_entries(move |_, it| Ok(it.count_leases(owner, &scope)));
+        let (own, others) = counting.await?;
+        if own + others < exact_from {
+            return Ok(own + others);
+        }
+        // Only the on-disk state knows the key of each TTL.
+        self.flush().await?;
+        let core = self.core.clone();
+        let count = move || {
+            let connection = schema::open(&core.body().1, Role::Reader, &core.options)?;
+            count_ttls(&connection, &keys).map_err(|error| core.note_error(error))
+        };
+        Ok(own + runtime::spawn_blocking(count).await.unwrap_or_else(broken_task)?)
     }
 
     fn held_transactions(&self) -> Vec<LockHeld> {

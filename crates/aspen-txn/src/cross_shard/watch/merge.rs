@@ -3,9 +3,13 @@
 //! Each shard's changes come in the order of its revisions, and those of a transaction all at once.
 //! A transaction waits until its changes in all shards are next. Two that were applied in different
 //! orders in different shards wait for each other: these are delivered together.
+//!
+//! A scoped ticket is not trusted to follow the commit protocol. It can reuse ids and finish
+//! undecided transactions, which may tear its own changes but must not stop the watch.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use aspen_core::access::TicketTag;
 use aspen_core::{
     PartState, PartsReply, Revision, ShardId, ShardRevisions, TransactionId, WatchEvent,
     WatchEvents, WatchFilter, runtime,
@@ -152,8 +156,14 @@ impl MergedChanges {
 
     /// Takes a shard's answer about a transaction; returns whether it was the expected one.
     pub(super) fn answer(&mut self, shard: ShardId, id: TransactionId, state: &PartState) -> bool {
-        let spread = self.transactions.get_mut(&id);
-        spread.is_none_or(|spread| spread.answer(shard, state, &self.start))
+        let Some(spread) = self.transactions.get_mut(&id) else { return true };
+        let is_known = spread.answer(shard, state, &self.start);
+        if is_known || TicketTag::of(&id.nonce).is_none() {
+            return is_known;
+        }
+        // Without a list of participants, any shard may have a part.
+        let participants = self.start.keys().copied().collect();
+        spread.answer(shard, &PartState::Applied { revision: None, participants }, &self.start)
     }
 
     /// Whether a transaction has yet to be applied by some shard.
@@ -218,12 +228,14 @@ impl MergedChanges {
         if self.shards.get(&shard)?.listed < changes.revision {
             return None;
         }
-        let Some(id) = changes.transaction else {
-            return Some(Cut::from([(shard, changes.revision)]));
-        };
-        let revisions = self.transactions.get(&id)?.revisions()?.iter();
-        let later = revisions.filter(|(shard, at)| self.start.get(shard) < Some(at));
-        Some(later.map(|(shard, at)| (*shard, *at)).collect())
+        let mut cut = Cut::from([(shard, changes.revision)]);
+        if let Some(spread) = changes.transaction.and_then(|id| self.transactions.get(&id)) {
+            let is_due = |(other, at): &(&ShardId, &Revision)| {
+                **other != shard && self.shards.get(other).is_some_and(|it| it.delivered < **at)
+            };
+            cut.extend(spread.revisions()?.iter().filter(is_due));
+        }
+        Some(cut)
     }
 
     /// Whether everything up to a cut was received; notes the shards where it was not.

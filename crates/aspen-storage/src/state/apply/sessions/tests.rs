@@ -299,7 +299,7 @@ fn totals_follow_every_change_and_are_never_taken_from_disk() {
         let stamp = Some(SessionStamp { client, sequence: number / 13, settled_below });
         propose(&mut tables, time_ms, stamp, command(vec![put("a")]));
         if number % 300 == 0 {
-            tables.group_mut().sessions.evict_idle(time_ms + SESSION_IDLE_MS_MIN);
+            tables.group_mut().sessions.evict_idle(None, time_ms + SESSION_IDLE_MS_MIN);
         }
         let mut stored = std::collections::BTreeMap::clone(&tables.group().sessions);
         stored.values_mut().for_each(|session| session.results_bytes += 1_000);
@@ -308,4 +308,49 @@ fn totals_follow_every_change_and_are_never_taken_from_disk() {
     let sessions = &tables.group().sessions;
     assert_eq!(sessions.results(), sessions.values().map(|session| session.results.len()).sum());
     assert!(sessions.results() > 13);
+}
+
+fn scoped(number: usize) -> ClientId {
+    ClientId::new(aspen_core::TicketId::new([1; 16]).tag().mark((number as u128).to_be_bytes()))
+}
+
+#[test]
+fn a_scoped_ticket_evicts_only_its_own_sessions() {
+    let (mut tables, limit) = (opened(), quota(SESSION_COUNT_MAX));
+    let group = tables.group_mut();
+    for number in 0..limit {
+        assert_eq!(super::open(group, scoped(number)), Reply::SessionOpen);
+    }
+    let full = Reply::Rejected(Rejection::TooManySessions { limit: limit as u64 });
+    assert_eq!(super::open(group, scoped(limit)), full);
+    assert_eq!(super::open(group, client(2)), Reply::SessionOpen);
+    advance_clock(group, SESSION_IDLE_MS_MIN);
+    assert_eq!(super::open(group, scoped(limit)), Reply::SessionOpen);
+    assert!(group.sessions.contains_key(&client(1)) && !group.sessions.contains_key(&scoped(0)));
+    assert_eq!(Sessions::from((*group.sessions).clone()), group.sessions);
+}
+
+#[test]
+fn a_scoped_ticket_keeps_only_its_quota_of_results() {
+    let (mut tables, limit) = (opened(), quota(SESSION_RESULTS_MAX));
+    let group = tables.group_mut();
+    let large = Reply::Rejected(Rejection::Invalid("x".repeat(60_000)));
+    let own = |it: usize| SessionStamp {
+        client: scoped(it / 250),
+        sequence: it as u64 % 250,
+        settled_below: 0,
+    };
+    for stamp in (0..limit).map(own) {
+        super::open(group, stamp.client);
+        assert_eq!(admit(group, stamp), None);
+        remember(group, stamp, if stamp.sequence < 4 { &large } else { &Reply::SessionOpen });
+    }
+    let next = SessionStamp { sequence: 250, ..own(0) };
+    let full = Reply::Rejected(Rejection::TooManyResults { limit: limit as u64 });
+    assert_eq!(admit(group, next), Some(full));
+    let other = stamp(0, 0).unwrap();
+    assert_eq!(admit(group, other), None);
+    remember(group, other, &large);
+    assert_eq!(admit(group, other), Some(large));
+    assert_eq!(admit(group, SessionStamp { settled_below: 1, ..next }), None);
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aspen_core::access::{KeySet, LeaseOwner};
 use aspen_core::{
-    Access, ClientId, Command, LeaseId, PartsReply, PartsRequest, ReadConflict, Reply, Transaction,
-    TransactionId, TransactionPart, Validation, runtime,
+    Access, ClientId, Command, LeaseId, Operation, PartsReply, PartsRequest, ReadConflict, Reply,
+    Transaction, TransactionId, TransactionPart, Validation, runtime,
 };
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
@@ -183,6 +184,19 @@ impl Applier {
     /// Every lease in force, by id.
     pub(crate) fn leases(&self) -> Result<Vec<(LeaseId, LeaseTerms)>, StateError> {
         Ok(self.group.leases.iter().map(|(lease, granted)| (*lease, granted.terms)).collect())
+    }
+
+    /// Counts the leases of `owner` with the TTLs that are prepared for `keys`, and all other leases.
+    pub(crate) fn count_leases(&self, owner: LeaseOwner, keys: &KeySet) -> (usize, usize) {
+        let prepared = self.group.transactions.values().flat_map(|state| match state {
+            TransactionState::Prepared(prepared) => &prepared.transaction.success[..],
+            _ => &[],
+        });
+        let prepared = prepared.filter(
+            |it| matches!(it, Operation::PutTtl { key, .. } if keys.contains(key.as_bytes())),
+        );
+        let owned = self.group.leases.range(owner.leases()).count();
+        (owned + prepared.count(), self.group.leases.len() - owned)
     }
 
     /// Returns the TTLs of leases that are in force or have ended.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use aspen_core::LeaseId;
+use aspen_core::access::KeySet;
 use rusqlite::{Connection, params};
 
-use super::sql::{from_sql, lease_in, lease_out};
+use super::sql::{blob_of, from_sql, lease_in, lease_out};
 use crate::state::{LeaseTable, LeaseTerms, StateError};
 
 /// Writes leases that were granted; `None` removes one that has ended.
@@ -67,6 +68,17 @@ pub(crate) fn load_leases(connection: &Connection, grants: u64) -> Result<LeaseT
         }
     }
     Ok(table)
+}
+
+/// Counts those of `keys` that have a TTL of their own. Private leases are stored as negative.
+pub(crate) fn count_ttls(connection: &Connection, keys: &KeySet) -> Result<usize, StateError> {
+    let mut select =
+        connection.prepare("SELECT key FROM leased WHERE lease < 0").map_err(from_sql)?;
+    let (mut rows, mut count) = (select.query([]).map_err(from_sql)?, 0);
+    while let Some(row) = rows.next().map_err(from_sql)? {
+        count += usize::from(keys.contains(blob_of(row, 0)?));
+    }
+    Ok(count)
 }
 
 /// Visits every lease.

@@ -1,0 +1,43 @@
+//! The limits on watches that sessions share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use aspen_core::WatchError;
+use aspen_core::access::quota;
+
+/// How many watches the sessions of a node hold together, at some 300 bytes each.
+const WATCHES_MAX: usize = 200_000;
+
+/// The watches of all sessions, and of those with the same scoped ticket.
+#[derive(Clone)]
+pub(super) struct WatchCounts {
+    pub(super) of_node: Arc<AtomicUsize>,
+    pub(super) of_ticket: Option<Arc<AtomicUsize>>,
+}
+
+impl WatchCounts {
+    /// Counts one more watch, unless that exceeds a limit.
+    pub(super) fn add(&self) -> Result<(), WatchError> {
+        let of_ticket = self.of_ticket.as_ref().map_or(0, |it| it.fetch_add(1, Ordering::AcqRel));
+        let error = if self.of_node.fetch_add(1, Ordering::AcqRel) >= WATCHES_MAX {
+            too_many("WATCHES_MAX", WATCHES_MAX)
+        } else if of_ticket >= quota(WATCHES_MAX) {
+            too_many("a ticket's quota of WATCHES_MAX", quota(WATCHES_MAX))
+        } else {
+            return Ok(());
+        };
+        self.remove(1);
+        Err(error)
+    }
+
+    pub(super) fn remove(&self, watches: usize) {
+        for count in self.of_ticket.iter().chain([&self.of_node]) {
+            count.fetch_sub(watches, Ordering::AcqRel);
+        }
+    }
+}
+
+pub(super) fn too_many(name: &str, limit: usize) -> WatchError {
+    WatchError::TooMany { name: name.to_owned(), limit: limit as u64 }
+}

@@ -1,0 +1,95 @@
+//! One scoped ticket uses all that it may, and another one is still served.
+
+use aspen_core::request::access::IssueTicket;
+use aspen_core::{
+    ClientId, ClientRequest, Command, KeyRange, LeaseId, Operation, Rights, Value, WatchAdd,
+    WatchFilter, WatchId, WatchPoll, runtime,
+};
+use aspen_tests::ProcessCluster;
+use futures_util::future::join_all;
+
+use super::confinement::Raw;
+use super::requests::{GROUP, key, propose, unconditional};
+
+/// Starts a node, and connects with tickets for `a/` and `b/`.
+async fn start(flags: &'static str) -> (ProcessCluster, Raw, Raw) {
+    let flags = |_| flags.split_whitespace().map(str::to_owned).collect();
+    let cluster = ProcessCluster::start_with(1, flags).await;
+    let admin = cluster.client().await;
+    let connect = async |name: &str| {
+        let terms = IssueTicket::new(name, Rights::Write, [format!("{name}/")]);
+        Raw::connect(&admin.request(&terms).await.unwrap()).await
+    };
+    (cluster, connect("a").await, connect("b").await)
+}
+
+/// Sends requests concurrently, and counts how often the responses contain `text`.
+async fn count(raw: &Raw, text: &str, requests: impl IntoIterator<Item = ClientRequest>) -> usize {
+    let responses = join_all(requests.into_iter().map(|request| raw.call(request))).await;
+    format!("{responses:?}").matches(text).count()
+}
+
+fn open_session() -> ClientRequest {
+    propose(Command::OpenSession { client: ClientId::new(runtime::random_bytes()) })
+}
+
+fn poll(prefix: &str, session: u64, watches: u64) -> ClientRequest {
+    let add = (0..watches).map(|id| WatchAdd {
+        id: WatchId(id),
+        range: KeyRange::single(&key(format!("{prefix}{id}").as_bytes())),
+        filter: WatchFilter::All,
+        previous: false,
+        after: None,
+    });
+    let poll = WatchPoll { session, sequence: 0, add: add.collect(), remove: vec![], wait_ms: 0 };
+    ClientRequest::Watch { group: GROUP, poll }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_ticket_has_quotas_of_sessions_and_watches() {
+    let (_cluster, greedy, other) = start("--operations-in-flight-max 20000").await;
+    assert_eq!(count(&greedy, "TooManySessions", (0..2_600).map(|_| open_session())).await, 100);
+    assert_eq!(count(&other, "SessionOpen", [open_session()]).await, 1);
+
+    let watches = (0..51).map(|session| poll("a/", session, 1_000));
+    assert_eq!(count(&greedy, "quota of WATCHES_MAX", watches).await, 1_000);
+    let sessions = (51..2_510).map(|session| poll("a/", session, 0));
+    assert_eq!(count(&greedy, "quota of WATCH_SESSIONS_MAX", sessions).await, 10);
+    assert_eq!(count(&other, "ended: []", [poll("b/", 0, 1)]).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_flood_of_writes_overloads_only_its_own_ticket() {
+    let (_cluster, greedy, other) = start("--operations-in-flight-max 16").await;
+    for _ in 0..10 {
+        let flood = count(&greedy, "quota of 4 writes", (0..200).map(|_| open_session()));
+        let few = count(&other, "SessionOpen", (0..4).map(|_| open_session()));
+        assert!(matches!(tokio::join!(biased; flood, few), (1..200, 4)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_keys_with_a_ttl_count_against_their_scopes_leases() {
+    let (_cluster, greedy, other) = start("").await;
+    let write = |operations| [propose(Command::Transaction(unconditional(operations)))];
+    let ttls = |prefix: &str| {
+        let keys = (0..10_000).map(|it| key(format!("{prefix}{it:04}").as_bytes()));
+        write(
+            keys.map(|key| Operation::PutTtl { key, value: Value::default(), ttl_ms: 600_000 })
+                .collect(),
+        )
+    };
+    let grant = || [propose(Command::GrantLease { lease: LeaseId::UNCHOSEN, ttl_ms: 600_000 })];
+    assert_eq!(count(&other, "succeeded: true", ttls("b/")).await, 1);
+    // Renewing a TTL does not count twice.
+    for part in [0].into_iter().chain(0..25) {
+        assert_eq!(count(&greedy, "succeeded: true", ttls(&format!("a/{part:02}/"))).await, 1);
+    }
+    for request in [ttls("a/more/"), grant()] {
+        assert_eq!(count(&greedy, "Denied(\"ticket a has reached its quota", request).await, 1);
+    }
+    assert_eq!(count(&other, "LeaseGranted", grant()).await, 1);
+    let delete = write(vec![Operation::Delete { key: key(b"a/00/0000") }]);
+    assert_eq!(count(&greedy, "succeeded: true", delete).await, 1);
+    assert_eq!(count(&greedy, "LeaseGranted", grant()).await, 1);
+}
