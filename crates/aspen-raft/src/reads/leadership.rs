@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_core::{Lane, NodeId, PeerRequest, runtime};
-use futures_util::future::{join, try_join};
+use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::LinearizerOption;
 use parking_lot::Mutex;
@@ -37,35 +37,24 @@ pub(crate) type Asker = (NodeId, FollowerState);
 /// Returns the read index, once a quorum has confirmed after the read began that the replica leads.
 /// `None` leaves the decision, and the error, to openraft.
 pub(crate) async fn confirmed_read_index(replica: &Replica, asker: Option<Asker>) -> Option<u64> {
-    let (vote, members) = replica.with_metrics(|it| (it.vote, it.membership_config.clone()));
-    if !vote.committed || vote.leader_id.node_id != replica.node.get() {
+    // The lease only makes openraft return the index at once. Nothing relies on it.
+    let at_once = LinearizerOption::new(Some(replica.options.lease()), false);
+    let linearizer =
+        replica.raft.get_read_linearizer(at_once.with_wait_timeout(Default::default()));
+    let state = replica
+        .raft
+        .with_raft_state(|state| (*state.vote_ref(), state.membership_state.effective().clone()));
+    // Heartbeats must wait for this: a leader that is handing over would suppress the election.
+    let (linearizer, state) = join(linearizer, state).await;
+    let (linearizer, (vote, members)) = (linearizer.ok()?, state.ok()?);
+    let read_log_id = linearizer.read_log_id().log_id();
+    if !vote.committed || vote.leader_id != read_log_id.leader_id {
         return None;
     }
     let asker = asker.filter(|asker| accepts(replica, vote, asker)).map(|(id, _)| id.get());
     let known = asker.into_iter().chain([replica.node.get()]).collect();
-    let confirming = collect_quorum(replica, vote, members.membership().get_joint_config(), known);
-    let indexing = async {
-        if asker.is_none() {
-            // The heartbeats leave first.
-            tokio::task::yield_now().await;
-        }
-        // The lease only makes openraft return the index at once. Nothing relies on it.
-        let at_once = LinearizerOption::new(Some(replica.options.lease()), false);
-        let linearizer =
-            replica.raft.get_read_linearizer(at_once.with_wait_timeout(Duration::ZERO));
-        let state = replica.raft.with_raft_state(|state| {
-            (*state.vote_ref(), state.membership_state.effective().clone())
-        });
-        let (linearizer, state) = join(linearizer, state).await;
-        linearizer.ok().zip(state.ok()).ok_or(())
-    };
-    // The metrics may be behind, so the result is checked against openraft's own state.
-    let (acknowledged, (linearizer, (current, members))) =
-        try_join(confirming, indexing).await.ok()?;
-    let read_log_id = linearizer.read_log_id().log_id();
-    let leads = current == vote && vote.leader_id == read_log_id.leader_id;
-    (leads && is_quorum(members.membership().get_joint_config(), &acknowledged))
-        .then_some(read_log_id.index)
+    collect_quorum(replica, vote, members.membership().get_joint_config(), known).await?;
+    Some(read_log_id.index)
 }
 
 /// Returns whether a heartbeat would have succeeded at a follower in this state.
@@ -81,9 +70,9 @@ async fn collect_quorum(
     vote: Vote,
     configs: &[BTreeSet<u64>],
     mut acknowledged: BTreeSet<u64>,
-) -> Result<BTreeSet<u64>, ()> {
+) -> Option<()> {
     if is_quorum(configs, &acknowledged) {
-        return Ok(acknowledged);
+        return Some(());
     }
     let began = runtime::now();
     let (fastest, rounds) = replica.fastest_followers.0.lock().clone();
@@ -94,7 +83,7 @@ async fn collect_quorum(
     let mut answers: FuturesUnordered<_> = first.into_iter().map(ask).collect();
     while !is_quorum(configs, &acknowledged) {
         let answer = match spare.is_empty() {
-            true => answers.next().await.ok_or(())?,
+            true => answers.next().await?,
             false => runtime::timeout(HEDGE_AFTER, answers.next()).await.ok().flatten().flatten(),
         };
         match answer {
@@ -104,8 +93,8 @@ async fn collect_quorum(
     }
     // On a slow network the others get asked anyway, and waiting would only delay their answers.
     let rounds = if runtime::now() < began + HEDGE_AFTER { (rounds + 1) % PROBE_ROUNDS } else { 0 };
-    *replica.fastest_followers.0.lock() = (acknowledged.clone(), rounds);
-    Ok(acknowledged)
+    *replica.fastest_followers.0.lock() = (acknowledged, rounds);
+    Some(())
 }
 
 /// A joint configuration needs a majority of each set of voters.

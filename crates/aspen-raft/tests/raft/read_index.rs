@@ -1,13 +1,15 @@
 //! Whom a ReadIndex round asks, and whom it counts.
 
+use std::time::Duration;
+
 use aspen_core::Consistency::Linearizable;
-use aspen_core::{NodeId, codec};
+use aspen_core::{ClusterController, NodeId, codec, runtime};
 use aspen_raft::RaftOptions;
 use bytes::Bytes;
 
 use crate::cluster::*;
 use crate::network::Verdict;
-use crate::wire::{APPEND, LogId, READ_INDEX, READ_INDEX_WITH_VOTE, Vote};
+use crate::wire::{APPEND, LogId, READ_INDEX, READ_INDEX_WITH_VOTE, TRANSFER_LEADER, Vote};
 
 type FollowerState = (Vote, Option<LogId>);
 
@@ -73,4 +75,20 @@ async fn a_leader_asks_one_follower_and_the_other_when_that_fails() {
         read(&leader, "k", Linearizable).await.unwrap();
         cluster.network.heal();
     }
+}
+
+/// The old leader serves nothing more, and only its silence starts an election.
+#[tokio::test(start_paused = true)]
+async fn reads_do_not_suppress_the_election_after_a_lost_transfer() {
+    let cluster = written(3).await;
+    let (id, to) = (cluster.leader().await, NodeId::new(cluster.follower().await));
+    let (old, host) = (cluster.group(id), cluster.host(id).clone());
+    let (group, term) = (old.id(), old.term());
+    cluster.network.set_drop_percent_of(TRANSFER_LEADER, 100);
+    runtime::spawn(async move { host.transfer_leader(group, to).await });
+    for _ in 0..300 {
+        runtime::sleep(Duration::from_millis(100)).await;
+        let _ = read(&old, "k", Linearizable).await;
+    }
+    assert!(old.term() > term);
 }

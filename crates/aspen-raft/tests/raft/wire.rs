@@ -12,6 +12,7 @@ use crate::cluster::record;
 pub(crate) const APPEND: u8 = 1;
 pub(crate) const VOTE: u8 = 2;
 pub(crate) const PRE_VOTE: u8 = 3;
+pub(crate) const TRANSFER_LEADER: u8 = 4;
 pub(crate) const READ_INDEX: u8 = 5;
 pub(crate) const SNAPSHOT_BEGIN: u8 = 6;
 pub(crate) const SNAPSHOT_CHUNK: u8 = 7;
