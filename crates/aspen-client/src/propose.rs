@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use aspen_core::access::quota;
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::ProposeEtcd;
 use aspen_core::request::{EncodedRequest, RequestError, decode_response};
 use aspen_core::{
     Applied, ClientRequest, ClientResponse, Command, ErrorKind, InvalidRequest, Moved, Rejection,
-    Reply, SessionStamp, WriteError, WriteFailure,
+    Reply, SESSION_COUNT_MAX, SESSION_RESULTS_MAX, SessionStamp, WriteError, WriteFailure,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -106,9 +107,12 @@ impl<'a> ProposeCall<'a> {
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
         match self.send(peer).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
-                rejection @ (Rejection::TooManySessions { .. } | Rejection::TooManyResults { .. }),
+                rejection @ (Rejection::TooManySessions { limit }
+                | Rejection::TooManyResults { limit }),
             )))) => {
-                self.attempts.pause_before_next(&rejection);
+                let quotas = [SESSION_COUNT_MAX, SESSION_RESULTS_MAX].map(|it| quota(it) as u64);
+                let note = if quotas.contains(&limit) { ", the ticket's quota of it" } else { "" };
+                self.attempts.pause_before_next(&format!("{rejection}{note}"));
                 Ok(None)
             }
             Ok(ClientResponse::Propose(Ok(reply))) => {

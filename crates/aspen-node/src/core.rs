@@ -32,6 +32,7 @@ use crate::registry::freshness::Freshness;
 use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
 use crate::upgrade::UpgradeState;
+use crate::waiting_snapshots::WaitingSnapshots;
 use crate::watches::Watches;
 
 /// The parts of a running node.
@@ -60,6 +61,7 @@ pub(crate) struct Core {
     /// Wakes the task that keeps the directory when the registry was changed through this node.
     pub(crate) registry_changed: Notify,
     pub(crate) proposals: ProposalCounters,
+    pub(crate) waiting_snapshots: WaitingSnapshots,
     pub(crate) watches: Watches,
     pub(crate) requests: RequestMetrics,
     /// How many replicas this node has added or removed as leader of the meta group.

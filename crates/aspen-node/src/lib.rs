@@ -78,6 +78,7 @@ mod resize;
 mod service;
 mod tasks;
 mod upgrade;
+mod waiting_snapshots;
 
 pub use check::{Findings, check_dir};
 pub use data_dir::DataDirError;

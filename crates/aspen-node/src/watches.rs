@@ -35,6 +35,10 @@ use crate::core::Core;
 /// that keeps polling keeps its session.
 const SESSION_IDLE: Duration = Duration::from_millis(2 * aspen_core::WATCH_WAIT_MS_MAX);
 
+/// The same for a scoped ticket's session while no poll is running. Clients that have exited would
+/// otherwise use up the ticket's quota.
+const SCOPED_SESSION_IDLE: Duration = Duration::from_secs(2);
+
 /// How many watch sessions a node keeps. Each costs about a kilobyte beside its watches.
 pub(crate) const WATCH_SESSIONS_MAX: usize = 10_000;
 
@@ -72,7 +76,10 @@ impl Watches {
             return Err(ReadError::Unavailable("the node is stopping".to_owned()).into());
         }
         let now = runtime::now();
-        sessions.retain(|_, session| !session.is_idle(now, SESSION_IDLE));
+        sessions.retain(|_, session| {
+            let ends_early = session.counts.of_ticket.is_some() && Arc::strong_count(session) == 1;
+            !session.is_idle(now, if ends_early { SCOPED_SESSION_IDLE } else { SESSION_IDLE })
+        });
         let too_many =
             |name: &str, limit| WatchPollError::TooMany { name: name.into(), limit: limit as u64 };
         if sessions.len() >= WATCH_SESSIONS_MAX {
@@ -132,4 +139,27 @@ pub(crate) async fn queue_polls(
 ) -> Result<bool, RequestError> {
     let session = core.watches.find((request.group, caller.endpoint, request.session));
     Ok(session.inspect(|session| session.queue_polls()).is_ok())
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use aspen_core::TicketId;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_tickets_sessions_share_its_quotas_until_nobody_polls_them() {
+        let watches = Watches::default();
+        let open = |ticket, session| {
+            let client = EndpointKey::new(TicketId::new([ticket; 16]).tag().mark([0; 32]));
+            watches.open((GroupId::META, client, session))
+        };
+        let mut polled: Vec<_> = (0..3_000).map_while(|session| open(1, session).ok()).collect();
+        assert_eq!(polled.len(), 2_500);
+        assert_eq!(polled.iter().cycle().take_while(|it| it.counts.add().is_ok()).count(), 50_000);
+        assert!(open(2, 0).is_ok_and(|it| it.counts.add().is_ok()));
+        polled.pop();
+        runtime::sleep(2 * SCOPED_SESSION_IDLE).await;
+        assert!(open(1, 3_000).is_ok() && open(1, 3_001).is_err());
+    }
 }

@@ -2,5 +2,6 @@
 
 mod confinement;
 mod lifecycle;
+mod locks;
 mod quotas;
 mod requests;

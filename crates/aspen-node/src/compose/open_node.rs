@@ -158,6 +158,7 @@ impl OpenNode {
             guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),
             registry_changed: Notify::new(),
             proposals: ProposalCounters::default(),
+            waiting_snapshots: Default::default(),
             watches: Watches::default(),
             requests: RequestMetrics::default(),
             placement_changes: AtomicU64::new(0),

@@ -48,8 +48,9 @@ pub(super) async fn switch(
     };
     let since = runtime::timeout(SWITCH_TIMEOUT, handing_over).await.map_err(|_| {
         let seconds = SWITCH_TIMEOUT.as_secs();
-        let problem = coordinator.core.resize.copied().problem().unwrap_or_default();
-        let late = format!("the last changes were not copied within {seconds} s: {problem}");
+        let problem = coordinator.core.resize.copied().problem();
+        let problem = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
+        let late = format!("the last changes were not copied within {seconds} s{problem}");
         Interrupted::Failed(late)
     })??;
     take_over(coordinator, since).await?;

@@ -19,6 +19,7 @@ use super::damage;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
 use crate::directory::Directory;
+use crate::waiting_snapshots::SnapshotLock;
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
 #[derive(Default)]
@@ -43,7 +44,7 @@ impl Batch {
         requests.push(request);
     }
 
-    /// Adds a write, unless the disk has no room for it.
+    /// Adds a write, unless the disk has no room for it or a snapshot goes first.
     pub(super) fn propose(
         &mut self,
         position: usize,
@@ -54,6 +55,10 @@ impl Batch {
     ) {
         if let Err(refusal) = core.guard.admit(&command) {
             return self.answer(position, ClientResponse::Propose(Err(refusal)));
+        }
+        if let Some(held) = core.waiting_snapshots.overtaken_by(group, &command) {
+            return self
+                .answer(position, ClientResponse::Propose(Ok(Reply::Rejected(held.into()))));
         }
         let (positions, proposals) = self.proposals.entry(group).or_default();
         positions.push(position);
@@ -119,8 +124,14 @@ async fn propose(
     let results: Vec<_> = match core.host.group(id) {
         Some(group) => {
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
-            let answers = group.propose(proposals).await.into_iter();
-            answers.map(|answer| closed_shard::check_write(moved, answer)).collect()
+            let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
+            let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
+            let answers = group.propose(proposals).await;
+            for (at, lock) in locks {
+                let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
+                core.waiting_snapshots.record(id, lock, reply);
+            }
+            answers.into_iter().map(|answer| closed_shard::check_write(moved, answer)).collect()
         }
         None => {
             let missing = || Err(WriteError::not_applied(not_here_to_write(core, id)));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_client::txn::CrossShardStore;
+use aspen_core::access::TicketTag;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{LockHeld, ReadError, ShardId, TransactionId};
 use futures_util::future::join_all;
@@ -16,8 +17,8 @@ use crate::core::Core;
 /// How often to check for held transactions. Shorter finds abandoned ones sooner.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a transaction may block the expiry of a lease or a cutover, whatever its `lock_ms`.
-const BLOCKING_MAX: Duration = CHECK_EVERY;
+/// How long a transaction may keep an expired lease from ending, whatever its `lock_ms`.
+const BLOCKS_EXPIRY_MAX: Duration = CHECK_EVERY;
 
 /// How long resolving may take before the next check: a shard that does not answer must not delay
 /// the transactions of others.
@@ -43,7 +44,7 @@ struct Held {
 pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     let mut seen = HeldSince::default();
     loop {
-        runtime::sleep(CHECK_EVERY).await;
+        let _ = runtime::timeout(CHECK_EVERY, core.waiting_snapshots.overdue.notified()).await;
         let overdue = seen.overdue(held(&core).await, runtime::now());
         if overdue.is_empty() {
             continue;
@@ -69,10 +70,15 @@ async fn held(core: &Core) -> Vec<Held> {
         }
         let leads = group.leader() == Some(core.node);
         let blocking = group.transactions_blocking_expiry().await;
+        let overdue = core.waiting_snapshots.overdue_ticket(group.id());
+        let is_closed = group.state().resize_number().is_some();
         held.extend(locks.into_iter().map(|lock| {
             let mut patience = Duration::from_millis(lock.lock_ms);
-            if blocking.contains(&lock.holder) || group.state().resize_number().is_some() {
-                patience = patience.min(BLOCKING_MAX);
+            if is_closed || (overdue.is_some() && overdue == TicketTag::of(&lock.holder.nonce)) {
+                // It blocks every client's writes.
+                patience = Duration::ZERO;
+            } else if blocking.contains(&lock.holder) {
+                patience = patience.min(BLOCKS_EXPIRY_MAX);
             }
             Held { shard: placement.shard, lock, patience: leads.then_some(patience) }
         }));

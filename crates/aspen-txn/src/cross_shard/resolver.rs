@@ -14,7 +14,7 @@ use futures_util::stream::{self, StreamExt};
 
 /// How many transactions of one deciding shard are resolved at a time. More of them release their
 /// locks sooner; fewer leave more capacity for the shard's other writes.
-const RESOLVED_AT_ONCE: usize = 16;
+const RESOLVED_AT_ONCE: usize = 512;
 
 /// Sends the steps that resolve and finish transactions, over a participant for each shard.
 pub(super) struct Resolver<S: ?Sized> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::access::TicketTag;
 use aspen_core::{
     CommitReply, CommitStep, KeyRange, Operation, Participant, ReadConflict, Rejection, Resolution,
     ShardId, Shards, Transaction, TransactionId, WriteError, WriteFailure, runtime,
@@ -27,21 +28,11 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     ) -> Result<Revisions, WriteError> {
         let owners = self.owners(range);
         for _ in 0..UNLOCKED_ATTEMPTS {
-            let found = self.newest_revisions(range, &owners).await?;
-            if owners.len() == 1 {
-                return Ok(found);
-            }
-            if runtime::planted("snapshot-of-two-moments") {
-                let later = self.newest_revisions(range, &owners).await?;
-                return Ok(later.into_iter().chain(found.into_iter().take(1)).collect());
-            }
-            let unchanged = found.iter().map(|(shard, read_revision)| {
-                let (range, read_revision) = (range.clone(), *read_revision);
-                (*shard, vec![ReadConflict::Range { range, read_revision }])
-            });
-            match self.validate_all(unchanged.collect()).await {
+            match self.consistent_revisions_unlocked(range, &owners).await {
                 Err(error) if has_changed(&error) => {}
-                checked => return checked.map(|()| found),
+                // A scoped ticket's transactions give way to a snapshot's lock.
+                Err(error) if is_locked_by_scope(&error) => break,
+                found => return found,
             }
         }
         match self.consistent_revisions_locked(range, &owners).await {
@@ -52,6 +43,26 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             }
             found => found,
         }
+    }
+
+    async fn consistent_revisions_unlocked(
+        &self,
+        range: &KeyRange,
+        owners: &[ShardId],
+    ) -> Result<Revisions, WriteError> {
+        let found = self.newest_revisions(range, owners).await?;
+        if owners.len() == 1 {
+            return Ok(found);
+        }
+        if runtime::planted("snapshot-of-two-moments") {
+            let later = self.newest_revisions(range, owners).await?;
+            return Ok(later.into_iter().chain(found.into_iter().take(1)).collect());
+        }
+        let unchanged = found.iter().map(|(shard, read_revision)| {
+            let (range, read_revision) = (range.clone(), *read_revision);
+            (*shard, vec![ReadConflict::Range { range, read_revision }])
+        });
+        self.validate_all(unchanged.collect()).await.map(|()| found)
     }
 
     async fn newest_revisions(
@@ -138,6 +149,10 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             }
         }
     }
+}
+
+fn is_locked_by_scope(error: &WriteError) -> bool {
+    lock_of(error).is_some_and(|held| TicketTag::of(&held.holder.nonce).is_some())
 }
 
 /// Whether a validation has failed because the range was written to, or because so much was written

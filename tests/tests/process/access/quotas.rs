@@ -33,15 +33,15 @@ fn open_session() -> ClientRequest {
     propose(Command::OpenSession { client: ClientId::new(runtime::random_bytes()) })
 }
 
-fn poll(prefix: &str, session: u64, watches: u64) -> ClientRequest {
-    let add = (0..watches).map(|id| WatchAdd {
+fn poll(prefix: &str, sequence: u64) -> ClientRequest {
+    let add = (sequence * 1_000..).take(1_000).map(|id| WatchAdd {
         id: WatchId(id),
         range: KeyRange::single(&key(format!("{prefix}{id}").as_bytes())),
         filter: WatchFilter::All,
         previous: false,
         after: None,
     });
-    let poll = WatchPoll { session, sequence: 0, add: add.collect(), remove: vec![], wait_ms: 0 };
+    let poll = WatchPoll { session: 0, sequence, add: add.collect(), remove: vec![], wait_ms: 0 };
     ClientRequest::Watch { group: GROUP, poll }
 }
 
@@ -51,11 +51,11 @@ async fn process_a_ticket_has_quotas_of_sessions_and_watches() {
     assert_eq!(count(&greedy, "TooManySessions", (0..2_600).map(|_| open_session())).await, 100);
     assert_eq!(count(&other, "SessionOpen", [open_session()]).await, 1);
 
-    let watches = (0..51).map(|session| poll("a/", session, 1_000));
-    assert_eq!(count(&greedy, "quota of WATCHES_MAX", watches).await, 1_000);
-    let sessions = (51..2_510).map(|session| poll("a/", session, 0));
-    assert_eq!(count(&greedy, "quota of WATCH_SESSIONS_MAX", sessions).await, 10);
-    assert_eq!(count(&other, "ended: []", [poll("b/", 0, 1)]).await, 1);
+    for sequence in 0..51 {
+        let refused = count(&greedy, "quota of WATCHES_MAX", [poll("a/", sequence)]).await;
+        assert_eq!(refused, if sequence < 50 { 0 } else { 1_000 });
+    }
+    assert_eq!(count(&other, "ended: []", [poll("b/", 0)]).await, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,6 +16,9 @@ use crate::service::refusal::Refusal;
 /// How far ahead of this node's clock a transaction may begin.
 const SCOPED_AHEAD_MS_MAX: u64 = 5_000;
 
+/// The longest lock timeout, well below the time for which other clients wait for a lock.
+const SCOPED_LOCK_MS_MAX: u64 = 5_000;
+
 /// Returns how long a request must wait until its transaction has begun by this node's clock.
 /// Records of future transactions would raise the shard's floor above those of other clients.
 pub(in crate::service) fn commit_wait(request: &ClientRequest) -> Option<Duration> {
@@ -97,7 +100,9 @@ impl Scope {
         let exists = |shard: &ShardId| router.is_none_or(|it| shard.get() < it.count().get());
         // With wrong shards, no leader could ever clear the lock or the record.
         let (id, is_resolvable) = match step {
-            CommitStep::Prepare { id, coordinator, transaction, .. } => {
+            CommitStep::Prepare { id, coordinator, lock_ms, transaction } => {
+                InvalidRequest::check_limit("SCOPED_LOCK_MS_MAX", SCOPED_LOCK_MS_MAX, *lock_ms)
+                    .map_err(|error| error.to_string())?;
                 // The shard admits a ticket's first transaction whatever its size.
                 let ranges = transaction.accesses().filter(|it| matches!(it.span, Span::Range(_)));
                 let name = "a ticket's quota of RANGE_LOCKS_MAX";

@@ -1,0 +1,68 @@
+//! One client's transaction locks must not keep backups and resizes from finishing.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use aspen_core::{
+    ClientRequest, Command, CommitStep, Key, Operation, ShardId, TransactionId, Value, runtime,
+};
+use aspen_sharding::{Router, ShardCount};
+use aspen_tests::ProcessCluster;
+use futures_util::future::join_all;
+
+use super::confinement::Raw;
+use super::requests::{SHARD, key, propose, unconditional};
+use crate::shell::{aspen, output};
+
+/// Returns a node with two shards, and a ticket for `a/`.
+async fn start() -> (ProcessCluster, String) {
+    let cluster = ProcessCluster::start_with(1, |_| vec!["--shards=2".into()]).await;
+    let ticket = output(&mut aspen(&cluster.ticket(), "ticket --name a --prefix a/")).unwrap();
+    (cluster, ticket)
+}
+
+fn put_new_key() -> Vec<Operation> {
+    let router = Router::new(ShardCount::try_from(2usize).unwrap());
+    let mut keys =
+        std::iter::repeat_with(|| key(format!("a/{}", runtime::random_u64()).as_bytes()));
+    let key = keys.find(|key: &Key| router.shard_for_key(key.as_bytes()) == SHARD).unwrap();
+    vec![Operation::put(key, Value::default())]
+}
+
+fn prepare(lock_ms: u64) -> (TransactionId, ClientRequest) {
+    let id = TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+    let (coordinator, transaction) = (ShardId::new(1), unconditional(put_new_key()));
+    (id, propose(Command::Commit(CommitStep::Prepare { id, coordinator, lock_ms, transaction })))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_backup_overtakes_overlapping_transactions() {
+    let ((cluster, scoped), dir) = (start().await, tempfile::tempdir().unwrap());
+    for (ticket, open_max) in [(cluster.ticket(), 3), (scoped, 1_000)] {
+        let (raw, mut open) = (Raw::connect(&ticket).await, VecDeque::new());
+        let mut backup = aspen(&cluster.ticket(), &format!("backup {}", dir.path().display()));
+        let backup = tokio::task::spawn_blocking(move || output(&mut backup));
+        while !backup.is_finished() {
+            let (id, request) = prepare(5_000);
+            open.push_back(id);
+            raw.call(request).await;
+            raw.call(propose(Command::Transaction(unconditional(put_new_key())))).await;
+            for id in open.drain(..open.len().saturating_sub(open_max)) {
+                raw.call(propose(Command::Commit(CommitStep::Finish { id, commit: false }))).await;
+            }
+            runtime::sleep(Duration::from_millis(20)).await;
+        }
+        backup.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_resize_aborts_abandoned_transactions() {
+    let (cluster, scoped) = start().await;
+    let refusal = Raw::connect(&scoped).await.call(prepare(60_000).1).await;
+    assert!(format!("{refusal:?}").contains("SCOPED_LOCK_MS_MAX"), "{refusal:?}");
+    let raw = Raw::connect(&cluster.ticket()).await;
+    let prepared = join_all((0..2_500).map(|_| raw.call(prepare(60_000).1))).await;
+    assert_eq!(format!("{prepared:?}").matches("Prepared").count(), 2_500);
+    output(&mut aspen(&cluster.ticket(), "shard resize 3")).unwrap();
+}
