@@ -97,9 +97,10 @@ impl Call {
         format: Format,
         requests: Messages<Bytes>,
     ) -> Result<Responses> {
+        let gateway = &self.principal.gateway;
         let started = tokio::select! {
             biased;
-            () = self.principal.gateway.leader_lost(), if self.requires_leader && self.is_cancellable() => {
+            () = gateway.leader_lost(), if self.requires_leader && self.is_cancellable() => {
                 Err(Error::NO_LEADER)
             }
             started = self.start(format, requests) => started,

@@ -16,10 +16,10 @@ use super::{TransactionState, ranges};
 
 /// Indexes the records by ticket. Each method looks at the ticket whose tag is in `id`.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Quotas(BTreeMap<TicketTag, Usage>);
+pub(super) struct Quotas(BTreeMap<TicketTag, TicketUsage>);
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Usage {
+struct TicketUsage {
     prepared: BTreeSet<TransactionId>,
     prepared_bytes: usize,
     ranges: usize,
@@ -29,7 +29,7 @@ struct Usage {
     floors: BTreeSet<TransactionId>,
 }
 
-impl Usage {
+impl TicketUsage {
     fn ids(&mut self, state: &TransactionState, is_floor: bool) -> &mut BTreeSet<TransactionId> {
         match state {
             TransactionState::Prepared(_) => &mut self.prepared,
@@ -60,12 +60,12 @@ impl Quotas {
             usage.prepared_bytes -= prepared.transaction.len_bytes();
             usage.ranges -= ranges(&prepared.transaction);
         }
-        if *usage == Usage::default() {
+        if *usage == TicketUsage::default() {
             self.0.remove(&tag);
         }
     }
 
-    fn usage(&self, id: TransactionId) -> Option<&Usage> {
+    fn usage(&self, id: TransactionId) -> Option<&TicketUsage> {
         self.0.get(&TicketTag::of(&id.nonce)?)
     }
 
@@ -90,7 +90,7 @@ impl Quotas {
 
     /// Returns the outcome to evict, if too many are kept.
     pub(super) fn excess(&self, id: TransactionId) -> Option<TransactionId> {
-        let Usage { aborted, finished, .. } = self.usage(id)?;
+        let TicketUsage { aborted, finished, .. } = self.usage(id)?;
         let limits = [(aborted, ABORT_RECORDS_MAX), (finished, FINISHED_RECORDS_MAX)];
         limits.into_iter().find(|(ids, limit)| ids.len() > quota(*limit))?.0.first().copied()
     }

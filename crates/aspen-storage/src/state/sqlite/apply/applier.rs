@@ -186,7 +186,7 @@ impl Applier {
         Ok(self.group.leases.iter().map(|(lease, granted)| (*lease, granted.terms)).collect())
     }
 
-    /// Counts the leases of `owner` with the TTLs that are prepared for `keys`, and all other leases.
+    /// Counts the leases of `owner` with the TTLs that are prepared for `keys`, and the others.
     pub(crate) fn count_leases(&self, owner: LeaseOwner, keys: &KeySet) -> (usize, usize) {
         let prepared = self.group.transactions.values().flat_map(|state| match state {
             TransactionState::Prepared(prepared) => &prepared.transaction.success[..],
