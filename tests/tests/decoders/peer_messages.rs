@@ -19,7 +19,7 @@ use crate::heap::watch;
 use crate::hostile::{BYTES_PER_BYTE, FIXED_BYTES, Hostile};
 
 const GROUP: GroupId = GroupId::META;
-const KINDS: [u8; 12] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13];
+const KINDS: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14];
 
 /// Messages as they are encoded: fields by position.
 type LogId = (u64, u64, u64);
@@ -103,6 +103,7 @@ fn good(kind: u8) -> Vec<Vec<u8>> {
         7 => vec![encode((9u64, 0u64, vec![1u8; 100])), encode((9u64, 100u64, vec![1u8; 200]))],
         10 => vec![vec![0, 9, 1, 1], vec![1, 9], vec![2, 9]],
         11 => vec![vec![0, 0], vec![1, 0, 100]],
+        14 => vec![encode((vote, nothing)), encode((vote, Some((1u64, 2u64, 300u64))))],
         _ => vec![vec![9]],
     }
 }
@@ -159,7 +160,7 @@ fn bombard(seed: u64, kinds: &[u8], messages: usize) -> (usize, usize) {
 #[test]
 fn votes_and_questions() {
     let panics = count_panics();
-    let (malformed, taken) = bombard(30, &[2, 3, 4, 5], 3_000);
+    let (malformed, taken) = bombard(30, &[2, 3, 4, 5, 14], 3_000);
     assert!(malformed > 800 && taken > 100, "{malformed} malformed, {taken} taken");
     assert_eq!(panics.load(Ordering::SeqCst), 0);
 }
