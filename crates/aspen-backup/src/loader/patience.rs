@@ -48,10 +48,26 @@ pub(crate) fn is_passing(error: &BackupError) -> bool {
     };
     match error {
         BackupError::Write(error) if is_lost_reply(error) => true,
-        // The copy has used up the space, and only giving it up frees that.
-        BackupError::Write(WriteError { failure: WriteFailure::DiskFull(_), .. }) => false,
+        // Only giving up the copy frees its space, and its leases do not expire until it has ended.
+        BackupError::Write(WriteError {
+            failure:
+                WriteFailure::DiskFull(_) | WriteFailure::Rejected(Rejection::TooManyLeases { .. }),
+            ..
+        }) => false,
         error => {
             matches!(error.kind(), ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_does_not_wait_for_room_for_its_own_leases() {
+        let passes = |it: Rejection| is_passing(&WriteError::not_applied(it).into());
+        assert!(!passes(Rejection::TooManyLeases { limit: 1 }));
+        assert!(passes(Rejection::Moving));
     }
 }
