@@ -35,9 +35,9 @@ use crate::core::Core;
 /// that keeps polling keeps its session.
 const SESSION_IDLE: Duration = Duration::from_millis(2 * aspen_core::WATCH_WAIT_MS_MAX);
 
-/// The same for a scoped ticket's session while no poll is running. Clients that have exited would
-/// otherwise use up the ticket's quota.
-const SCOPED_SESSION_IDLE: Duration = Duration::from_secs(2);
+/// After this long without a running poll, a session may be evicted to make room. Clients that have
+/// exited would otherwise use up the limit or their ticket's quota.
+const SESSION_EVICTABLE: Duration = Duration::from_secs(2);
 
 /// How many watch sessions a node keeps. Each costs about a kilobyte beside its watches.
 pub(crate) const WATCH_SESSIONS_MAX: usize = 10_000;
@@ -76,25 +76,16 @@ impl Watches {
             return Err(ReadError::Unavailable("the node is stopping".to_owned()).into());
         }
         let now = runtime::now();
-        sessions.retain(|_, session| {
-            let ends_early = session.counts.of_ticket.is_some() && Arc::strong_count(session) == 1;
-            !session.is_idle(now, if ends_early { SCOPED_SESSION_IDLE } else { SESSION_IDLE })
+        let tag = TicketTag::of(key.1.as_bytes());
+        let is_own = |key: &SessionKey| tag.is_some() && TicketTag::of(key.1.as_bytes()) == tag;
+        sessions.retain(|_, session| !session.is_idle(now, SESSION_IDLE));
+        let quota_name = "a ticket's quota of WATCH_SESSIONS_MAX";
+        make_room(&mut sessions, is_own, quota_name, quota(WATCH_SESSIONS_MAX))?;
+        make_room(&mut sessions, |_| true, "WATCH_SESSIONS_MAX", WATCH_SESSIONS_MAX)?;
+        let of_ticket = tag.map(|_| {
+            let own = sessions.iter().find(|(key, _)| is_own(key));
+            own.and_then(|(_, it)| it.counts.of_ticket.clone()).unwrap_or_default()
         });
-        let too_many =
-            |name: &str, limit| WatchPollError::TooMany { name: name.into(), limit: limit as u64 };
-        if sessions.len() >= WATCH_SESSIONS_MAX {
-            return Err(too_many("WATCH_SESSIONS_MAX", WATCH_SESSIONS_MAX));
-        }
-        let mut of_ticket = None;
-        if let tag @ Some(_) = TicketTag::of(key.1.as_bytes()) {
-            let mut own = sessions.iter().filter(|(key, _)| TicketTag::of(key.1.as_bytes()) == tag);
-            let limit = quota(WATCH_SESSIONS_MAX);
-            if own.clone().count() >= limit {
-                return Err(too_many("a ticket's quota of WATCH_SESSIONS_MAX", limit));
-            }
-            of_ticket =
-                Some(own.find_map(|(_, it)| it.counts.of_ticket.clone()).unwrap_or_default());
-        }
         // A session that is there already was opened by an earlier copy of the same poll.
         match sessions.entry(key) {
             Entry::Occupied(_) => Err(WatchPollError::UnknownSession),
@@ -131,6 +122,27 @@ impl Watches {
     }
 }
 
+/// Evicts unused sessions if those that `counts` selects have reached `limit`.
+fn make_room(
+    sessions: &mut BTreeMap<SessionKey, Arc<Session>>,
+    counts: impl Fn(&SessionKey) -> bool,
+    name: &str,
+    limit: usize,
+) -> Result<(), WatchPollError> {
+    let before = sessions.len();
+    if sessions.keys().filter(|key| counts(key)).count() < limit {
+        return Ok(());
+    }
+    let now = runtime::now();
+    sessions.retain(|key, it| {
+        !(counts(key) && Arc::strong_count(it) == 1 && it.is_idle(now, SESSION_EVICTABLE))
+    });
+    match sessions.len() < before {
+        true => Ok(()),
+        false => Err(WatchPollError::TooMany { name: name.into(), limit: limit as u64 }),
+    }
+}
+
 /// Handles [`QueuePolls`].
 pub(crate) async fn queue_polls(
     core: &Core,
@@ -159,7 +171,8 @@ mod tests {
         assert_eq!(polled.iter().cycle().take_while(|it| it.counts.add().is_ok()).count(), 50_000);
         assert!(open(2, 0).is_ok_and(|it| it.counts.add().is_ok()));
         polled.pop();
-        runtime::sleep(2 * SCOPED_SESSION_IDLE).await;
+        runtime::sleep(2 * SESSION_EVICTABLE).await;
         assert!(open(1, 3_000).is_ok() && open(1, 3_001).is_err());
+        assert_eq!(watches.sessions.lock().len(), 2_501, "the other ticket keeps its session");
     }
 }

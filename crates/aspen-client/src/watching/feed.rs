@@ -34,12 +34,14 @@ pub(super) struct Feed {
     pub(super) changed: Notify,
     /// Whether other watches with the same key join it.
     pub(super) is_shared: AtomicBool,
+    /// Whether a session that has ended served it.
+    pub(super) was_served: AtomicBool,
 }
 
 impl Feed {
     pub(super) fn new(id: WatchId, key: FeedKey, after: Option<Revision>) -> Self {
         let (log, is_shared) = (Mutex::new(FeedLog::new(after)), AtomicBool::new(false));
-        Self { id, key, log, changed: Notify::new(), is_shared }
+        Self { id, key, log, changed: Notify::new(), is_shared, was_served: AtomicBool::new(false) }
     }
 
     pub(super) fn is_shared(&self) -> bool {

@@ -122,9 +122,11 @@ impl Hub {
         self.end_where(error, |_| true);
     }
 
-    /// Ends the watches that have not started.
+    /// Ends the watches that no node has served yet.
     pub(super) fn end_unstarted(&self, error: &WatchError) {
-        self.end_where(error, |feed| feed.log.lock().start().is_none());
+        self.end_where(error, |feed| {
+            !feed.was_served.load(Ordering::Acquire) || feed.log.lock().start().is_none()
+        });
     }
 
     fn end_where(&self, error: &WatchError, selects: impl Fn(&Feed) -> bool) {

@@ -52,6 +52,7 @@ async fn run(shard: ShardClient) {
         tried.insert(peer.endpoint);
         let ended = session::run(&shard, &peer).await;
         if ended.served {
+            refused = None;
             tried.clear();
             pauses = backoff(&shared.options);
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use aspen_core::request::watch::QueuePolls;
@@ -117,6 +118,7 @@ pub(super) async fn run(shard: &ShardClient, peer: &Arc<PeerAddress>) -> Session
     };
     let fatal = session.serve().await.err();
     for ServedFeed { feed, is_caught_up, .. } in session.feeds.values() {
+        feed.was_served.fetch_or(session.served, Ordering::AcqRel);
         let mut log = feed.log.lock();
         log.rewind();
         if *is_caught_up {

@@ -134,9 +134,12 @@ fn an_error_of_one_feed_leaves_the_others() {
 fn a_refusal_ends_only_the_watches_that_have_not_begun() {
     let hub = Hub::default();
     let (begun, mut one) = subscribe(&hub, request(), Some(4));
+    begun.was_served.store(true, Ordering::Release);
+    let (resumed, mut three) = subscribe(&hub, request(), Some(1));
     let (waiting, mut two) = subscribe(&hub, WatchRequest::new(KeyRange::all()), None);
     let error = WatchError::TooMany { name: "LIMIT".to_owned(), limit: 1 };
     hub.end_unstarted(&error);
+    assert_eq!(resumed.log.lock().take(&mut three), Some(TakeResult::Ended(error.clone())));
     assert_eq!(begun.log.lock().take(&mut one), None);
     assert_eq!(waiting.log.lock().take(&mut two), Some(TakeResult::Ended(error)));
 }
