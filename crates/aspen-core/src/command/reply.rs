@@ -75,6 +75,14 @@ pub struct TransactionOutcome {
     pub results: Vec<OperationResult>,
 }
 
+/// A cross-shard write has no single revision.
+fn at_revision(revision: Revision) -> String {
+    match revision {
+        Revision::OF_SEVERAL_SHARDS => String::new(),
+        _ => format!(" at revision {revision}"),
+    }
+}
+
 /// Why a command had no effect (for [`Rejection::ResultDropped`]: no second effect).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
@@ -119,7 +127,7 @@ pub enum Rejection {
         limit: u64,
     },
     /// A retry of a write that happened, whose result was too large to keep.
-    #[error("the write happened at revision {revision}; its result was too large to keep")]
+    #[error("the write happened{}; its result was too large to keep", at_revision(*revision))]
     ResultDropped {
         /// The group's revision after the write.
         revision: Revision,
