@@ -151,5 +151,11 @@ mod tests {
         assert!(holds([300.0, 114.0, 90.0], None));
         assert!(!holds([116.0, 50.0, 120.0], None));
         assert!(!holds([100.0; 3], Some(120.0)));
+        let using =
+            |mib| Spending { ops_per_s: 1.0, cpu_us: 1.0, instructions: None, peak_mib: Some(mib) };
+        assert_eq!(
+            [114.0, 116.0].map(|mib| judge(&[[using(100.0), using(mib)]], 15).1),
+            [true, false]
+        );
     }
 }

@@ -109,6 +109,11 @@ impl Transaction {
         let steps = self.success.iter().chain(&self.failure).map(Access::of_operation);
         conflicts.chain(compares).chain(steps)
     }
+
+    /// Returns how many of its accesses are ranges, which count against [`crate::RANGE_LOCKS_MAX`].
+    pub fn range_count(&self) -> usize {
+        self.accesses().filter(|access| matches!(access.span, Span::Range(_))).count()
+    }
 }
 
 #[cfg(test)]

@@ -179,7 +179,11 @@ impl CommitStep {
         match self {
             Self::Prepare { lock_ms, transaction, .. } => {
                 validate_part(*lock_ms, transaction)?;
-                validate_ranges(transaction)
+                InvalidRequest::check_limit(
+                    "RANGE_LOCKS_MAX",
+                    RANGE_LOCKS_MAX,
+                    transaction.range_count(),
+                )
             }
             Self::Decide { participants, lock_ms, transaction, .. } => {
                 let count = participants.len();
@@ -221,11 +225,6 @@ fn validate_part(lock_ms: u64, transaction: &Transaction) -> Result<(), InvalidR
             "a part of a transaction over several shards has one branch and no compares",
         )),
     }
-}
-
-fn validate_ranges(transaction: &Transaction) -> Result<(), InvalidRequest> {
-    let ranges = transaction.accesses().filter(|it| matches!(it.span, crate::Span::Range(_)));
-    InvalidRequest::check_limit("RANGE_LOCKS_MAX", RANGE_LOCKS_MAX, ranges.count())
 }
 
 /// The answer to a [`CommitStep`] that was carried out.

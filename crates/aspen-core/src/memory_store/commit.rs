@@ -7,8 +7,8 @@ use super::transaction;
 use crate::{
     ABORT_RECORDS_MAX, Access, COMMIT_RECORDS_MAX, CommitReply, CommitStep, FINISHED_RECORDS_MAX,
     LockHeld, Operation, OperationResult, PREPARED_BYTES_MAX, PREPARED_COUNT_MAX, RANGE_LOCKS_MAX,
-    Rejection, Reply, Resolution, Revision, ShardId, Span, Transaction, TransactionId,
-    TransactionPart, Versionstamp,
+    Rejection, Reply, Resolution, Revision, ShardId, Transaction, TransactionId, TransactionPart,
+    Versionstamp,
 };
 
 /// The shard's record of a transaction.
@@ -101,10 +101,10 @@ impl Transactions {
             })
         };
         let bytes: usize = parts().map(Transaction::len_bytes).sum();
-        let locked: usize = parts().map(ranges).sum();
+        let locked: usize = parts().map(Transaction::range_count).sum();
         let full = parts().count() >= PREPARED_COUNT_MAX
             || bytes + more.len_bytes() > PREPARED_BYTES_MAX
-            || locked + ranges(more) > RANGE_LOCKS_MAX;
+            || locked + more.range_count() > RANGE_LOCKS_MAX;
         let oldest = self.held(|record| matches!(record, Record::Prepared { .. })).next();
         oldest.filter(|_| full).map_or(Ok(()), Err)
     }
@@ -162,10 +162,6 @@ impl Transactions {
         self.abort(id);
         Resolution::Aborted
     }
-}
-
-fn ranges(transaction: &Transaction) -> usize {
-    transaction.accesses().filter(|access| matches!(access.span, Span::Range(_))).count()
 }
 
 impl Contents {

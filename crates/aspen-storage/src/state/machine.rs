@@ -147,7 +147,7 @@ pub trait StateMachine: Send + Sync + 'static {
     }
 
     /// Counts a scope's leases: those of `owner`, and the TTLs of `keys`. A result below
-    /// `exact_from` may be an upper bound.
+    /// `exact_from` may be an upper bound. The default omits the TTLs of prepared transactions.
     async fn count_leases(
         &self,
         owner: LeaseOwner,

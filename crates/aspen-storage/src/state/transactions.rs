@@ -10,7 +10,7 @@ use aspen_core::access::TicketTag;
 use aspen_core::{
     ABORT_RECORDS_MAX, COMMIT_RECORDS_MAX, FINISHED_RECORDS_MAX, LockHeld, PREPARED_BYTES_MAX,
     PREPARED_COUNT_MAX, PartState, PartsReply, PartsRequest, RANGE_LOCKS_MAX, Revision, ShardId,
-    Span, Transaction, TransactionId, TransactionPart,
+    Transaction, TransactionId, TransactionPart,
 };
 use serde::{Deserialize, Serialize};
 
@@ -165,7 +165,7 @@ impl TransactionTable {
         self.blocked_by(self.quotas.blocks_prepare(id, more))?;
         let full = self.locks.len() >= PREPARED_COUNT_MAX
             || self.prepared_bytes + more.len_bytes() > PREPARED_BYTES_MAX
-            || self.locks.ranges() + ranges(more) > RANGE_LOCKS_MAX;
+            || self.locks.ranges() + more.range_count() > RANGE_LOCKS_MAX;
         match self.locks.oldest().filter(|_| full) {
             Some(oldest) => Err(oldest),
             None => Ok(()),
@@ -298,10 +298,6 @@ impl LockTable {
             }
         }
     }
-}
-
-fn ranges(transaction: &Transaction) -> usize {
-    transaction.accesses().filter(|access| matches!(access.span, Span::Range(_))).count()
 }
 
 #[cfg(test)]

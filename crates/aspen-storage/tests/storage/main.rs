@@ -4,6 +4,7 @@
 mod canaries;
 mod check;
 mod equivalence;
+mod lease_count;
 mod model;
 mod plan;
 mod read_limit;

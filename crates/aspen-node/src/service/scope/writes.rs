@@ -104,10 +104,13 @@ impl Scope {
                 InvalidRequest::check_limit("SCOPED_LOCK_MS_MAX", SCOPED_LOCK_MS_MAX, *lock_ms)
                     .map_err(|error| error.to_string())?;
                 // The shard admits a ticket's first transaction whatever its size.
-                let ranges = transaction.accesses().filter(|it| matches!(it.span, Span::Range(_)));
                 let name = "a ticket's quota of RANGE_LOCKS_MAX";
-                InvalidRequest::check_limit(name, quota(RANGE_LOCKS_MAX), ranges.count())
-                    .map_err(|error| error.to_string())?;
+                InvalidRequest::check_limit(
+                    name,
+                    quota(RANGE_LOCKS_MAX),
+                    transaction.range_count(),
+                )
+                .map_err(|error| error.to_string())?;
                 (id, exists(coordinator))
             }
             CommitStep::Decide { id, coordinator, participants, .. } => {

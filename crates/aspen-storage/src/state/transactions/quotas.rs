@@ -12,7 +12,7 @@ use aspen_core::{
     PREPARED_COUNT_MAX, RANGE_LOCKS_MAX, Transaction, TransactionId,
 };
 
-use super::{TransactionState, ranges};
+use super::TransactionState;
 
 /// Indexes the records by ticket. Each method looks at the ticket whose tag is in `id`.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +48,7 @@ impl Quotas {
         usage.ids(state, id.nonce == tag.floor_nonce()).insert(id);
         if let TransactionState::Prepared(prepared) = state {
             usage.prepared_bytes += prepared.transaction.len_bytes();
-            usage.ranges += ranges(&prepared.transaction);
+            usage.ranges += prepared.transaction.range_count();
         }
     }
 
@@ -58,7 +58,7 @@ impl Quotas {
         usage.ids(state, id.nonce == tag.floor_nonce()).remove(&id);
         if let TransactionState::Prepared(prepared) = state {
             usage.prepared_bytes -= prepared.transaction.len_bytes();
-            usage.ranges -= ranges(&prepared.transaction);
+            usage.ranges -= prepared.transaction.range_count();
         }
         if *usage == TicketUsage::default() {
             self.0.remove(&tag);
@@ -78,7 +78,7 @@ impl Quotas {
         let usage = self.usage(id)?;
         let is_full = usage.prepared.len() >= quota(PREPARED_COUNT_MAX)
             || usage.prepared_bytes + more.len_bytes() > quota(PREPARED_BYTES_MAX)
-            || usage.ranges + ranges(more) > quota(RANGE_LOCKS_MAX);
+            || usage.ranges + more.range_count() > quota(RANGE_LOCKS_MAX);
         usage.prepared.first().copied().filter(|_| is_full)
     }
 
