@@ -16,7 +16,7 @@ pub(crate) async fn snapshot(cluster: &ProcessCluster) {
     ask(cluster, ControlRequest::TriggerSnapshot { group: DATA }).await;
 }
 
-async fn ask(cluster: &ProcessCluster, request: ControlRequest) {
+pub(crate) async fn ask(cluster: &ProcessCluster, request: ControlRequest) {
     let client = cluster.client().await;
     if let Err(error) = client.control(request).await {
         eprintln!("the operator is refused: {error}");

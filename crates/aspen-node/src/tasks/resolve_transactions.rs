@@ -9,7 +9,8 @@ use aspen_client::Client;
 use aspen_client::txn::CrossShardStore;
 use aspen_core::access::TicketTag;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{LockHeld, ReadError, ShardId, TransactionId};
+use aspen_core::{LockHeld, ReadError, ShardId, ShardMap, TransactionId};
+use aspen_sharding::Topology;
 use futures_util::future::join_all;
 
 use crate::core::Core;
@@ -45,11 +46,12 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     let mut seen = HeldSince::default();
     loop {
         let _ = runtime::timeout(CHECK_EVERY, core.waiting_snapshots.overdue.notified()).await;
-        let overdue = seen.overdue(held(&core).await, runtime::now());
+        let Some(topology) = core.topology() else { continue };
+        let overdue = seen.overdue(held(&core, &topology).await, runtime::now());
         if overdue.is_empty() {
             continue;
         }
-        match runtime::timeout(RESOLVE_TIMEOUT, resolve(&client, overdue)).await {
+        match runtime::timeout(RESOLVE_TIMEOUT, resolve(&client, &topology, overdue)).await {
             Ok(Ok(0)) | Err(_) => {}
             Ok(Ok(resolved)) => {
                 tracing::info!(settled = resolved, "abandoned transactions are settled")
@@ -59,8 +61,7 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     }
 }
 
-async fn held(core: &Core) -> Vec<Held> {
-    let Some(topology) = core.topology() else { return Vec::new() };
+async fn held(core: &Core, topology: &Topology) -> Vec<Held> {
     let mut held = Vec::new();
     for placement in topology.shards_of(core.node) {
         let Some(group) = core.host.group(placement.group) else { continue };
@@ -102,8 +103,13 @@ impl HeldSince {
     }
 }
 
-async fn resolve(client: &Client, overdue: Overdue) -> Result<usize, ReadError> {
-    let store = CrossShardStore::over(client.sharded().await?);
+async fn resolve(
+    client: &Client,
+    topology: &Topology,
+    overdue: Overdue,
+) -> Result<usize, ReadError> {
+    // Not the client's cached shards: old shards accept these steps, so it never refreshes them.
+    let store = CrossShardStore::over(&client.sharded_at(&ShardMap::from(topology))?);
     let resolved = overdue.into_iter().map(|(shard, held)| store.resolve(shard, held));
     Ok(join_all(resolved).await.into_iter().sum())
 }

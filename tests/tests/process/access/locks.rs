@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use aspen_core::{
-    ClientRequest, Command, CommitStep, Key, Operation, ShardId, TransactionId, Value, runtime,
+    ClientRequest, Command, CommitReply, CommitStep, ControlRequest, Key, KeyValueStore, NodeId,
+    Operation, Participant, ShardId, TransactionId, Value, runtime,
 };
 use aspen_sharding::{Router, ShardCount};
 use aspen_tests::ProcessCluster;
@@ -12,7 +13,8 @@ use futures_util::future::join_all;
 
 use super::confinement::Raw;
 use super::requests::{SHARD, key, propose, unconditional};
-use crate::shell::{aspen, output};
+use crate::operator::ask;
+use crate::shell::{PATIENCE, aspen, output};
 
 /// Returns a node with two shards, and a ticket for `a/`.
 async fn start() -> (ProcessCluster, String) {
@@ -65,4 +67,40 @@ async fn process_a_resize_aborts_abandoned_transactions() {
     let prepared = join_all((0..2_500).map(|_| raw.call(prepare(60_000).1))).await;
     assert_eq!(format!("{prepared:?}").matches("Prepared").count(), 2_500);
     output(&mut aspen(&cluster.ticket(), "shard resize 3")).unwrap();
+}
+
+/// Nodes kept resolving transactions in the shards that their clients had cached before a resize.
+#[tokio::test(flavor = "multi_thread")]
+async fn process_abandoned_transactions_are_resolved_after_a_resize() {
+    let cluster = ProcessCluster::start_with(3, |_| vec!["--shards=4".into()]).await;
+    for command in ["shard balance", "shard resize 3"] {
+        output(&mut aspen(&cluster.ticket(), command)).unwrap();
+        let client = cluster.client().await;
+        let shards = client.sharded().await.unwrap();
+        // The resize's coordinator learns of it anyway, so the other nodes must lead shards too.
+        for shard in 0..3 {
+            let group = shards.shard(ShardId::new(shard)).unwrap().group();
+            let to = NodeId::new(u64::from(shard) + 1);
+            ask(&cluster, ControlRequest::TransferLeader { group, to }).await;
+        }
+        let keys: Vec<Key> = (0..40).map(|number| key(&[number + 1])).collect();
+        for key in &keys {
+            let id =
+                TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+            let coordinator =
+                ShardId::new((shards.router().shard_for_key(key.as_bytes()) == SHARD).into());
+            let transaction = unconditional(vec![Operation::put(key.clone(), Value::default())]);
+            let step = CommitStep::Prepare { id, coordinator, lock_ms: 300, transaction };
+            let reply = shards.store_for_key(key).commit_step(step).await.unwrap();
+            assert!(matches!(reply, CommitReply::Prepared { .. }), "{reply:?}");
+        }
+        // A read from a single shard reports a lock without resolving it.
+        let deadline = runtime::now() + PATIENCE;
+        for key in keys {
+            while let Err(error) = shards.store_for_key(&key).get(key.clone()).await {
+                assert!(runtime::now() < deadline, "after `{command}`: {error}");
+                runtime::sleep(Duration::from_millis(20)).await;
+            }
+        }
+    }
 }
