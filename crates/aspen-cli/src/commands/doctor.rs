@@ -77,7 +77,7 @@ async fn examine_cluster(
             }
         }
         Err(error @ ControlError::Denied(_)) => {
-            output.remark("use a current ticket: see the file `ticket` in a node's data directory");
+            output.remark("use a current, unscoped ticket, such as `ticket` in a data directory");
             Err(error.into())
         }
         Err(error) => Err(error.into()),
