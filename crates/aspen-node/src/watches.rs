@@ -67,7 +67,20 @@ impl Watches {
             0 => self.open(key)?,
             _ => self.find(key)?,
         };
+        self.make_room_for_watches(&session.counts, poll.add.len());
         session.poll(group, poll).await
+    }
+
+    /// Evicts the unused sessions that count towards a limit which `watches` more would exceed.
+    fn make_room_for_watches(&self, counts: &WatchCounts, watches: usize) {
+        let Some(full) = counts.exceeded_by(watches) else { return };
+        let now = runtime::now();
+        self.sessions.lock().retain(|_, it| !(it.counts.includes(full) && is_unused(it, now)));
+    }
+
+    /// Frees a session that its client will not poll again.
+    pub(crate) fn remove(&self, key: SessionKey) {
+        self.sessions.lock().remove(&key);
     }
 
     fn open(&self, key: SessionKey) -> Result<Arc<Session>, WatchPollError> {
@@ -134,13 +147,15 @@ fn make_room(
         return Ok(());
     }
     let now = runtime::now();
-    sessions.retain(|key, it| {
-        !(counts(key) && Arc::strong_count(it) == 1 && it.is_idle(now, SESSION_EVICTABLE))
-    });
+    sessions.retain(|key, it| !(counts(key) && is_unused(it, now)));
     match sessions.len() < before {
         true => Ok(()),
         false => Err(WatchPollError::TooMany { name: name.into(), limit: limit as u64 }),
     }
+}
+
+fn is_unused(session: &Arc<Session>, now: runtime::Instant) -> bool {
+    Arc::strong_count(session) == 1 && session.is_idle(now, SESSION_EVICTABLE)
 }
 
 /// Handles [`QueuePolls`].
@@ -174,5 +189,13 @@ mod tests {
         runtime::sleep(2 * SESSION_EVICTABLE).await;
         assert!(open(1, 3_000).is_ok() && open(1, 3_001).is_err());
         assert_eq!(watches.sessions.lock().len(), 2_501, "the other ticket keeps its session");
+
+        polled.truncate(1);
+        let counts = &polled[0].counts;
+        counts.remove(1);
+        watches.make_room_for_watches(counts, 1);
+        assert_eq!(watches.sessions.lock().len(), 2_501, "there is still room");
+        watches.make_room_for_watches(counts, 1_000);
+        assert_eq!(watches.sessions.lock().len(), 3, "the polled, the new and the other ticket's");
     }
 }

@@ -49,4 +49,5 @@ mod top;
 mod traces;
 mod two_followers;
 mod upgrade;
+mod watches;
 mod whole_cluster;

@@ -17,6 +17,12 @@ pub(super) struct FeedKey {
     progress: bool,
 }
 
+impl FeedKey {
+    pub(super) fn len_bytes(&self) -> usize {
+        self.range.start.len() + self.range.end.as_ref().map_or(0, |end| end.len())
+    }
+}
+
 impl From<WatchRequest> for FeedKey {
     fn from(request: WatchRequest) -> Self {
         let WatchRequest { range, filter, previous, progress, from: _ } = request;

@@ -35,6 +35,9 @@ struct HubState {
     is_running: bool,
 }
 
+/// How many bytes of ranges one poll adds, so that it fits into a message.
+const ADDS_BYTES: usize = 1024 * 1024;
+
 /// The feeds that a session is to add and remove.
 pub(super) struct FeedChanges {
     pub(super) add: Vec<Arc<Feed>>,
@@ -141,13 +144,22 @@ impl Hub {
     pub(super) fn take_changes(&self, adds_max: usize) -> FeedChanges {
         let mut state = self.state.lock();
         let remove = std::mem::take(&mut state.to_remove).into_iter().collect();
-        let ids: Vec<WatchId> = state.to_add.iter().take(adds_max).copied().collect();
-        let mut add = Vec::with_capacity(ids.len());
-        for id in ids {
-            state.to_add.remove(&id);
-            add.extend(state.feeds.get(&id).cloned());
+        let (mut add, mut bytes) = (Vec::new(), 0);
+        while add.len() < adds_max
+            && bytes < ADDS_BYTES
+            && let Some(id) = state.to_add.pop_first()
+        {
+            let Some(feed) = state.feeds.get(&id) else { continue };
+            bytes += feed.key.len_bytes();
+            add.push(feed.clone());
         }
         FeedChanges { add, remove }
+    }
+
+    /// Offers feeds to the session again, unless they have ended.
+    pub(super) fn add_again(&self, ids: Vec<WatchId>) {
+        let state = &mut *self.state.lock();
+        state.to_add.extend(ids.into_iter().filter(|id| state.feeds.contains_key(id)));
     }
 
     /// Prepares a new session, to which every feed is to be added.

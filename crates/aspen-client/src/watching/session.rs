@@ -43,6 +43,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(PROGRESS_WAIT_MS / 2);
 /// add or remove feeds meanwhile.
 const POLLS_MAX: usize = 2;
 
+/// How long a new session retries running watches for which the node has no room. A lost session
+/// counts towards the node's limits until shortly after its last poll has ended.
+const ROOM_WAIT: Duration = Duration::from_millis(3 * POLL_WAIT_MS);
+const ROOM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The end of a session.
 pub(super) struct SessionEnd {
     /// Whether the node answered any poll.
@@ -85,6 +90,9 @@ struct WatchSession<'a> {
     /// The end of the pause between polls, by which many readers are woken less often.
     paused_until: Option<Instant>,
     window: PollWindow,
+    began: Instant,
+    /// Feeds that wait for room on the node, and when they are added again.
+    deferred: Option<(Instant, Vec<WatchId>)>,
     served: bool,
     refused: Option<WatchError>,
 }
@@ -113,6 +121,8 @@ pub(super) async fn run(shard: &ShardClient, peer: &Arc<PeerAddress>) -> Session
         position: Revision::ZERO,
         paused_until: None,
         window: PollWindow::new(),
+        began: runtime::now(),
+        deferred: None,
         served: false,
         refused: None,
     };
@@ -135,6 +145,7 @@ impl<'a> WatchSession<'a> {
         let (mut polls, mut queued) = (FuturesOrdered::new(), 0);
         let mut queueing = pin!(self.ask_to_queue().fuse());
         loop {
+            let retry = self.retry_deferred();
             let has_changes = (self.served || polls.is_empty()) && self.group.hub.has_changes();
             let pause = self.pause();
             let is_due = has_changes || (polls.is_empty() && pause.is_none());
@@ -144,7 +155,7 @@ impl<'a> WatchSession<'a> {
                 let FeedChanges { add, remove } =
                     self.group.hub.take_changes(WATCH_SESSION_ADDS_MAX);
                 self.update_feeds(&add, &remove);
-                if self.feeds.is_empty() && polls.is_empty() {
+                if self.feeds.is_empty() && polls.is_empty() && retry.is_none() {
                     return Ok(());
                 }
                 // If the changes were withdrawn, an empty poll would only block the next ones.
@@ -174,6 +185,7 @@ impl<'a> WatchSession<'a> {
                 }
                 () = self.group.hub.changed(), if has_room && self.served => {}
                 () = runtime::sleep_until(pause_ends), if polls.is_empty() => {}
+                () = runtime::sleep_until(retry.unwrap_or(pause_ends)), if retry.is_some() => {}
             }
             if shared.is_closed() {
                 return Ok(());
@@ -196,6 +208,27 @@ impl<'a> WatchSession<'a> {
     fn pause(&mut self) -> Option<Instant> {
         self.paused_until = self.paused_until.filter(|until| runtime::now() < *until);
         self.paused_until
+    }
+
+    /// Adds the deferred feeds again if they are due. Otherwise, returns when they will be.
+    fn retry_deferred(&mut self) -> Option<Instant> {
+        if let Some((_, ids)) = self.deferred.take_if(|(due, _)| *due <= runtime::now()) {
+            self.group.hub.add_again(ids);
+        }
+        self.deferred.as_ref().map(|(due, _)| *due)
+    }
+
+    /// Handles a feed that the node has ended.
+    fn end_or_defer(&mut self, id: WatchId, error: WatchError) {
+        let Some(ServedFeed { feed, .. }) = self.feeds.get(&id) else { return };
+        let now = runtime::now();
+        let may_wait = feed.was_served.load(Ordering::Acquire) && now < self.began + ROOM_WAIT;
+        if may_wait && matches!(error, WatchError::TooMany { .. }) {
+            self.deferred.get_or_insert((now + ROOM_RETRY_INTERVAL, Vec::new())).1.push(id);
+        } else {
+            self.group.hub.end(feed, error);
+        }
+        self.remove(id);
     }
 
     /// Adds and removes feeds.
@@ -319,12 +352,7 @@ impl<'a> WatchSession<'a> {
                 touched.insert(feed.id);
             }
         }
-        for (id, error) in reply.ended {
-            if let Some(ServedFeed { feed, .. }) = self.feeds.get(&id) {
-                self.group.hub.end(feed, error);
-            }
-            self.remove(id);
-        }
+        reply.ended.into_iter().for_each(|(id, error)| self.end_or_defer(id, error));
         for progress in reply.alone {
             touched.remove(&progress.id);
             if let Some(served) = self.feeds.get_mut(&progress.id) {

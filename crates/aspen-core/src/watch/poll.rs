@@ -63,6 +63,14 @@ impl WatchPosition {
         Self { revision, told: Told::Through(key) }
     }
 
+    /// Returns the length of its key, or 0 at the end of a revision.
+    pub fn len_bytes(&self) -> usize {
+        match &self.told {
+            Told::All => 0,
+            Told::Through(key) => key.as_bytes().len(),
+        }
+    }
+
     /// The last revision of which everything has been delivered.
     pub fn complete(&self) -> Revision {
         match self.told {

@@ -165,7 +165,7 @@ fn parts_reply(reply: &PartsReply) -> usize {
 fn watch_reply(reply: &WatchReply) -> usize {
     let sets: usize = reply.sets.iter().map(|set| (1 + set.0.len()) * WATCH_ID).sum();
     let events: usize = reply.events.iter().map(|it| 2 * ITEM + it.event.len_bytes()).sum();
-    let alone = reply.alone.len() * (ITEM + KEY_BYTES_MAX);
+    let alone: usize = reply.alone.iter().map(|it| ITEM + it.position.len_bytes()).sum();
     sets + events + alone + reply.ended.len() * ITEM + KEY_BYTES_MAX
 }
 

@@ -255,6 +255,7 @@ async fn poll_group(
         caught_up.map_err(|error| locate(&core.directory, error))?;
         poll.wait_ms = 0;
     }
+    let session = (id, caller.endpoint, poll.session);
     let polled = core.watches.poll(&group, caller.endpoint, poll).await;
     let reply = polled.map_err(|error| match error {
         WatchPollError::Read(error) => WatchPollError::Read(locate(&core.directory, error)),
@@ -262,10 +263,10 @@ async fn poll_group(
     })?;
     // Keys that have moved while the poll waited may have had changes that this replica lacks.
     let has_told_all = was_past && closed_shard::has_told_all(&group, &reply);
-    match core.registry().moved(id).filter(|_| has_told_all) {
-        Some(moved) => Err(ReadError::Moved(moved).into()),
-        None => Ok(reply),
-    }
+    let Some(moved) = core.registry().moved(id).filter(|_| has_told_all) else { return Ok(reply) };
+    // Its watches need the room in the new shards.
+    core.watches.remove(session);
+    Err(ReadError::Moved(moved).into())
 }
 
 async fn scan(

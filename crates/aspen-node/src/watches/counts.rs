@@ -31,6 +31,19 @@ impl WatchCounts {
         Err(error)
     }
 
+    /// Returns the counter whose limit `watches` more would exceed.
+    pub(super) fn exceeded_by(&self, watches: usize) -> Option<&Arc<AtomicUsize>> {
+        let exceeds = |count: &AtomicUsize, limit| count.load(Ordering::Acquire) + watches > limit;
+        match exceeds(&self.of_node, WATCHES_MAX) {
+            true => Some(&self.of_node),
+            false => self.of_ticket.as_ref().filter(|count| exceeds(count, quota(WATCHES_MAX))),
+        }
+    }
+
+    pub(super) fn includes(&self, counter: &Arc<AtomicUsize>) -> bool {
+        self.of_ticket.iter().chain([&self.of_node]).any(|count| Arc::ptr_eq(count, counter))
+    }
+
     pub(super) fn remove(&self, watches: usize) {
         for count in self.of_ticket.iter().chain([&self.of_node]) {
             count.fetch_sub(watches, Ordering::AcqRel);

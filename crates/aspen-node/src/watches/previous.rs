@@ -27,13 +27,18 @@ pub(super) async fn look_up(
             previous.push(state);
         }
     }
-    if previous.len() < changes.changes.len() {
-        changes.changes.truncate(previous.len());
+    truncate(changes, previous.len());
+    Ok(previous)
+}
+
+/// Keeps the first `len` changes, and leaves the others to the next reply.
+pub(super) fn truncate(changes: &mut Changes, len: usize) {
+    if len < changes.changes.len() {
+        changes.changes.truncate(len);
         if let Some(last) = changes.changes.last() {
             changes.through = WatchPosition::at(last.revision, last.key.clone());
         }
     }
-    Ok(previous)
 }
 
 /// For each change the state before it, where it is wanted.

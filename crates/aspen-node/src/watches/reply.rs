@@ -13,6 +13,10 @@ pub(super) const REPLY_BYTES: usize = 1024 * 1024;
 /// When an answer has looked at this many changes it is sent.
 pub(super) const REPLY_VISITS: usize = 4096;
 
+/// What an event or a position counts besides its keys and values, so that many small ones cannot
+/// outgrow a message.
+const ITEM_BYTES: usize = 64;
+
 /// The parts of an answer.
 #[derive(Default)]
 pub(super) struct ReplyBuilder {
@@ -38,12 +42,13 @@ impl ReplyBuilder {
     pub(super) fn add_event(&mut self, watches: Vec<WatchId>, event: WatchEvent) {
         let sets = self.sets.len() as u32;
         let set = *self.sets.entry(WatchSet(watches)).or_insert(sets);
-        self.bytes += event.len_bytes();
+        self.bytes += ITEM_BYTES + event.len_bytes();
         self.events.push(WatchedEvent { set, event });
     }
 
     /// Reports the position of an unsynced watch; `joins` when it is synced from there on.
     pub(super) fn progress(&mut self, id: WatchId, position: WatchPosition, joins: bool) {
+        self.bytes += ITEM_BYTES + position.len_bytes();
         self.unsynced.push(WatchProgress { id, position, joins });
     }
 

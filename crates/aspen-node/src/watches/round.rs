@@ -11,6 +11,10 @@ use super::previous;
 use super::reply::{REPLY_VISITS, ReplyBuilder};
 use super::session::SessionState;
 
+/// How many watches the sets of a reply name before it is sent. Overlapping ranges can give every
+/// change a set of its own.
+const REPLY_WATCH_IDS: usize = 100_000;
+
 /// Advances all watches and collects their events.
 pub(super) async fn run(
     group: &Group,
@@ -42,8 +46,7 @@ async fn advance_synced(
     let hull = state.synced.hull();
     match changes(group, hull, &state.front, newest, reply).await? {
         Ok(mut changes) => {
-            let interested: Vec<InterestedWatches> =
-                changes.changes.iter().map(|change| interested_in(state, change)).collect();
+            let interested = match_changes(state, &mut changes);
             let wanted: Vec<bool> =
                 interested.iter().map(|it| !it.with_previous.is_empty()).collect();
             let previous =
@@ -60,11 +63,29 @@ async fn advance_synced(
 }
 
 /// The watches that get the event of a change.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 struct InterestedWatches {
     plain: Vec<WatchId>,
     /// Those that want the previous state.
     with_previous: Vec<WatchId>,
+}
+
+/// Returns the watches of each change, and truncates the changes at [`REPLY_WATCH_IDS`].
+fn match_changes(state: &SessionState, changes: &mut Changes) -> Vec<InterestedWatches> {
+    let (mut matched, mut ids) = (Vec::new(), 0);
+    for change in &changes.changes {
+        let watches = interested_in(state, change);
+        // Equal sets are sent once.
+        if matched.last() != Some(&watches) {
+            ids += watches.plain.len() + watches.with_previous.len();
+        }
+        matched.push(watches);
+        if ids > REPLY_WATCH_IDS {
+            break;
+        }
+    }
+    previous::truncate(changes, matched.len());
+    matched
 }
 
 fn interested_in(state: &SessionState, change: &Change) -> InterestedWatches {

@@ -1,0 +1,91 @@
+//! However many watches a client has, their polls and replies fit into messages, and they count
+//! towards limits only while they are in use.
+
+use std::time::Duration;
+
+use aspen_client::Client;
+use aspen_core::{
+    Key, KeyRange, KeyValueStore, Operation, Revision, Value, Watch, WatchRequest, WatchStream,
+    WatchUpdate, WriteCommand, runtime,
+};
+use aspen_tests::ProcessCluster;
+use futures_util::future::try_join_all;
+
+use crate::shell::{PATIENCE, aspen, output};
+
+/// Opens a watch from revision 1 on all keys from each start on.
+async fn watch_from(client: &Client, starts: impl Iterator<Item = String>) -> Vec<WatchStream> {
+    let ranges = starts.map(|start| KeyRange { start: start.into(), end: None });
+    let requests = ranges.map(|range| WatchRequest::new(range).from(Revision::new(1)));
+    try_join_all(requests.map(|request| client.watch(request))).await.unwrap()
+}
+
+fn numbers(count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(|number| format!("{number:05}"))
+}
+
+async fn write(client: &Client, keys: impl IntoIterator<Item = String>) {
+    let put = |key: String| Operation::put(Key::new(key).unwrap(), Value::default());
+    let operations = keys.into_iter().map(put).collect();
+    client.write(WriteCommand::Batch { operations }).await.unwrap();
+}
+
+async fn expect_events(watches: &mut [WatchStream], count: impl Fn(usize) -> usize) {
+    let updates = try_join_all(watches.iter_mut().map(WatchStream::next));
+    let updates = runtime::timeout(PATIENCE, updates).await.unwrap().unwrap();
+    for (index, update) in updates.into_iter().enumerate() {
+        match update {
+            WatchUpdate::Events { events, .. } => assert_eq!(events.len(), count(index)),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn process_many_watches_of_long_keys_start_together() {
+    let cluster = ProcessCluster::start(1).await;
+    let client = cluster.client().await;
+    write(&client, ["z".into()]).await;
+    let mut watches = watch_from(&client, numbers(2_000).map(|it| it.repeat(1_600))).await;
+    expect_events(&mut watches, |_| 1).await;
+}
+
+#[tokio::test]
+async fn process_many_overlapping_watches_get_a_large_transaction() {
+    let cluster = ProcessCluster::start(1).await;
+    let client = cluster.client().await;
+    write(&client, ["z".into()]).await;
+    let mut watches = watch_from(&client, numbers(1_500)).await;
+    expect_events(&mut watches, |_| 1).await;
+    write(&client, numbers(1_500)).await;
+    expect_events(&mut watches, |index| 1_500 - index).await;
+}
+
+#[tokio::test]
+async fn process_many_watches_catch_up_on_small_events() {
+    let cluster = ProcessCluster::start(1).await;
+    let client = cluster.client().await;
+    write(&client, numbers(1_000)).await;
+    expect_events(&mut watch_from(&client, numbers(100)).await, |index| 1_000 - index).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn process_a_tickets_watches_do_not_count_twice_after_a_reconnect_or_resize() {
+    let cluster = ProcessCluster::start(1).await;
+    let run = |command| output(&mut aspen(&cluster.ticket(), command)).unwrap();
+    let client = Client::connect(run("ticket --name a --prefix a/").trim()).await.unwrap();
+    let (key, mut watches) = ("a/partition\0key", Vec::new());
+    // More than half of the quota.
+    for ends in numbers(26_000).collect::<Vec<_>>().chunks(500) {
+        let range = |end| KeyRange { start: key.into(), end: Some(format!("{key}{end}").into()) };
+        let opening = ends.iter().map(|end| client.watch(WatchRequest::new(range(end))));
+        watches.extend(try_join_all(opening).await.unwrap());
+    }
+    // Stalls the client's only worker, so that its connection times out.
+    runtime::spawn(async { std::thread::sleep(Duration::from_secs(2)) }).await.unwrap();
+    write(&client, [key.into()]).await;
+    expect_events(&mut watches, |_| 1).await;
+    run("shard resize 2");
+    write(&client, [key.into()]).await;
+    expect_events(&mut watches, |_| 1).await;
+}
