@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use aspen_core::access::{LeaseOwner, quota};
 use aspen_core::runtime::{self, Instant};
@@ -25,10 +24,6 @@ const SCOPED_LEASES_MAX: usize = quota(LEASE_COUNT_MAX);
 
 /// The pause after counting a scope's leases, as a multiple of the time that it took.
 const RECOUNT_PAUSE_FACTOR: u32 = 4;
-
-/// How long a request waits for the next count. Beyond that, it is refused based on the last one,
-/// because its client would time out.
-const RECOUNT_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Resource {
@@ -135,9 +130,7 @@ impl Reservation<'_> {
         let shared = self.quotas.credit(self.core, self.scope.owner, group.id());
         let mut known = shared.lock().await;
         let is_usable = |it: &Credit| {
-            let is_recent =
-                self.arrived < it.counted_at || self.arrived + RECOUNT_WAIT_MAX < it.next_count;
-            it.term == group.term() && (leases <= it.left || is_recent)
+            it.term == group.term() && (leases <= it.left || self.arrived < it.counted_at)
         };
         let credit = match &mut *known {
             Some(credit) if is_usable(credit) => credit,
