@@ -6,6 +6,7 @@
 //! Shards store no owners. Instead, the ids of sessions and transactions are tagged with the
 //! ticket's id on their way in, and leases must have ids from the scope's own block.
 
+mod lease_credit;
 mod quotas;
 mod redact;
 mod targets;

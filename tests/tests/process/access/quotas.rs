@@ -25,8 +25,16 @@ async fn start(flags: &'static str) -> (ProcessCluster, Raw, Raw) {
 
 /// Sends requests concurrently, and counts how often the responses contain `text`.
 async fn count(raw: &Raw, text: &str, requests: impl IntoIterator<Item = ClientRequest>) -> usize {
-    let responses = join_all(requests.into_iter().map(|request| raw.call(request))).await;
-    format!("{responses:?}").matches(text).count()
+    let call = async |request: ClientRequest| {
+        for _ in 0..120 {
+            let response = format!("{:?}", raw.call(request.clone()).await);
+            if !response.contains("are being counted") {
+                return response;
+            }
+        }
+        panic!("the leases were never counted");
+    };
+    join_all(requests.into_iter().map(call)).await.concat().matches(text).count()
 }
 
 fn open_session() -> ClientRequest {

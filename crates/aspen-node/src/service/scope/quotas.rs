@@ -3,27 +3,24 @@
 //! Shards enforce those on sessions and transactions themselves, by the tags in their ids.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use aspen_core::access::{LeaseOwner, quota};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    ClientRequest, Command, GroupId, LEASE_COUNT_MAX, Operation, TRANSACTION_OPERATIONS_MAX, Term,
+    ClientRequest, Command, GroupId, LEASE_COUNT_MAX, Operation, TRANSACTION_OPERATIONS_MAX,
     Transaction,
 };
 use aspen_raft::Group;
 use parking_lot::Mutex;
 
 use super::Scope;
+use super::lease_credit::{Credit, SharedCredit};
 use crate::core::Core;
 use crate::service::owners;
 use crate::service::refusal::Refusal;
 
 const SCOPED_PINS_MAX: usize = 16;
 const SCOPED_LEASES_MAX: usize = quota(LEASE_COUNT_MAX);
-
-/// The pause after counting a scope's leases, as a multiple of the time that it took.
-const RECOUNT_PAUSE_FACTOR: u32 = 4;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Resource {
@@ -40,18 +37,6 @@ type Account = (LeaseOwner, Option<GroupId>, Resource);
 pub(in crate::service) struct Quotas {
     in_flight: Mutex<BTreeMap<Account, usize>>,
     credits: Mutex<BTreeMap<(LeaseOwner, GroupId), SharedCredit>>,
-}
-
-type SharedCredit = Arc<tokio::sync::Mutex<Option<Credit>>>;
-
-/// How many more leases a scope may request before they are counted again.
-struct Credit {
-    left: usize,
-    term: Term,
-    /// What the last count found, and when it started.
-    count: usize,
-    counted_at: Instant,
-    next_count: Instant,
 }
 
 /// What a batch has in flight. Once it is dropped, the state has the batch's pins and leases.
@@ -128,17 +113,14 @@ impl Reservation<'_> {
 
     async fn add_leases(&mut self, group: &Group, leases: usize) -> Result<(), Refusal> {
         let shared = self.quotas.credit(self.core, self.scope.owner, group.id());
-        let mut known = shared.lock().await;
-        let is_usable = |it: &Credit| {
-            it.term == group.term() && (leases <= it.left || self.arrived < it.counted_at)
+        let credit = shared.lock(self.arrived, group.term(), leases, || self.count_leases(group));
+        let Some(credit) = credit.await else {
+            return Err(Refusal::Overloaded(format!(
+                "the leases of {} are being counted against its quota of {SCOPED_LEASES_MAX}",
+                self.scope.who
+            )));
         };
-        let credit = match &mut *known {
-            Some(credit) if is_usable(credit) => credit,
-            stale => {
-                runtime::sleep_until(stale.as_ref().map_or(self.arrived, |it| it.next_count)).await;
-                stale.insert(self.count_leases(group).await?)
-            }
-        };
+        let mut credit = credit.map_err(Refusal::Behind)?;
         if leases > credit.left {
             let what = "leases and keys with a TTL in this shard";
             let detail = self.exceeds(SCOPED_LEASES_MAX, what, "LEASE_COUNT_MAX");
@@ -155,22 +137,22 @@ impl Reservation<'_> {
         Ok(())
     }
 
-    async fn count_leases(&self, group: &Group) -> Result<Credit, Refusal> {
-        let (Scope { owner, keys, .. }, term, counted_at) =
-            (self.scope, group.term(), runtime::now());
+    fn count_leases(&self, group: &Group) -> impl Future<Output = Result<Credit, String>> + use<> {
+        let (owner, keys, state) =
+            (self.scope.owner, self.scope.keys.clone(), group.state().clone());
         // Read first, so that a lease that is granted meanwhile is counted at least once.
-        let account = (*owner, Some(group.id()), Resource::Leases);
+        let account = (owner, Some(group.id()), Resource::Leases);
         let in_flight = self.quotas.in_flight.lock().get(&account).copied().unwrap_or(0);
-        let count = group.state().count_leases(*owner, keys.clone(), SCOPED_LEASES_MAX / 2).await;
-        let count = count.map_err(|error| Refusal::Behind(error.to_string()))?;
-        // Without a minimum, a scope that renews TTLs near its quota would be counted all the time.
-        let left = match SCOPED_LEASES_MAX.saturating_sub(count + in_flight) {
-            0 => 0,
-            left => left.max(TRANSACTION_OPERATIONS_MAX),
-        };
-        let now = runtime::now();
-        let next_count = now + now.saturating_duration_since(counted_at) * RECOUNT_PAUSE_FACTOR;
-        Ok(Credit { left, term, count, counted_at, next_count })
+        async move {
+            let count = state.count_leases(owner, keys, SCOPED_LEASES_MAX / 2).await;
+            let count = count.map_err(|error| error.to_string())?;
+            // Without a minimum, a scope that renews TTLs near its quota would always be counted.
+            let left = match SCOPED_LEASES_MAX.saturating_sub(count + in_flight) {
+                0 => 0,
+                left => left.max(TRANSACTION_OPERATIONS_MAX),
+            };
+            Ok(Credit { left, count })
+        }
     }
 
     /// Holds `amount` more if that fits. Nothing is released while `room` runs.

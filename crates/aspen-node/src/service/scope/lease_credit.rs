@@ -1,0 +1,102 @@
+//! Decides when to count a scope's leases, which can take seconds in a large shard.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::Term;
+use aspen_core::runtime::{self, Instant};
+use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
+
+/// The pause after a count, as a multiple of the time that it took.
+const RECOUNT_PAUSE_FACTOR: u32 = 4;
+
+/// Well below a client's attempt timeout, after which its write would have an unknown outcome.
+const COUNT_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// How many more leases a scope may request before they are counted again.
+pub(super) struct Credit {
+    pub(super) left: usize,
+    /// What the last count found.
+    pub(super) count: usize,
+}
+
+pub(super) struct Counted {
+    credit: Credit,
+    term: Term,
+    finished: Instant,
+    next_count: Instant,
+}
+
+/// A scope's credit in one shard.
+#[derive(Clone, Default)]
+pub(super) struct SharedCredit(Arc<Mutex<Option<Counted>>>);
+
+type Locked = OwnedMappedMutexGuard<Option<Counted>, Credit>;
+
+impl SharedCredit {
+    /// Locks a credit that covers `leases` or was counted since the request arrived. Returns `None`
+    /// if that takes too long. A count that has started then continues, for the client's retry.
+    pub(super) async fn lock<F>(
+        self,
+        arrived: Instant,
+        term: Term,
+        leases: usize,
+        count: impl FnOnce() -> F,
+    ) -> Option<Result<Locked, String>>
+    where
+        F: Future<Output = Result<Credit, String>> + Send + 'static,
+    {
+        let is_usable =
+            |it: &Counted| it.term == term && (leases <= it.credit.left || arrived < it.finished);
+        let locking = async {
+            let known = self.0.lock_owned().await;
+            let usable = OwnedMutexGuard::try_map(known, |known| {
+                known.as_mut().filter(|it| is_usable(it)).map(|it| &mut it.credit)
+            });
+            let stale = match usable {
+                Ok(credit) => return Ok(credit),
+                Err(stale) => stale,
+            };
+            runtime::sleep_until(stale.as_ref().map_or(arrived, |it| it.next_count)).await;
+            runtime::spawn(recount(stale, term, count())).await.map_err(|it| it.to_string())?
+        };
+        let wait = (arrived + COUNT_WAIT_MAX).saturating_duration_since(runtime::now());
+        runtime::timeout(wait, locking).await.ok()
+    }
+}
+
+async fn recount(
+    stale: OwnedMutexGuard<Option<Counted>>,
+    term: Term,
+    count: impl Future<Output = Result<Credit, String>>,
+) -> Result<Locked, String> {
+    let (started, credit, finished) = (runtime::now(), count.await?, runtime::now());
+    let next_count = finished + finished.saturating_duration_since(started) * RECOUNT_PAUSE_FACTOR;
+    let counted = Counted { credit, term, finished, next_count };
+    Ok(OwnedMutexGuard::map(stale, |known| &mut known.insert(counted).credit))
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_count_serves_a_retry_and_does_not_hold_up_requests() {
+        let shared = SharedCredit::default();
+        let request = async |left: usize| {
+            let count = || async move {
+                runtime::sleep(COUNT_WAIT_MAX.mul_f64(1.1)).await;
+                Ok(Credit { left, count: 0 })
+            };
+            let credit = shared.clone().lock(runtime::now(), Term::default(), 1, count).await;
+            credit.map(|it| it.unwrap().left)
+        };
+        assert_eq!(request(0).await, None);
+        assert_eq!(request(7).await, Some(0), "the first count went on");
+        for _ in 0..5 {
+            assert_eq!(request(7).await, None, "the pause and the next count");
+        }
+        assert_eq!(request(9).await, Some(7));
+        assert_eq!(request(9).await, Some(7), "no count while there is credit");
+    }
+}
