@@ -45,6 +45,11 @@ impl KeyRange {
         Self { start, end }
     }
 
+    /// Returns the total length of the bounds.
+    pub fn len_bytes(&self) -> usize {
+        self.start.len() + self.end.as_ref().map_or(0, Bytes::len)
+    }
+
     /// Whether the key lies in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         key >= &self.start[..] && self.end.as_ref().is_none_or(|end| key < &end[..])

@@ -19,7 +19,7 @@ pub(super) struct FeedKey {
 
 impl FeedKey {
     pub(super) fn len_bytes(&self) -> usize {
-        self.range.start.len() + self.range.end.as_ref().map_or(0, |end| end.len())
+        self.range.len_bytes()
     }
 }
 

@@ -267,9 +267,7 @@ impl LoadStep {
     pub fn len_bytes(&self) -> usize {
         match self {
             Self::Add { entries, .. } => entries.iter().map(LoadEntry::len_bytes).sum(),
-            Self::Begin { range, .. } => {
-                range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
-            }
+            Self::Begin { range, .. } => range.len_bytes(),
             _ => 0,
         }
     }

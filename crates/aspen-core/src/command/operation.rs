@@ -131,9 +131,7 @@ impl Operation {
             | Self::PutTtl { key, value, .. } => key.as_bytes().len() + value.len(),
             Self::Atomic { key, operation } => key.as_bytes().len() + operation.operand().len(),
             Self::Delete { key } | Self::Get { key } => key.as_bytes().len(),
-            Self::DeleteRange { range } | Self::Scan { range, .. } => {
-                range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
-            }
+            Self::DeleteRange { range } | Self::Scan { range, .. } => range.len_bytes(),
         }
     }
 }

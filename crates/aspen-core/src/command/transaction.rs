@@ -126,9 +126,7 @@ fn compare_len_bytes(compare: &Compare) -> usize {
 fn conflict_len_bytes(conflict: &ReadConflict) -> usize {
     match conflict {
         ReadConflict::Key { key, .. } => key.as_bytes().len(),
-        ReadConflict::Range { range, .. } => {
-            range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
-        }
+        ReadConflict::Range { range, .. } => range.len_bytes(),
     }
 }
 

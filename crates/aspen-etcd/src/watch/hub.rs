@@ -95,7 +95,7 @@ impl Hub {
         range: KeyRange,
         start: Revision,
     ) -> Result<Registration> {
-        let bounds = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
+        let bounds = range.len_bytes();
         let (_memory, prefix) = (self.memory.charge(WATCH_BYTES + bounds)?, shared_prefix(&range));
         let watcher = Watcher { id, range, start, inbox: inbox.clone() };
         let mut index = self.index.lock();

@@ -150,7 +150,7 @@ fn read_conflict(read: &ReadConflict) -> usize {
 }
 
 fn range(range: &KeyRange) -> usize {
-    ITEM + range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
+    ITEM + range.len_bytes()
 }
 
 fn parts_reply(reply: &PartsReply) -> usize {

@@ -1,6 +1,6 @@
 //! Previous states of changed keys, for the watches that want them.
 
-use aspen_core::{KeyValue, Revision, WatchPollError, WatchPosition};
+use aspen_core::{KeyValue, Revision, WatchPollError};
 use aspen_raft::Group;
 use aspen_storage::{Change, Changes, StateError};
 
@@ -27,18 +27,8 @@ pub(super) async fn look_up(
             previous.push(state);
         }
     }
-    truncate(changes, previous.len());
+    changes.truncate(previous.len());
     Ok(previous)
-}
-
-/// Keeps the first `len` changes, and leaves the others to the next reply.
-pub(super) fn truncate(changes: &mut Changes, len: usize) {
-    if len < changes.changes.len() {
-        changes.changes.truncate(len);
-        if let Some(last) = changes.changes.last() {
-            changes.through = WatchPosition::at(last.revision, last.key.clone());
-        }
-    }
 }
 
 /// For each change the state before it, where it is wanted.

@@ -84,7 +84,7 @@ fn match_changes(state: &SessionState, changes: &mut Changes) -> Vec<InterestedW
             break;
         }
     }
-    previous::truncate(changes, matched.len());
+    changes.truncate(matched.len());
     matched
 }
 

@@ -65,6 +65,15 @@ impl Changes {
     pub(super) fn none(after: WatchPosition) -> Self {
         Self { changes: Vec::new(), through: after }
     }
+
+    /// Keeps the first `len` changes, but at least one, and moves `through` back to the last.
+    pub fn truncate(&mut self, len: usize) {
+        let len = len.max(1);
+        if let Some([last, _, ..]) = self.changes.get(len - 1..) {
+            self.through = WatchPosition::at(last.revision, last.key.clone());
+            self.changes.truncate(len);
+        }
+    }
 }
 
 /// Whether a position includes a change.

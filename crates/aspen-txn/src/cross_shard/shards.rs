@@ -250,9 +250,7 @@ fn chunks(reads: Vec<ReadConflict>) -> Vec<Vec<ReadConflict>> {
         bytes += VALIDATED_OVERHEAD_BYTES
             + match &read {
                 ReadConflict::Key { key, .. } => key.as_bytes().len(),
-                ReadConflict::Range { range, .. } => {
-                    range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
-                }
+                ReadConflict::Range { range, .. } => range.len_bytes(),
             };
         if bytes > VALIDATED_BYTES_MAX {
             chunks.push(Vec::new());

@@ -19,9 +19,7 @@ pub(in crate::state) fn reply_len_bytes(reply: &Reply) -> u64 {
         Reply::Transaction(outcome) => outcome.results.iter().map(result_len_bytes).sum(),
         Reply::Rejected(Rejection::Conflict(conflict)) => {
             let range = conflict.range.as_ref();
-            let bounds = range.map_or(0, |range| {
-                range.start.len() + range.end.as_ref().map_or(0, |end| end.len())
-            });
+            let bounds = range.map_or(0, |range| range.len_bytes());
             conflict.key.as_bytes().len() + bounds
         }
         Reply::Rejected(Rejection::Invalid(detail)) => detail.len(),

@@ -33,7 +33,7 @@ pub(super) struct Recording {
 
 impl Recording {
     pub(super) fn new(table: Table, plan: c_int, Wanted { range, shard }: Wanted) -> Self {
-        let bounds = range.start.len() + range.end.as_ref().map_or(0, Bytes::len);
+        let bounds = range.len_bytes();
         let key = (table, plan, range.start, range.end, shard);
         Self { key, rows: Vec::new(), bytes: size_of::<Self>() + bounds }
     }
