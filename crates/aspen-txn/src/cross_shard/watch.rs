@@ -17,7 +17,7 @@ use aspen_core::{
     WatchFilter, WatchRequest, WatchSource, WatchStream, WatchUpdate,
 };
 use async_trait::async_trait;
-use futures_util::future::{BoxFuture, FutureExt, join_all, try_join_all};
+use futures_util::future::{BoxFuture, FutureExt, join_all, poll_immediate, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use self::merge::{Delivery, MergedChanges};
@@ -130,6 +130,7 @@ impl<S: Participant + Watch + ?Sized + 'static> CrossShardStore<S> {
             streams: opened.into_iter().map(|(shard, stream)| next_batch(shard, stream)).collect(),
             paused: Vec::new(),
             pauses: Backoff::new(PAUSE_MS_MIN, PAUSE_MS_MAX),
+            asks_again: None,
             lags: false,
             moved: None,
             ended: None,
@@ -154,7 +155,8 @@ impl<S: Participant + Watch + ?Sized + 'static> CrossShardStore<S> {
 }
 
 /// The next updates of a shard's stream, and the stream.
-type NextBatch = BoxFuture<'static, (ShardId, WatchStream, Result<WatchBatch, WatchError>)>;
+type Received = (ShardId, WatchStream, Result<WatchBatch, WatchError>);
+type NextBatch = BoxFuture<'static, Received>;
 
 fn next_batch(shard: ShardId, mut stream: WatchStream) -> NextBatch {
     async move {
@@ -176,6 +178,8 @@ struct MergedWatch<S: ?Sized> {
     /// When progress was last told, and which position.
     told: Option<(Instant, Position)>,
     pauses: Backoff,
+    /// The result of `inquire`, unless more has been received since.
+    asks_again: Option<bool>,
     /// Whether a shard has dropped updates since that was last told.
     lags: bool,
     /// Where the keys of a shard are that has told its last change.
@@ -187,7 +191,6 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
     /// Asks the shards what is missing to put transactions together. Returns whether some of it has
     /// to be asked again later.
     async fn inquire(&mut self) -> Result<bool, WatchError> {
-        let mut is_late = false;
         let unlisted = self.changes.unlisted();
         let store = &self.store;
         let lists = unlisted.into_iter().map(|(shard, after, through)| async move {
@@ -196,19 +199,18 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
             (shard, store.ask_parts(shard, request).await)
         });
         for (shard, reply) in join_all(lists).await {
-            match reply? {
-                Some(reply) => self.changes.list(shard, reply),
-                None => is_late = true,
+            if let Some(reply) = reply? {
+                self.changes.list(shard, reply);
             }
         }
         // The deciding shard names the others, which are asked then.
         for _ in 0..2 {
-            is_late |= self.ask_states().await?;
+            self.ask_states().await?;
         }
-        Ok(is_late || self.changes.has_prepared())
+        Ok(self.changes.has_unknowns())
     }
 
-    async fn ask_states(&mut self) -> Result<bool, WatchError> {
+    async fn ask_states(&mut self) -> Result<(), WatchError> {
         let (store, range) = (&self.store, &self.range);
         let changes = &self.changes;
         let answers = changes.questions().into_iter().map(|(shard, transactions)| async move {
@@ -219,10 +221,8 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
             };
             (shard, transactions, store.ask_parts(shard, request).await)
         });
-        let mut is_late = false;
         for (shard, transactions, reply) in join_all(answers).await {
             let Some(reply) = reply? else {
-                is_late = true;
                 continue;
             };
             for (id, state) in transactions.into_iter().zip(&reply.states) {
@@ -231,17 +231,18 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
                 }
             }
         }
-        Ok(is_late)
+        Ok(())
     }
 
-    /// Takes the next updates of any shard, or waits until it is time to ask again.
+    /// Waits for updates, or until it is time to ask again. Takes all that have arrived, because
+    /// each inquiry costs round trips.
     async fn receive(&mut self, asks_again: bool) -> Result<(), WatchError> {
         let changes = &self.changes;
         let resumed = self.paused.extract_if(.., |(shard, _)| changes.has_room(*shard));
         self.streams.extend(resumed.map(|(shard, stream)| next_batch(shard, stream)));
         let asks_again = asks_again || self.streams.is_empty();
         let pause = if asks_again { self.pauses.pause() } else { Duration::MAX };
-        let received = match (asks_again, self.streams.is_empty()) {
+        let mut received = match (asks_again, self.streams.is_empty()) {
             (false, _) => self.streams.next().await,
             (true, true) => {
                 runtime::sleep(pause).await;
@@ -249,10 +250,16 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
             }
             (true, false) => runtime::timeout(pause, self.streams.next()).await.ok().flatten(),
         };
-        let Some((shard, stream, batch)) = received else {
-            self.changes.ask_again();
-            return Ok(());
-        };
+        self.asks_again = None;
+        self.changes.ask_again();
+        while let Some(next) = received {
+            self.enqueue(next)?;
+            received = poll_immediate(self.streams.next()).await.flatten();
+        }
+        Ok(())
+    }
+
+    fn enqueue(&mut self, (shard, stream, batch): Received) -> Result<(), WatchError> {
         let batch = match batch {
             Err(WatchError::Moved(moved)) => {
                 self.moved = Some(moved);
@@ -269,9 +276,9 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
                 WatchUpdate::Lagging { .. } => self.lags = true,
             }
         }
-        match self.changes.has_room(shard) {
-            true => self.streams.push(next_batch(shard, stream)),
-            false => self.paused.push((shard, stream)),
+        match self.changes.is_full(shard) {
+            true => self.paused.push((shard, stream)),
+            false => self.streams.push(next_batch(shard, stream)),
         }
         Ok(())
     }
@@ -281,7 +288,9 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
             if std::mem::take(&mut self.lags) {
                 return Ok(WatchUpdate::Lagging { resume: Revision::OF_SEVERAL_SHARDS });
             }
-            let asks_again = self.inquire().await?;
+            if self.asks_again.is_none() {
+                self.asks_again = Some(self.inquire().await?);
+            }
             if let Some(Delivery { revision, events }) = self.changes.next() {
                 self.pauses = Backoff::new(PAUSE_MS_MIN, PAUSE_MS_MAX);
                 return Ok(WatchUpdate::Events { revision, events });
@@ -292,7 +301,7 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
             if let Some(moved) = self.moved.filter(|_| self.has_told_all()) {
                 return Err(WatchError::Moved(moved));
             }
-            self.receive(asks_again || self.has_advanced()).await?;
+            self.receive(self.asks_again == Some(true) || self.has_advanced()).await?;
         }
     }
 

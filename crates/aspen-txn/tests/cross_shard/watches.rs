@@ -231,3 +231,38 @@ fn a_transaction_waits_for_its_last_shard() {
         assert_eq!((revision, events.len()), (Revision::OF_SEVERAL_SHARDS, 2));
     });
 }
+
+/// Each transaction has a late part outside the range, which only asking its shard can reveal.
+#[test]
+fn a_distant_watch_keeps_up_with_steady_writes() {
+    in_virtual_time(async {
+        let cluster = Cluster::new(4);
+        let distant =
+            |delay_ms_max| cluster.client(Faults { delay_ms_max, ..Faults::default() }, 1);
+        let (near, watcher, writer) = (cluster.healthy(), distant(25), distant(400));
+        let mut stream = watcher.store.watch(WatchRequest::new(range())).await.unwrap();
+        let steady = async {
+            for key in cluster.keys("account", 4).iter().cycle() {
+                near.store.set(key.clone(), value("1")).await.unwrap();
+                runtime::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        let markers = cluster.keys("account-marker", 4);
+        let marking = async {
+            for marker in &markers {
+                let keys = [marker.clone()].into_iter().chain(cluster.keys("other", 4));
+                let operations = keys.map(|key| Operation::put(key, value("1"))).collect();
+                writer.store.write(WriteCommand::Batch { operations }).await.unwrap();
+            }
+            runtime::sleep(Duration::from_secs(2)).await;
+        };
+        let mut replay = Replay::default();
+        let watching = async {
+            while !markers.iter().all(|marker| replay.0.contains_key(marker)) {
+                replay.apply(stream.next().await.unwrap());
+            }
+        };
+        tokio::select! { biased; () = steady => {}, () = marking => {}, () = watching => {} }
+        assert_eq!(replay.0.len(), 8, "{:?}", replay.0);
+    });
+}

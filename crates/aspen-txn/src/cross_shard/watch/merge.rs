@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use aspen_core::access::TicketTag;
 use aspen_core::{
-    PartState, PartsReply, Revision, ShardId, ShardRevisions, TransactionId, WatchEvent,
-    WatchEvents, WatchFilter, runtime,
+    PARTS_LISTED_MAX, PartState, PartsReply, Revision, ShardId, ShardRevisions, TransactionId,
+    WatchEvent, WatchEvents, WatchFilter, runtime,
 };
 
 use super::spread::{Cut, Spread};
@@ -20,6 +20,9 @@ use super::spread::{Cut, Spread};
 /// How many bytes of changes of one shard wait for those of others before no more are taken. More
 /// lets a shard run ahead of one that is slow; less bounds the memory of a watch lower.
 const QUEUE_BYTES_MAX: usize = 1024 * 1024;
+
+/// What a queued event costs besides its key and values.
+const EVENT_OVERHEAD_BYTES: usize = 128;
 
 /// Changes that were received and are not delivered yet.
 pub(super) struct MergedChanges {
@@ -88,8 +91,11 @@ impl MergedChanges {
 
     /// Whether more changes of a shard are to be taken.
     pub(super) fn has_room(&self, shard: ShardId) -> bool {
-        self.awaited.contains(&shard)
-            || self.shards.get(&shard).is_some_and(|queue| queue.bytes < QUEUE_BYTES_MAX)
+        self.awaited.contains(&shard) || !self.is_full(shard)
+    }
+
+    pub(super) fn is_full(&self, shard: ShardId) -> bool {
+        self.shards.get(&shard).is_none_or(|queue| queue.bytes >= QUEUE_BYTES_MAX)
     }
 
     /// Whether everything that was received is delivered.
@@ -151,6 +157,7 @@ impl MergedChanges {
                 questions.entry(shard).or_default().push(*id);
             }
         }
+        questions.values_mut().for_each(|ids| ids.truncate(PARTS_LISTED_MAX));
         questions
     }
 
@@ -166,9 +173,9 @@ impl MergedChanges {
         spread.answer(shard, &PartState::Applied { revision: None, participants }, &self.start)
     }
 
-    /// Whether a transaction has yet to be applied by some shard.
-    pub(super) fn has_prepared(&self) -> bool {
-        self.transactions.values().any(Spread::is_prepared)
+    /// Returns whether a shard has yet to answer, or to apply a transaction.
+    pub(super) fn has_unknowns(&self) -> bool {
+        self.transactions.values().any(|it| it.revisions().is_none()) || !self.unlisted().is_empty()
     }
 
     /// Lets shards be asked again that have yet to apply a transaction.
@@ -238,7 +245,7 @@ impl MergedChanges {
         Some(cut)
     }
 
-    /// Whether everything up to a cut was received; notes the shards where it was not.
+    /// Whether everything up to a cut was received and listed; notes the shards that are behind.
     fn has_all(&mut self, cut: &Cut) -> bool {
         let missing = cut.iter().filter(|(shard, at)| {
             let last = self.shards.get(shard).and_then(|queue| queue.changes.back());
@@ -247,6 +254,9 @@ impl MergedChanges {
         let missing: Vec<ShardId> = missing.map(|(shard, _)| *shard).collect();
         self.awaited.extend(&missing);
         missing.is_empty()
+            && cut
+                .iter()
+                .all(|(shard, at)| self.shards.get(shard).is_some_and(|it| it.listed >= *at))
     }
 
     /// The smallest cut around another that splits no transaction.
@@ -278,9 +288,10 @@ impl MergedChanges {
         for (shard, at) in cut {
             let Some(queue) = self.shards.get_mut(shard) else { continue };
             let count = queue.changes.partition_point(|changes| changes.revision <= *at);
-            taken.extend(queue.changes.drain(..count));
+            taken.extend(
+                queue.changes.drain(..count).inspect(|it| queue.bytes -= bytes_of(&it.events)),
+            );
             queue.delivered = queue.delivered.max(*at);
-            queue.bytes = queue.changes.iter().map(|changes| bytes_of(&changes.events)).sum();
         }
         taken
     }
@@ -315,7 +326,7 @@ impl MergedChanges {
 }
 
 fn bytes_of(events: &WatchEvents) -> usize {
-    events.iter().map(WatchEvent::len_bytes).sum()
+    events.iter().map(|event| event.len_bytes() + EVENT_OVERHEAD_BYTES).sum()
 }
 
 #[cfg(test)]

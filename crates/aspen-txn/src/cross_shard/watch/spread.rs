@@ -68,11 +68,6 @@ impl Spread {
         }
     }
 
-    /// Whether a shard has yet to apply its part.
-    pub(super) fn is_prepared(&self) -> bool {
-        !self.prepared.is_empty()
-    }
-
     /// Lets the shards be asked again that have yet to apply their part.
     pub(super) fn ask_again(&mut self) {
         self.prepared.clear();

@@ -88,3 +88,23 @@ fn a_shard_that_is_ahead_waits_for_the_others() {
     assert!(!shards.0.has_room(ShardId::new(0)));
     assert!(shards.0.has_room(ShardId::new(1)));
 }
+
+/// Until a part is listed, it would be delivered even if its transaction precedes the watch.
+#[test]
+fn a_transaction_waits_until_all_of_its_parts_are_listed() {
+    let (mut shards, other, revision) = (Shards::new(), ShardId::new(1), Revision::new(1));
+    shards.change(0, 1, Some(7));
+    shards.0.push(other, revision, Vec::new().into());
+    let applied = PartState::Applied { revision: Some(revision), participants: Vec::new() };
+    shards.0.answer(other, id(7), &applied);
+    assert_eq!(shards.next(), [""; 0]);
+    shards.0.list(other, PartsReply { through: revision, ..PartsReply::default() });
+    assert_eq!(shards.next(), ["0/1"]);
+}
+
+#[test]
+fn questions_stay_within_the_limit_of_a_request() {
+    let mut shards = Shards::new();
+    (1..=PARTS_LISTED_MAX as u64 + 1).for_each(|at| shards.change(0, at, Some(at)));
+    assert_eq!(shards.0.questions()[&ShardId::new(1)].len(), PARTS_LISTED_MAX);
+}
