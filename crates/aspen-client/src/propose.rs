@@ -56,9 +56,8 @@ impl<'a> ProposeCall<'a> {
         let (shared, group) = (&shard.shared, shard.group());
         let attempts = Attempts::new(shared, group, Affinity::Leader, deadline);
         let bytes = match &command {
-            Command::Transaction(transaction) => transaction.len_bytes(),
             Command::Load(step) => step.len_bytes(),
-            _ => 0,
+            other => transaction_bytes(other),
         };
         let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
         Self { shared, attempts, request, bytes, sent_before: false }
@@ -188,6 +187,14 @@ impl<'a> ProposeCall<'a> {
     fn fail(&self, failure: WriteFailure) -> WriteError {
         let applied = if self.sent_before { Applied::Maybe } else { Applied::No };
         WriteError { failure, applied }
+    }
+}
+
+pub(crate) fn transaction_bytes(command: &Command) -> usize {
+    match command {
+        Command::Transaction(transaction) => transaction.len_bytes(),
+        Command::Commit(step) => step.transaction().map_or(0, |it| it.len_bytes()),
+        _ => 0,
     }
 }
 

@@ -9,7 +9,7 @@ use aspen_core::{
 
 use crate::ShardClient;
 use crate::deadline::Deadline;
-use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall};
+use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall, transaction_bytes};
 use crate::session::Session;
 
 impl ShardClient {
@@ -33,6 +33,12 @@ impl ShardClient {
     pub(crate) async fn propose_any_once(&self, command: AnyCommand) -> Result<Reply, WriteError> {
         let options = &self.shared.options;
         let deadline = Deadline::after(options.request_timeout());
+        // Loads and the gateway have byte budgets of their own.
+        let bytes = if let AnyCommand::Native(it) = &command { transaction_bytes(it) } else { 0 };
+        let _bytes = deadline
+            .limit(self.group.reserve_bytes(bytes))
+            .await
+            .map_err(|_| overloaded("too many large writes are in flight (WRITE_WINDOW_BYTES)"))?;
         let _permit = deadline.limit(self.group.writes.acquire()).await.map_err(|_| {
             overloaded(&format!("{} writes are in flight", options.writes_in_flight_max))
         })?;

@@ -163,25 +163,30 @@ async fn a_cancelled_write_settles_its_number_and_its_late_copy_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_in_flight_are_bounded() {
+    assert_in_flight(4, 1, 4).await;
+    assert_in_flight(1_000, 1_000_000, 8).await;
+}
+
+async fn assert_in_flight(writes_in_flight_max: usize, value_bytes: usize, expected: usize) {
     let cluster = FakeCluster::three();
-    let options = ClientOptions { writes_in_flight_max: 4, ..ClientOptions::default() };
+    let options = ClientOptions { writes_in_flight_max, ..ClientOptions::default() };
     let client = cluster.client_with(&[1, 2, 3], options);
     client.set(key("warm"), value("up")).await.unwrap();
     cluster.gate.forget_permits(usize::MAX);
     let writes: Vec<_> = (0..20)
         .map(|number| {
-            let client = client.clone();
-            runtime::spawn(async move { client.set(key(&format!("k{number}")), value("v")).await })
+            let (client, value) = (client.clone(), value(&"v".repeat(value_bytes)));
+            runtime::spawn(async move { client.set(key(&format!("k{number}")), value).await })
         })
         .collect();
-    while cluster.script.lock().in_flight_now < 4 {
+    while cluster.script.lock().in_flight_now < expected {
         cluster.arrived.notified().await;
     }
     cluster.gate.add_permits(1_000);
     for write in writes {
         write.await.unwrap().unwrap();
     }
-    assert_eq!(cluster.script.lock().in_flight_max, 4);
+    assert_eq!(cluster.script.lock().in_flight_max, expected);
     assert_eq!(cluster.script.lock().puts.len(), 21);
 }
 
