@@ -22,6 +22,8 @@ pub(crate) enum Need {
     Public,
     /// Comes first if the call is also served without a leader.
     Local,
+    /// Any user, or a certificate whose name is not a user. Health checks often have one.
+    Identified,
     Root,
     /// Like `Root`, and the call is logged with this subject.
     Admin(String),
@@ -70,7 +72,7 @@ pub(crate) fn inspect<R>(_: &R) -> Vec<Need> {
 }
 
 pub(crate) fn members<R>(_: &R) -> Vec<Need> {
-    vec![Need::Local]
+    vec![Need::Local, Need::Identified]
 }
 
 pub(crate) fn put(request: &PutRequest) -> Vec<Need> {
@@ -119,7 +121,7 @@ pub(crate) fn time_to_live(request: &LeaseTimeToLiveRequest) -> Vec<Need> {
 }
 
 pub(crate) fn alarm(request: &AlarmRequest) -> Vec<Need> {
-    if request.action == AlarmAction::GET { Vec::new() } else { admin(request) }
+    if request.action == AlarmAction::GET { vec![Need::Identified] } else { admin(request) }
 }
 
 pub(crate) fn same_user(request: &NameRef) -> Vec<Need> {

@@ -83,11 +83,17 @@ impl Principal {
     }
 
     async fn check(&self, policy: &Policy, needs: &[Need]) -> Result<()> {
+        if matches!(needs, [Need::Identified] | [Need::Local, Need::Identified])
+            && self.token.is_none()
+            && self.common_name.is_some()
+        {
+            return Ok(());
+        }
         let Some(account) = self.restricted(policy)? else { return Ok(()) };
         let mut leases = BTreeSet::new();
         let is_met = |need: &Need| match need {
             Need::Public | Need::Root | Need::Admin(_) => false,
-            Need::Local => true,
+            Need::Local | Need::Identified => true,
             Need::User(name) => account.user.name == *name,
             Need::Role(role) => account.user.has_role(role),
             Need::Keys(kind, range) => account.keys(&policy.store, *kind).covers(range),

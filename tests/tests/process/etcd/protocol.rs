@@ -113,6 +113,16 @@ async fn process_tls_admits_only_clients_with_a_trusted_certificate() {
     let ([root, _], name) =
         (super::auth::protect(plain).await, "rcgen self signed cert".to_owned());
     assert_eq!(read(Some(client.clone())).await.unwrap_err().code, 7);
+    let probe = RemoteEtcd::connect(&secure, Some(server.0.clone()), Some(client.clone()));
+    let probe = probe.await.unwrap();
+    for (method, denial) in [
+        ("/etcdserverpb.Maintenance/Alarm", None),
+        ("/etcdserverpb.Cluster/MemberList", None),
+        ("/etcdserverpb.Lease/LeaseGrant", Some(7)),
+    ] {
+        let answer = probe.unary::<()>(method, ()).await;
+        assert_eq!(answer.err().map(|it| it.code), denial, "{method}");
+    }
     root.unary::<()>("/etcdserverpb.Auth/UserAdd", NameRef { name: name.clone() }).await.unwrap();
     let grant = GrantRoleRequest { user: name, role: "root".to_owned() };
     root.unary::<()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
