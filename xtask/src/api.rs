@@ -3,14 +3,11 @@
 use crate::check::{Check, Verdict, run_all};
 use crate::exec::{cargo, run as run_command};
 use crate::failure::Outcome;
-use crate::scope::Scope;
+use crate::scope::{Scope, git};
 use crate::{tools, workspace};
 
 /// The commit of the last release, version 0.1.1.
 const LAST_RELEASE: &str = "a200506";
-
-/// Packages that are not published, or that the last release does not have.
-const NOT_COMPARED: [&str; 3] = ["xtask", "aspen-tests", "aspen-db"];
 
 /// Arguments of `cargo xtask api`.
 #[derive(clap::Args)]
@@ -30,7 +27,10 @@ pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
 }
 
 fn api(scope: &Scope) -> Outcome<Verdict> {
-    let published = NOT_COMPARED.iter().fold(scope.clone(), |scope, name| scope.without(name));
+    // Crates that were added since the release have no baseline.
+    let released = git(&["ls-tree", "--name-only", &format!("{LAST_RELEASE}:crates")])?;
+    let published = released.lines().filter(|name| scope.includes(name));
+    let published = Scope::Packages(published.map(str::to_owned).collect());
     if published.is_empty() {
         return Ok(Verdict::Skipped("no published crate has changed"));
     }
@@ -38,9 +38,6 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     // A minor release allows additions and deprecations, whatever the version numbers say.
     let mut command = cargo(["semver-checks", "--release-type", "minor"]);
     command.args(["--baseline-rev", LAST_RELEASE]).args(published.arguments());
-    if published == Scope::Workspace {
-        command.args(NOT_COMPARED.iter().flat_map(|name| ["--exclude", name]));
-    }
     // Otherwise the dependencies are built again for each crate and each of its two versions.
     command.env("CARGO_BUILD_BUILD_DIR", workspace::target().join("api"));
     run_command(&mut command).map(|()| Verdict::Passed)

@@ -77,7 +77,7 @@ fn including(files: &str) -> Outcome<String> {
     Ok(sources.map(|(source, _)| format!("{source}\n")).collect())
 }
 
-fn git(arguments: &[&str]) -> Outcome<String> {
+pub(crate) fn git(arguments: &[&str]) -> Outcome<String> {
     let mut command = Command::new("git");
     output_within(command.args(arguments).current_dir(workspace::root()), ANSWERED_WITHIN)
 }
