@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aspen_core::{BATCH_PROPOSALS_MAX, runtime};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 
 /// How this node takes part in its groups. Times in milliseconds, sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,6 +126,13 @@ impl RaftOptions {
         ];
         if let Some((field, _)) = counts.into_iter().find(|(_, count)| *count == 0) {
             return Err(invalid(field, "must be at least 1"));
+        }
+        let queues = [
+            ("operations_in_flight_max", self.operations_in_flight_max),
+            ("reads_waiting_max", self.reads_waiting_max),
+        ];
+        if let Some((field, _)) = queues.into_iter().find(|(_, it)| *it > Semaphore::MAX_PERMITS) {
+            return Err(invalid(field, format!("must be at most {}", Semaphore::MAX_PERMITS)));
         }
         if self.batch_proposals_max > BATCH_PROPOSALS_MAX {
             let problem = format!("must be at most {BATCH_PROPOSALS_MAX} (BATCH_PROPOSALS_MAX)");

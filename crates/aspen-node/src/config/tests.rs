@@ -200,6 +200,7 @@ fn timings_must_be_positive_and_in_order() {
     assert_eq!(refused(|config| config.disk_check_ms = 0).0, "disk_check_ms");
     assert_eq!(refused(|config| config.drain_ms = 0).0, "drain_ms");
     assert_eq!(refused(|c| c.operations_in_flight_max = 0).0, "operations_in_flight_max");
+    assert_eq!(refused(|c| c.operations_in_flight_max = usize::MAX).0, "operations_in_flight_max");
     assert_eq!(refused(|config| config.heartbeat_ms = 1_500).0, "heartbeat_ms");
     assert_eq!(refused(|config| config.election_ms_max = 1_500).0, "election_ms_min");
     assert_eq!(refused(|config| config.heartbeat_ms = 1_200).0, "election_ms_max");

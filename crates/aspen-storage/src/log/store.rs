@@ -89,7 +89,10 @@ impl RedbLogStore {
         options: LogOptions,
         free_bytes: FreeBytes,
     ) -> Result<Arc<Self>, LogError> {
-        let (queue_max, batch_max) = (options.queue_max.max(1), options.batch_max.max(1));
+        let (queue_max, batch_max) = (
+            options.queue_max.clamp(1, tokio::sync::Semaphore::MAX_PERMITS),
+            options.batch_max.max(1),
+        );
         let recovered = guarded(|| {
             header::initialize(&database, journal.is_sealed())?;
             replay(&database, &mut journal)?;
