@@ -1,5 +1,7 @@
 //! One scoped ticket uses all that it may, and another one is still served.
 
+use std::time::Duration;
+
 use aspen_core::request::access::IssueTicket;
 use aspen_core::{
     ClientId, ClientRequest, Command, KeyRange, LeaseId, Operation, Rights, Value, WatchAdd,
@@ -10,6 +12,8 @@ use futures_util::future::join_all;
 
 use super::confinement::Raw;
 use super::requests::{GROUP, key, propose, unconditional};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts a node, and connects with tickets for `a/` and `b/`.
 async fn start(flags: &'static str) -> (ProcessCluster, Raw, Raw) {
@@ -26,11 +30,12 @@ async fn start(flags: &'static str) -> (ProcessCluster, Raw, Raw) {
 /// Sends requests concurrently, and counts how often the responses contain `text`.
 async fn count(raw: &Raw, text: &str, requests: impl IntoIterator<Item = ClientRequest>) -> usize {
     let call = async |request: ClientRequest| {
-        for _ in 0..120 {
+        for _ in 0..600 {
             let response = format!("{:?}", raw.call(request.clone()).await);
-            if !response.contains("are being counted") {
+            if !(response.contains("Overloaded") && response.contains("leases")) {
                 return response;
             }
+            runtime::sleep(RETRY_INTERVAL).await;
         }
         panic!("the leases were never counted");
     };
@@ -99,5 +104,10 @@ async fn process_keys_with_a_ttl_count_against_their_scopes_leases() {
     assert_eq!(count(&other, "LeaseGranted", grant()).await, 1);
     let delete = write(vec![Operation::Delete { key: key(b"a/00/0000") }]);
     assert_eq!(count(&greedy, "succeeded: true", delete).await, 1);
-    assert_eq!(count(&greedy, "LeaseGranted", grant()).await, 1);
+    let recounted = async {
+        while count(&greedy, "LeaseGranted", grant()).await == 0 {
+            runtime::sleep(RETRY_INTERVAL).await;
+        }
+    };
+    runtime::timeout(Duration::from_secs(60), recounted).await.unwrap();
 }

@@ -34,8 +34,8 @@ pub(super) struct SharedCredit(Arc<Mutex<Option<Counted>>>);
 type Locked = OwnedMappedMutexGuard<Option<Counted>, Credit>;
 
 impl SharedCredit {
-    /// Locks a credit that covers `leases` or was counted since the request arrived. Returns `None`
-    /// if that takes too long. A count that has started then continues, for the client's retry.
+    /// Locks a credit that covers `leases`, or else the newest one that the request can wait for.
+    /// Returns `None` if a count takes too long. The count then continues, for the client's retry.
     pub(super) async fn lock<F>(
         self,
         arrived: Instant,
@@ -46,8 +46,10 @@ impl SharedCredit {
     where
         F: Future<Output = Result<Credit, String>> + Send + 'static,
     {
+        let deadline = arrived + COUNT_WAIT_MAX;
+        let is_newest = |it: &Counted| arrived < it.finished || deadline < it.next_count;
         let is_usable =
-            |it: &Counted| it.term == term && (leases <= it.credit.left || arrived < it.finished);
+            |it: &Counted| it.term == term && (leases <= it.credit.left || is_newest(it));
         let locking = async {
             let known = self.0.lock_owned().await;
             let usable = OwnedMutexGuard::try_map(known, |known| {
@@ -60,7 +62,7 @@ impl SharedCredit {
             runtime::sleep_until(stale.as_ref().map_or(arrived, |it| it.next_count)).await;
             runtime::spawn(recount(stale, term, count())).await.map_err(|it| it.to_string())?
         };
-        let wait = (arrived + COUNT_WAIT_MAX).saturating_duration_since(runtime::now());
+        let wait = deadline.saturating_duration_since(runtime::now());
         runtime::timeout(wait, locking).await.ok()
     }
 }
@@ -93,9 +95,9 @@ mod tests {
         };
         assert_eq!(request(0).await, None);
         assert_eq!(request(7).await, Some(0), "the first count went on");
-        for _ in 0..5 {
-            assert_eq!(request(7).await, None, "the pause and the next count");
-        }
+        assert_eq!(request(7).await, Some(0), "the pause is too long to wait for");
+        runtime::sleep(COUNT_WAIT_MAX * RECOUNT_PAUSE_FACTOR).await;
+        assert_eq!(request(7).await, None);
         assert_eq!(request(9).await, Some(7));
         assert_eq!(request(9).await, Some(7), "no count while there is credit");
     }
