@@ -45,6 +45,15 @@ impl KeyRange {
         Self { start, end }
     }
 
+    /// Returns a prefix that all keys in the range have.
+    pub fn common_prefix(&self) -> Bytes {
+        if self.end == prefix_end(&self.start) {
+            return self.start.clone();
+        }
+        let end = self.end.as_deref().unwrap_or_default();
+        self.start.slice(..self.start.iter().zip(end).take_while(|(a, b)| a == b).count())
+    }
+
     /// Returns the total length of the bounds.
     pub fn len_bytes(&self) -> usize {
         self.start.len() + self.end.as_ref().map_or(0, Bytes::len)

@@ -89,6 +89,11 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    pub(crate) async fn close_group(&self, group: GroupId) {
+        self.host.close_group(group).await;
+        self.watches.close_group(group);
+    }
+
     /// This node as others reach it.
     pub(crate) fn record(&self) -> NodeRecord {
         self.links.record()

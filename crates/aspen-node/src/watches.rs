@@ -78,6 +78,12 @@ impl Watches {
         self.sessions.lock().retain(|_, it| !(it.counts.includes(full) && is_unused(it, now)));
     }
 
+    /// Ends the sessions of a closed replica, so that their clients move on at once.
+    pub(crate) fn close_group(&self, group: GroupId) {
+        let mut sessions = self.sessions.lock();
+        sessions.extract_if(.., |key, _| key.0 == group).for_each(|(_, session)| session.close());
+    }
+
     /// Frees a session that its client will not poll again.
     pub(crate) fn remove(&self, key: SessionKey) {
         self.sessions.lock().remove(&key);

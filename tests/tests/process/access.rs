@@ -1,6 +1,6 @@
 //! Named tickets and cookies on real nodes.
 
-mod confinement;
+pub(crate) mod confinement;
 mod lifecycle;
 mod locks;
 mod quotas;

@@ -3,14 +3,17 @@
 
 use std::time::Duration;
 
-use aspen_client::Client;
+use aspen_client::{Client, ClientOptions};
 use aspen_core::{
-    Key, KeyRange, KeyValueStore, Operation, Revision, Value, Watch, WatchRequest, WatchStream,
+    ClientRequest, ClientResponse, GroupId, Key, KeyRange, KeyValueStore, Operation, Revision,
+    ShardId, Value, Watch, WatchAdd, WatchFilter, WatchId, WatchPoll, WatchRequest, WatchStream,
     WatchUpdate, WriteCommand, runtime,
 };
+use aspen_net::{ClientNet, ClientNetOptions};
 use aspen_tests::ProcessCluster;
 use futures_util::future::try_join_all;
 
+use crate::access::confinement::Raw;
 use crate::shell::{PATIENCE, aspen, output};
 
 /// Opens a watch from revision 1 on all keys from each start on.
@@ -88,4 +91,61 @@ async fn process_a_tickets_watches_do_not_count_twice_after_a_reconnect_or_resiz
     run("shard resize 2");
     write(&client, [key.into()]).await;
     expect_events(&mut watches, |_| 1).await;
+}
+
+/// Work that grows with watches times changes would make every poll time out.
+#[tokio::test]
+async fn process_many_watches_receive_many_changes_from_history_and_live() {
+    let cluster = ProcessCluster::start(1).await;
+    let (client, keys) = (cluster.client().await, Vec::from_iter(numbers(30_000)));
+    let write_all = async || {
+        for keys in keys.chunks(2_000) {
+            write(&client, keys.to_vec()).await;
+        }
+    };
+    write_all().await;
+    let request = |key| WatchRequest::new(KeyRange::prefix(key)).from(Revision::new(1));
+    let opening = keys.iter().map(|key| client.watch(request(key.clone())));
+    let mut watches = try_join_all(opening).await.unwrap();
+    expect_events(&mut watches, |_| 1).await;
+    write_all().await;
+    expect_events(&mut watches, |_| 1).await;
+}
+
+#[tokio::test]
+async fn process_clients_that_share_an_endpoint_follow_a_resize() {
+    let cluster = ProcessCluster::start(1).await;
+    let (admin, ticket) = (cluster.client().await, cluster.ticket().trim().parse().unwrap());
+    let net = ClientNet::bind(&ticket, ClientNetOptions::default()).await.unwrap();
+    output(&mut aspen(&cluster.ticket(), "shard resize 2")).unwrap();
+    write(&admin, ["key".into()]).await;
+    for _ in 0..20 {
+        let client = Client::over(net.clone(), ticket.clone(), ClientOptions::default());
+        let start = "0:0".parse().unwrap();
+        let watch = client.watch_after(WatchRequest::new(KeyRange::all()), &start).await;
+        expect_events(&mut [watch.unwrap()], |_| 1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_poll_waits_neither_behind_unwatched_changes_nor_at_a_closed_replica() {
+    let cluster = ProcessCluster::start_with(2, |_| vec!["--replication=1".into()]).await;
+    let (client, raw) = (cluster.client().await, Raw::connect(&cluster.ticket()).await);
+    let poll = async |sequence, add| {
+        let poll = WatchPoll { session: 0, sequence, add, remove: vec![], wait_ms: 45_000 };
+        match raw.call(ClientRequest::Watch { group: GroupId::shard(ShardId::new(0)), poll }).await
+        {
+            ClientResponse::Watch(Ok(reply)) => reply.events.len(),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (id, range, filter) = (WatchId(0), KeyRange::prefix("z"), WatchFilter::All);
+    poll(0, vec![WatchAdd { id, range, filter, previous: false, after: None }]).await;
+    write(&client, numbers(9_000).chain(["z".into()])).await;
+    assert_eq!(poll(1, vec![]).await, 1);
+
+    // A poll that waited until its end would fail, because the replica no longer has a leader.
+    let mut moving = aspen(&cluster.ticket(), "shard move 0 --from 1 --to 2");
+    let moving = runtime::spawn_blocking(move || output(&mut moving).unwrap());
+    assert!(matches!(tokio::join!(biased; poll(2, vec![]), moving), (0, Ok(_))));
 }

@@ -38,8 +38,8 @@ pub(crate) enum ClusterCommand {
         /// The node id.
         #[arg(value_parser = parse_node)]
         id: NodeId,
-        /// Make the node a learner, even if it is currently a voter. A learner replicates all data
-        /// but does not vote. After this, new nodes are no longer promoted to voters automatically.
+        /// Make the node a learner, even if it is currently a voter. A learner replicates its
+        /// groups but does not vote. After this, new nodes are no longer promoted to voters automatically.
         #[arg(long)]
         learner: bool,
     },

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use aspen_core::{WATCH_SESSION_WATCHES_MAX, WatchError, WatchId};
+use aspen_core::{WATCH_SESSION_WATCHES_MAX, WatchError, WatchId, runtime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -31,7 +31,7 @@ struct HubState {
     to_add: BTreeSet<WatchId>,
     /// Feeds that are to be removed from the session.
     to_remove: BTreeSet<WatchId>,
-    next_id: u64,
+    last_id: Option<u64>,
     is_running: bool,
 }
 
@@ -72,8 +72,10 @@ impl Hub {
         if let Some(feed) = state.join(&key, cursor) {
             return feed;
         }
-        let id = WatchId(state.next_id);
-        state.next_id += 1;
+        // Clients can share an endpoint. After a resize, nodes take an id that one endpoint keeps
+        // adding for a client of 0.1.0, and end its watches.
+        let id = WatchId(state.last_id.map_or_else(|| runtime::random_u64() >> 44, |id| id + 1));
+        state.last_id = Some(id.0);
         let feed = Arc::new(Feed::new(id, key, cursor.taken));
         feed.log.lock().attach(cursor);
         state.feeds.insert(id, feed.clone());

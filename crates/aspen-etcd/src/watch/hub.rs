@@ -96,7 +96,7 @@ impl Hub {
         start: Revision,
     ) -> Result<Registration> {
         let bounds = range.len_bytes();
-        let (_memory, prefix) = (self.memory.charge(WATCH_BYTES + bounds)?, shared_prefix(&range));
+        let (_memory, prefix) = (self.memory.charge(WATCH_BYTES + bounds)?, range.common_prefix());
         let watcher = Watcher { id, range, start, inbox: inbox.clone() };
         let mut index = self.index.lock();
         watcher.note(start, index.through);
@@ -188,14 +188,6 @@ impl Drop for Registration {
     }
 }
 
-fn shared_prefix(range: &KeyRange) -> Bytes {
-    if *range == KeyRange::prefix(range.start.clone()) {
-        return range.start.clone();
-    }
-    let end = range.end.as_deref().unwrap_or_default();
-    range.start.slice(..range.start.iter().zip(end).take_while(|(a, b)| a == b).count())
-}
-
 /// Reads the events of one or more revisions from the start of a span. Returns the last of these.
 pub(super) async fn whole_revisions(
     backend: &dyn Backend,
@@ -235,7 +227,7 @@ mod tests {
             key in bytes(),
         ) {
             let range = KeyRange { start, end };
-            prop_assert!(!range.contains(&key) || key.starts_with(&shared_prefix(&range)));
+            prop_assert!(!range.contains(&key) || key.starts_with(&range.common_prefix()));
         }
     }
 }

@@ -41,7 +41,7 @@ pub(crate) async fn quarantine_damaged(core: Arc<Core>) {
             let _closing = core.integrity.closing.lock().await;
             tracing::error!(%group, reason, "a damaged replica is quarantined");
             core.host.quarantine(Quarantine { group, reason, blocked_by: None });
-            core.host.close_group(group).await;
+            core.close_group(group).await;
             core.source.close(group).await;
         }
     }

@@ -9,15 +9,14 @@ use std::collections::BTreeMap;
 use aspen_core::{EndpointKey, GroupId, InvalidRequest, ReadError, WatchId};
 use parking_lot::Mutex;
 
-/// How often in a row a watch is told of the move. A client that understands asks again only when
-/// that answer was lost.
-const MOVED_ANSWERS_MAX: u8 = 12;
+/// How often in a row a watch may be added to a moved group. A client that understands adds it
+/// again only when an answer was lost.
+const MOVED_ADDS_MAX: u8 = 12;
 
 /// How many clients are remembered; beyond that the count begins again.
 const STRANDED_CLIENTS_MAX: usize = 100_000;
 
-/// For each client and closed group: the watch that it has added last, and how often it was told of
-/// the move since it added another.
+/// For each client and closed group: the watch that it has added last, and how often in a row.
 #[derive(Default)]
 pub(super) struct StrandedWatches(Mutex<BTreeMap<(EndpointKey, GroupId), (WatchId, u8)>>);
 
@@ -28,18 +27,16 @@ impl StrandedWatches {
         if told.len() >= STRANDED_CLIENTS_MAX {
             told.clear();
         }
-        if told.get(&(client, group)).is_none_or(|(last, _)| *last != watch) {
-            told.insert((client, group), (watch, 0));
-        }
+        let (last, times) = told.entry((client, group)).or_insert((watch, 0));
+        *times = if *last == watch { times.saturating_add(1) } else { 1 };
+        *last = watch;
     }
 
-    /// Counts an answer that tells of the move; returns the error to send instead, if it is time.
+    /// Returns the error to send instead of `Moved`, if the client does not understand that.
     pub(super) fn tell(&self, client: EndpointKey, group: GroupId) -> Option<ReadError> {
-        let mut told = self.0.lock();
-        let (_, times) = told.get_mut(&(client, group))?;
-        *times = times.saturating_add(1);
+        let (_, times) = *self.0.lock().get(&(client, group))?;
         let detail = "the number of shards has changed, which watches of this client's version \
                       cannot follow; read the keys and watch again, or upgrade the client";
-        (*times > MOVED_ANSWERS_MAX).then(|| InvalidRequest::new(detail).into())
+        (times > MOVED_ADDS_MAX).then(|| InvalidRequest::new(detail).into())
     }
 }

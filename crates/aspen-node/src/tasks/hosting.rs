@@ -126,7 +126,7 @@ async fn close_gone(
                 runtime::sleep(Duration::from_millis(1_000 + runtime::random_u64() % 2_000)).await;
             }
             tracing::info!(%group, "a replica has left this node and is closed");
-            core.host.close_group(group).await;
+            core.close_group(group).await;
             core.source.close(group).await;
             unconfirmed.insert(group);
         }
@@ -149,7 +149,7 @@ async fn remove_forgotten(core: &Core, registry: &Registry) {
         let id = group.id();
         if registry.era_of(id) == GroupEra::Forgotten {
             tracing::info!(group = %id, "an earlier shard is removed");
-            core.host.close_group(id).await;
+            core.close_group(id).await;
             core.source.remove(id).await;
         }
     }

@@ -1,6 +1,6 @@
 //! WatchIndex of watches by the keys that they watch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::btree_map::{BTreeMap, Entry};
 
 use aspen_core::{Key, KeyRange, WatchFilter, WatchId};
 use bytes::Bytes;
@@ -14,95 +14,55 @@ pub(super) struct Watcher {
     pub(super) previous: bool,
 }
 
-/// Watches by their keys and ranges. Most watch one key, or share their range with many others.
+/// Watches by the prefix that all their keys share, so a lookup visits only prefixes of its key.
 #[derive(Debug, Default)]
 pub(super) struct WatchIndex {
-    keys: BTreeMap<Bytes, BTreeSet<WatchId>>,
-    /// By start and end of the range.
-    ranges: BTreeMap<(Bytes, Option<Bytes>), BTreeSet<WatchId>>,
+    by_prefix_len: BTreeMap<usize, BTreeMap<(Bytes, WatchId), KeyRange>>,
+    /// Only grows, until the index is empty.
+    hull: Option<KeyRange>,
 }
 
 impl WatchIndex {
-    pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.ranges.is_empty()
-    }
-
     pub(super) fn insert(&mut self, id: WatchId, range: &KeyRange) {
-        match single_key(range) {
-            Some(key) => self.keys.entry(key).or_default().insert(id),
-            None => {
-                self.ranges.entry((range.start.clone(), range.end.clone())).or_default().insert(id)
-            }
-        };
+        let prefix = range.common_prefix();
+        self.by_prefix_len.entry(prefix.len()).or_default().insert((prefix, id), range.clone());
+        let KeyRange { start, end } = self.hull.take().unwrap_or_else(|| range.clone());
+        let end = end.zip(range.end.clone()).map(|(old, new)| old.max(new));
+        self.hull = Some(KeyRange { start: start.min(range.start.clone()), end });
     }
 
     pub(super) fn remove(&mut self, id: WatchId, range: &KeyRange) {
-        match single_key(range) {
-            Some(key) => remove_from(&mut self.keys, &key, id),
-            None => remove_from(&mut self.ranges, &(range.start.clone(), range.end.clone()), id),
+        let prefix = range.common_prefix();
+        if let Entry::Occupied(mut ranges) = self.by_prefix_len.entry(prefix.len()) {
+            ranges.get_mut().remove(&(prefix, id));
+            if ranges.get().is_empty() {
+                ranges.remove();
+            }
         }
+        self.hull.take_if(|_| self.by_prefix_len.is_empty());
     }
 
     /// The watches whose range has the key.
     pub(super) fn watching(&self, key: &Key) -> impl Iterator<Item = WatchId> {
-        let exact = self.keys.get(key.as_bytes()).into_iter().flatten();
-        let begin_before = self
-            .ranges
-            .range(..=(Bytes::copy_from_slice(key.as_bytes()), None))
-            .chain(self.starting_at(key));
-        let around = begin_before
-            .filter(|((_, end), _)| end.as_ref().is_none_or(|end| key.as_bytes() < &end[..]))
-            .flat_map(|(_, ids)| ids);
-        exact.chain(around).copied()
+        let candidates =
+            self.by_prefix_len.range(..=key.as_bytes().len()).flat_map(|(len, ranges)| {
+                let prefix = key.clone().into_bytes().slice(..*len);
+                ranges.range((prefix.clone(), WatchId(0))..=(prefix, WatchId(u64::MAX)))
+            });
+        candidates.filter(|(_, range)| range.contains(key.as_bytes())).map(|((_, id), _)| *id)
     }
 
-    /// Ranges with an end that start at the key itself: they sort after those without an end.
-    fn starting_at(
-        &self,
-        key: &Key,
-    ) -> impl Iterator<Item = (&(Bytes, Option<Bytes>), &BTreeSet<WatchId>)> {
-        let start = Bytes::copy_from_slice(key.as_bytes());
-        let first = (start.clone(), Some(Bytes::new()));
-        self.ranges.range(first..).take_while(move |((from, _), _)| *from == start)
+    /// Returns a range that includes all watches, or `None` if there are none.
+    pub(super) fn hull(&self) -> Option<KeyRange> {
+        self.hull.clone()
     }
-
-    /// The smallest range that holds all of them.
-    pub(super) fn hull(&self) -> KeyRange {
-        let ends = [self.keys.last_key_value().map(|(key, _)| successor(key))];
-        let open = self.ranges.keys().any(|(_, end)| end.is_none());
-        let range_ends = self.ranges.keys().filter_map(|(_, end)| end.clone());
-        let starts = [self.keys.first_key_value().map(|(key, _)| key.clone())];
-        let range_start = self.ranges.first_key_value().map(|((start, _), _)| start.clone());
-        KeyRange {
-            start: starts.into_iter().flatten().chain(range_start).min().unwrap_or_default(),
-            end: if open { None } else { ends.into_iter().flatten().chain(range_ends).max() },
-        }
-    }
-}
-
-fn remove_from<K: Ord>(map: &mut BTreeMap<K, BTreeSet<WatchId>>, key: &K, id: WatchId) {
-    if let Some(ids) = map.get_mut(key) {
-        ids.remove(&id);
-        if ids.is_empty() {
-            map.remove(key);
-        }
-    }
-}
-
-/// The only key that a range can hold.
-fn single_key(range: &KeyRange) -> Option<Bytes> {
-    let end = range.end.as_ref()?;
-    (end.len() == range.start.len() + 1 && end.ends_with(&[0]) && end.starts_with(&range.start))
-        .then(|| range.start.clone())
-}
-
-fn successor(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -142,7 +102,7 @@ mod tests {
             let found: Vec<_> = index.watching(&key).collect();
             prop_assert_eq!(found.len(), expected.len(), "each once");
             prop_assert_eq!(found.into_iter().collect::<BTreeSet<_>>(), expected.clone());
-            prop_assert!(expected.is_empty() || index.hull().contains(key.as_bytes()));
+            prop_assert!(expected.is_empty() || index.hull().unwrap().contains(key.as_bytes()));
         }
     }
 }

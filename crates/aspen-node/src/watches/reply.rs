@@ -41,7 +41,10 @@ impl ReplyBuilder {
     /// Adds an event for some watches.
     pub(super) fn add_event(&mut self, watches: Vec<WatchId>, event: WatchEvent) {
         let sets = self.sets.len() as u32;
-        let set = *self.sets.entry(WatchSet(watches)).or_insert(sets);
+        let set = *self.sets.entry(WatchSet(watches)).or_insert_with_key(|set| {
+            self.bytes += size_of_val(&set.0[..]);
+            sets
+        });
         self.bytes += ITEM_BYTES + event.len_bytes();
         self.events.push(WatchedEvent { set, event });
     }

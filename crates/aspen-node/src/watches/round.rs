@@ -1,5 +1,7 @@
 //! One round of a poll: collects each watch's next events, within an answer's limits.
 
+use std::collections::BTreeMap;
+
 use aspen_core::{
     KeyRange, KeyValue, Revision, WatchError, WatchEvent, WatchId, WatchPollError, WatchPosition,
     runtime,
@@ -7,6 +9,7 @@ use aspen_core::{
 use aspen_raft::Group;
 use aspen_storage::{Change, Changes, ChangesRequest, StateError};
 
+use super::index::WatchIndex;
 use super::previous;
 use super::reply::{REPLY_VISITS, ReplyBuilder};
 use super::session::SessionState;
@@ -15,51 +18,66 @@ use super::session::SessionState;
 /// change a set of its own.
 const REPLY_WATCH_IDS: usize = 100_000;
 
+/// How many unsynced watches at one position share a read. The reply has a position for each.
+const COHORT_WATCHES_MAX: usize = 256;
+
+/// How many reads of history a round makes, so that its poll is answered before it times out.
+const ROUND_READS_MAX: usize = 64;
+
 /// Advances all watches and collects their events.
 pub(super) async fn run(
     group: &Group,
     state: &mut SessionState,
     reply: &mut ReplyBuilder,
 ) -> Result<(), WatchPollError> {
-    advance_synced(group, state, reply).await?;
-    let ids: Vec<WatchId> = state.unsynced.keys().copied().collect();
-    for id in ids {
-        if reply.room_bytes() == 0 {
-            break;
+    match collect(group, state, &state.synced, &state.front, group.state().revision(), reply)
+        .await?
+    {
+        Ok(position) => state.front = position,
+        Err(error) => end_synced(state, &error, reply),
+    }
+    let mut by_position = BTreeMap::<WatchPosition, Vec<WatchId>>::new();
+    for (id, position) in &state.unsynced {
+        by_position.entry(position.clone()).or_default().push(*id);
+    }
+    let mut reads = 0;
+    // Newest first, so that new watches do not wait for those with a long history.
+    for (position, ids) in by_position.iter().rev() {
+        for cohort in ids.chunks(COHORT_WATCHES_MAX) {
+            if reply.room_bytes() == 0 || reads == ROUND_READS_MAX {
+                return Ok(());
+            }
+            reads += usize::from(position.complete() < state.front.complete());
+            advance_unsynced(group, state, cohort, position, reply).await?;
         }
-        advance_unsynced(group, state, id, reply).await?;
     }
     Ok(())
 }
 
-/// Advances the synced watches; one read of the changes serves all of them.
-async fn advance_synced(
+/// Collects the next events of some watches with one read. Returns their new position, or the
+/// error that ends them.
+async fn collect(
     group: &Group,
-    state: &mut SessionState,
+    state: &SessionState,
+    index: &WatchIndex,
+    after: &WatchPosition,
+    until: Revision,
     reply: &mut ReplyBuilder,
-) -> Result<(), WatchPollError> {
-    let newest = group.state().revision();
-    if state.synced.is_empty() {
-        state.front = WatchPosition::through(newest).max(state.front.clone());
-        return Ok(());
+) -> Result<Result<WatchPosition, WatchError>, WatchPollError> {
+    let Some(hull) = index.hull() else {
+        return Ok(Ok(WatchPosition::through(until).max(after.clone())));
+    };
+    let mut changes = match changes(group, hull, after, until, reply).await? {
+        Ok(changes) => changes,
+        Err(error) => return Ok(Err(error)),
+    };
+    let interested = match_changes(state, index, &mut changes);
+    let wanted: Vec<bool> = interested.iter().map(|it| !it.with_previous.is_empty()).collect();
+    let previous = previous::look_up(group, &mut changes, &wanted, reply.room_bytes()).await?;
+    for ((change, watches), previous) in changes.changes.into_iter().zip(interested).zip(previous) {
+        add_events(watches, change.into(), previous, reply);
     }
-    let hull = state.synced.hull();
-    match changes(group, hull, &state.front, newest, reply).await? {
-        Ok(mut changes) => {
-            let interested = match_changes(state, &mut changes);
-            let wanted: Vec<bool> =
-                interested.iter().map(|it| !it.with_previous.is_empty()).collect();
-            let previous =
-                previous::look_up(group, &mut changes, &wanted, reply.room_bytes()).await?;
-            let changed = changes.changes.into_iter().zip(interested).zip(previous);
-            for ((change, watches), previous) in changed {
-                add_events(watches, change.into(), previous, reply);
-            }
-            state.front = changes.through;
-        }
-        Err(error) => end_synced(state, &error, reply),
-    }
-    Ok(())
+    Ok(Ok(changes.through))
 }
 
 /// The watches that get the event of a change.
@@ -71,10 +89,14 @@ struct InterestedWatches {
 }
 
 /// Returns the watches of each change, and truncates the changes at [`REPLY_WATCH_IDS`].
-fn match_changes(state: &SessionState, changes: &mut Changes) -> Vec<InterestedWatches> {
+fn match_changes(
+    state: &SessionState,
+    index: &WatchIndex,
+    changes: &mut Changes,
+) -> Vec<InterestedWatches> {
     let (mut matched, mut ids) = (Vec::new(), 0);
     for change in &changes.changes {
-        let watches = interested_in(state, change);
+        let watches = interested_in(state, index, change);
         // Equal sets are sent once.
         if matched.last() != Some(&watches) {
             ids += watches.plain.len() + watches.with_previous.len();
@@ -88,14 +110,14 @@ fn match_changes(state: &SessionState, changes: &mut Changes) -> Vec<InterestedW
     matched
 }
 
-fn interested_in(state: &SessionState, change: &Change) -> InterestedWatches {
+fn interested_in(state: &SessionState, index: &WatchIndex, change: &Change) -> InterestedWatches {
     let mut interested = InterestedWatches::default();
     // A planted bug, which the simulator's tests must find.
     if runtime::planted("watch-skips-revision") && change.revision.get().is_multiple_of(16) {
         return interested;
     }
     let is_delete = change.live.is_none();
-    for id in state.synced.watching(&change.key) {
+    for id in index.watching(&change.key) {
         let Some(watcher) = state.watchers.get(&id) else { continue };
         match watcher.filter.admits(is_delete) {
             true if watcher.previous => interested.with_previous.push(id),
@@ -129,50 +151,37 @@ fn end_synced(state: &mut SessionState, error: &WatchError, reply: &mut ReplyBui
     }
 }
 
-/// Advances one unsynced watch towards the synced ones; there it joins them.
+/// Advances unsynced watches from one position towards the synced ones; there they join them.
 async fn advance_unsynced(
     group: &Group,
     state: &mut SessionState,
-    id: WatchId,
+    cohort: &[WatchId],
+    after: &WatchPosition,
     reply: &mut ReplyBuilder,
 ) -> Result<(), WatchPollError> {
-    let (Some(position), Some(watcher)) = (state.unsynced.get(&id), state.watchers.get(&id)) else {
-        return Ok(());
-    };
-    let (mut position, watcher) = (position.clone(), watcher.clone());
-    let before = position.clone();
-    let until = state.front.complete();
-    if position < WatchPosition::through(until) {
-        match changes(group, watcher.range.clone(), &position, until, reply).await? {
-            Ok(mut changes) => {
-                let admits = |change: &Change| watcher.filter.admits(change.live.is_none());
-                let wanted: Vec<bool> =
-                    changes.changes.iter().map(|it| watcher.previous && admits(it)).collect();
-                let previous =
-                    previous::look_up(group, &mut changes, &wanted, reply.room_bytes()).await?;
-                position = changes.through;
-                for (change, previous) in changes.changes.into_iter().zip(previous) {
-                    if admits(&change) {
-                        reply.add_event(vec![id], WatchEvent { previous, ..change.into() });
-                    }
-                }
+    let (until, mut index) = (state.front.complete(), WatchIndex::default());
+    if *after < WatchPosition::through(until) {
+        let watchers = cohort.iter().filter_map(|id| state.watchers.get_key_value(id));
+        watchers.for_each(|(id, watcher)| index.insert(*id, &watcher.range));
+    }
+    let reached = collect(group, state, &index, after, until, reply).await?;
+    for &id in cohort {
+        match (&reached, state.watchers.get(&id)) {
+            (Ok(position), Some(watcher)) if *position == state.front => {
+                state.unsynced.remove(&id);
+                state.synced.insert(id, &watcher.range);
+                reply.progress(id, position.clone(), true);
             }
-            Err(error) => {
+            (Ok(position), _) if position != after => {
+                state.unsynced.insert(id, position.clone());
+                reply.progress(id, position.clone(), false);
+            }
+            (Ok(_), _) => {}
+            (Err(error), _) => {
                 state.remove(id);
-                reply.end(id, error);
-                return Ok(());
+                reply.end(id, error.clone());
             }
         }
-    }
-    let joins = position == state.front;
-    if joins {
-        state.unsynced.remove(&id);
-        state.synced.insert(id, &watcher.range);
-    } else {
-        state.unsynced.insert(id, position.clone());
-    }
-    if joins || position != before {
-        reply.progress(id, position, joins);
     }
     Ok(())
 }

@@ -151,11 +151,17 @@ impl Session {
             let later = self.arrived.notified();
             tokio::pin!(later);
             later.as_mut().enable();
+            let (front, newest) = (state.front.clone(), group.state().revision());
             round::run(group, &mut state, &mut reply).await?;
             if !reply.is_empty() || poll.sequence < self.waits_from.load(Ordering::Acquire) {
                 break;
             }
             let left = deadline.saturating_duration_since(runtime::now());
+            if front < state.front && state.front.complete() < newest && !left.is_zero() {
+                // The round reached its limits among changes that nobody watches.
+                tokio::task::yield_now().await;
+                continue;
+            }
             let moved = runtime::timeout(left, wait_for(revisions.changed(), later)).await;
             match moved {
                 Ok(true) => quiet = false,

@@ -26,11 +26,11 @@ use crate::shell::PATIENCE;
 const SECRET: &str = "SECRET";
 
 /// A connection without retries or routing.
-pub(super) struct Raw(Arc<ClientNet>, PeerAddress);
+pub(crate) struct Raw(Arc<ClientNet>, PeerAddress);
 
 impl Raw {
     /// Connects to the first node of a ticket.
-    pub(super) async fn connect(ticket: &str) -> Self {
+    pub(crate) async fn connect(ticket: &str) -> Self {
         let ticket: Ticket = ticket.trim().parse().unwrap();
         Self(
             ClientNet::bind(&ticket, ClientNetOptions::default()).await.unwrap(),
@@ -45,7 +45,7 @@ impl Raw {
         self.0.call(&self.1, request, PATIENCE).await
     }
 
-    pub(super) async fn call(&self, request: ClientRequest) -> ClientResponse {
+    pub(crate) async fn call(&self, request: ClientRequest) -> ClientResponse {
         self.try_call(request).await.unwrap()
     }
 }
