@@ -129,7 +129,7 @@ async fn process_clients_that_share_an_endpoint_follow_a_resize() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_poll_waits_neither_behind_unwatched_changes_nor_at_a_closed_replica() {
-    let cluster = ProcessCluster::start_with(2, |_| vec!["--replication=1".into()]).await;
+    let cluster = ProcessCluster::start_with(2, |_| vec!["--replication".into(), "1".into()]).await;
     let (client, raw) = (cluster.client().await, Raw::connect(&cluster.ticket()).await);
     let poll = async |sequence, add| {
         let poll = WatchPoll { session: 0, sequence, add, remove: vec![], wait_ms: 45_000 };

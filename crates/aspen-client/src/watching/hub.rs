@@ -31,7 +31,7 @@ struct HubState {
     to_add: BTreeSet<WatchId>,
     /// Feeds that are to be removed from the session.
     to_remove: BTreeSet<WatchId>,
-    last_id: Option<u64>,
+    next_id: Option<u64>,
     is_running: bool,
 }
 
@@ -74,8 +74,8 @@ impl Hub {
         }
         // Clients can share an endpoint. After a resize, nodes take an id that one endpoint keeps
         // adding for a client of 0.1.0, and end its watches.
-        let id = WatchId(state.last_id.map_or_else(|| runtime::random_u64() >> 44, |id| id + 1));
-        state.last_id = Some(id.0);
+        let id = WatchId(state.next_id.unwrap_or_else(|| runtime::random_u64() >> 44));
+        state.next_id = Some(id.0 + 1);
         let feed = Arc::new(Feed::new(id, key, cursor.taken));
         feed.log.lock().attach(cursor);
         state.feeds.insert(id, feed.clone());

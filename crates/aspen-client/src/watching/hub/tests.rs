@@ -10,6 +10,7 @@ fn request() -> WatchRequest {
 }
 
 fn subscribe(hub: &Hub, request: WatchRequest, after: Option<u64>) -> (Arc<Feed>, FeedCursor) {
+    hub.state.lock().next_id.get_or_insert(0);
     hub.open().unwrap();
     let mut cursor = FeedCursor::new(after.map(Revision::new), false);
     let feed = hub.subscribe(request.into(), &mut cursor);
