@@ -1,13 +1,24 @@
 //! `cargo xtask api`: fails if a change breaks programs written against the last release.
 
+use std::path::PathBuf;
+use std::process::Command;
+
 use crate::check::{Check, Verdict, run_all};
 use crate::exec::{cargo, run as run_command};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::scope::{Scope, git};
 use crate::{tools, workspace};
 
 /// The commit of the last release, version 0.1.1.
 const LAST_RELEASE: &str = "a200506";
+
+/// The check ignores lock files, and the release does not compile with later versions of these.
+const RELEASE_PINS: &str = r#"
+[dependencies.openraft-macros]
+version = "=0.10.0-alpha.37"
+[dependencies.openraft-rt]
+version = "=0.10.0-alpha.37"
+"#;
 
 /// Arguments of `cargo xtask api`.
 #[derive(clap::Args)]
@@ -37,8 +48,22 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     tools::install("cargo-semver-checks")?;
     // A minor release allows additions and deprecations, whatever the version numbers say.
     let mut command = cargo(["semver-checks", "--release-type", "minor"]);
-    command.args(["--baseline-rev", LAST_RELEASE]).args(published.arguments());
+    command.arg("--baseline-root").arg(extract_release()?).args(published.arguments());
     // Otherwise the dependencies are built again for each crate and each of its two versions.
     command.env("CARGO_BUILD_BUILD_DIR", workspace::target().join("api"));
     run_command(&mut command).map(|()| Verdict::Passed)
+}
+
+/// Extracts the last release, adds [`RELEASE_PINS`], and returns its directory.
+fn extract_release() -> Outcome<PathBuf> {
+    let root = workspace::target().join(format!("api-{LAST_RELEASE}"));
+    let failed = |error: std::io::Error| Failure::of(root.display().to_string(), error);
+    std::fs::create_dir_all(&root).map_err(failed)?;
+    let archive = root.join("release.tar");
+    git(&["archive", "--output", &archive.to_string_lossy(), LAST_RELEASE])?;
+    run_command(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(&root))?;
+    let manifest = root.join("crates/aspen-raft/Cargo.toml");
+    let text = std::fs::read_to_string(&manifest).map_err(failed)?;
+    std::fs::write(manifest, text + RELEASE_PINS).map_err(failed)?;
+    Ok(root)
 }
