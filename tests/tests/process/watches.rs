@@ -9,7 +9,7 @@ use aspen_core::{
     ShardId, Value, Watch, WatchAdd, WatchFilter, WatchId, WatchPoll, WatchRequest, WatchStream,
     WatchUpdate, WriteCommand, runtime,
 };
-use aspen_net::{ClientNet, ClientNetOptions};
+use aspen_net::{ClientNet, ClientNetOptions, Ticket};
 use aspen_tests::ProcessCluster;
 use futures_util::future::try_join_all;
 
@@ -130,7 +130,10 @@ async fn process_clients_that_share_an_endpoint_follow_a_resize() {
 #[tokio::test(flavor = "multi_thread")]
 async fn process_a_poll_waits_neither_behind_unwatched_changes_nor_at_a_closed_replica() {
     let cluster = ProcessCluster::start_with(2, |_| vec!["--replication".into(), "1".into()]).await;
-    let (client, raw) = (cluster.client().await, Raw::connect(&cluster.ticket()).await);
+    let (mut ticket, first) =
+        (cluster.ticket().parse::<Ticket>().unwrap(), cluster.endpoint(1).await);
+    ticket.peers.retain(|peer| peer.endpoint == first);
+    let (client, raw) = (cluster.client().await, Raw::connect(&ticket.to_string()).await);
     let poll = async |sequence, add| {
         let poll = WatchPoll { session: 0, sequence, add, remove: vec![], wait_ms: 45_000 };
         match raw.call(ClientRequest::Watch { group: GroupId::shard(ShardId::new(0)), poll }).await

@@ -39,7 +39,7 @@ pub(crate) enum ClusterCommand {
         #[arg(value_parser = parse_node)]
         id: NodeId,
         /// Make the node a learner, even if it is currently a voter. A learner replicates its
-        /// groups but does not vote. After this, new nodes are no longer promoted to voters automatically.
+        /// groups but does not vote. After this, new nodes are no longer promoted automatically.
         #[arg(long)]
         learner: bool,
     },
