@@ -191,11 +191,7 @@ impl<'a> ProposeCall<'a> {
 }
 
 pub(crate) fn transaction_bytes(command: &Command) -> usize {
-    match command {
-        Command::Transaction(transaction) => transaction.len_bytes(),
-        Command::Commit(step) => step.transaction().map_or(0, |it| it.len_bytes()),
-        _ => 0,
-    }
+    command.transaction().map_or(0, |it| it.len_bytes())
 }
 
 fn write_error(error: RequestError) -> WriteError {

@@ -72,6 +72,7 @@ mod pin;
 mod position;
 mod protocol;
 mod range;
+mod range_index;
 mod read;
 mod resize;
 mod revision;
@@ -126,6 +127,7 @@ pub use protocol::{
     RequestHandler, Rights,
 };
 pub use range::KeyRange;
+pub use range_index::RangeIndex;
 pub use read::{
     Consistency, Cursor, Projection, READ_BYTES_MAX, READ_KEYS_MAX, ReadBytes, ReadReply,
     ReadRequest, SCAN_BYTES_MAX, SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanPage,

@@ -135,8 +135,8 @@ where
     T: Send + 'static,
     F: FnMut(&mut Vec<T>) + Send + 'static,
 {
-    let (sender, receiver) = mpsc::channel(queue_max);
-    backend::run_worker(name, batch_max, receiver, step)?;
+    let (sender, receiver) = mpsc::channel(queue_max.clamp(1, tokio::sync::Semaphore::MAX_PERMITS));
+    backend::run_worker(name, batch_max.max(1), receiver, step)?;
     Ok(sender)
 }
 

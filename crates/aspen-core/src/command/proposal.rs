@@ -64,6 +64,17 @@ pub enum Command {
     Load(LoadStep),
 }
 
+impl Command {
+    /// Returns the transaction, or the part of a cross-shard one, that the command carries.
+    pub fn transaction(&self) -> Option<&Transaction> {
+        match self {
+            Self::Transaction(transaction) => Some(transaction),
+            Self::Commit(step) => step.transaction(),
+            _ => None,
+        }
+    }
+}
+
 /// A lease whose time is over. An id may be granted again once its lease has ended, and that lease
 /// must not end in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

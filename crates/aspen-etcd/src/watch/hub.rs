@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{KeyRange, ReadError, Revision, WatchEvent, WatchPosition, runtime};
-use bytes::Bytes;
+use aspen_core::{KeyRange, RangeIndex, ReadError, Revision, WatchEvent, WatchPosition, runtime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -44,7 +43,6 @@ pub(super) struct Inbox {
 
 struct Watcher {
     id: i64,
-    range: KeyRange,
     start: Revision,
     inbox: Arc<Inbox>,
 }
@@ -60,9 +58,7 @@ impl Watcher {
 struct Index {
     /// Every change up to this revision has been noted.
     through: Revision,
-    /// By the prefix that all keys of a range share, grouped by its length. A change costs one
-    /// lookup per length, however many watches there are.
-    watchers: BTreeMap<usize, BTreeMap<Bytes, BTreeMap<u64, Watcher>>>,
+    watchers: RangeIndex<Watcher>,
     next_token: u64,
 }
 
@@ -82,7 +78,7 @@ impl Default for Hub {
 /// Removes a watch when dropped.
 pub(super) struct Registration {
     index: Arc<Mutex<Index>>,
-    prefix: Bytes,
+    range: KeyRange,
     token: u64,
     _memory: Charge,
 }
@@ -95,16 +91,14 @@ impl Hub {
         range: KeyRange,
         start: Revision,
     ) -> Result<Registration> {
-        let bounds = range.len_bytes();
-        let (_memory, prefix) = (self.memory.charge(WATCH_BYTES + bounds)?, range.common_prefix());
-        let watcher = Watcher { id, range, start, inbox: inbox.clone() };
+        let _memory = self.memory.charge(WATCH_BYTES + range.len_bytes())?;
+        let watcher = Watcher { id, start, inbox: inbox.clone() };
         let mut index = self.index.lock();
         watcher.note(start, index.through);
         index.next_token += 1;
         let token = index.next_token;
-        let of_length = index.watchers.entry(prefix.len()).or_default();
-        of_length.entry(prefix.clone()).or_default().insert(token, watcher);
-        Ok(Registration { index: self.index.clone(), prefix, token, _memory })
+        index.watchers.insert(token, range.clone(), watcher);
+        Ok(Registration { index: self.index.clone(), range, token, _memory })
     }
 
     /// Moves a stream's notes into its backlog. Returns the revision up to which that is complete.
@@ -153,19 +147,15 @@ impl Hub {
 impl Index {
     fn note(&mut self, events: &[WatchEvent], through: Revision) {
         for event in events {
-            let (key, revision) = (event.key().as_bytes(), event.revision());
-            let lengths = self.watchers.range(..=key.len());
-            let candidates = lengths.filter_map(|(len, prefixes)| prefixes.get(&key[..*len]));
-            let watchers = candidates.flat_map(BTreeMap::values);
-            watchers.filter(|it| it.range.contains(key)).for_each(|it| it.note(revision, revision));
+            let revision = event.revision();
+            self.watchers.containing(event.key()).for_each(|it| it.note(revision, revision));
         }
         self.through = through;
     }
 
     /// Leaves it to every watch to look at the changes up to a revision.
     fn skip_to(&mut self, revision: Revision) {
-        let all = self.watchers.values().flat_map(BTreeMap::values).flat_map(BTreeMap::values);
-        all.for_each(|watcher| watcher.note(self.through.next(), revision));
+        self.watchers.values().for_each(|watcher| watcher.note(self.through.next(), revision));
         self.through = self.through.max(revision);
     }
 }
@@ -173,17 +163,9 @@ impl Index {
 impl Drop for Registration {
     fn drop(&mut self) {
         let mut index = self.index.lock();
-        let prefixes = index.watchers.entry(self.prefix.len()).or_default();
-        let watchers = prefixes.entry(self.prefix.clone()).or_default();
         // The client may use the id again.
-        if let Some(watcher) = watchers.remove(&self.token) {
+        if let Some(watcher) = index.watchers.remove(self.token, &self.range) {
             watcher.inbox.backlog.lock().0.remove(&watcher.id);
-        }
-        if watchers.is_empty() {
-            prefixes.remove(&self.prefix);
-        }
-        if prefixes.is_empty() {
-            index.watchers.remove(&self.prefix.len());
         }
     }
 }
@@ -206,28 +188,5 @@ pub(super) async fn whole_revisions(
             return Ok((events, through.revision));
         }
         (last, after) = (through.revision, through);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn bytes() -> impl Strategy<Value = Bytes> {
-        prop::collection::vec(prop::sample::select(&[0_u8, 1, 255][..]), 0..4).prop_map_into()
-    }
-
-    proptest! {
-        #[test]
-        fn every_key_of_a_range_has_its_prefix(
-            start in bytes(),
-            end in prop::option::of(bytes()),
-            key in bytes(),
-        ) {
-            let range = KeyRange { start, end };
-            prop_assert!(!range.contains(&key) || key.starts_with(&range.common_prefix()));
-        }
     }
 }

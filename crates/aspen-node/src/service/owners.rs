@@ -5,7 +5,7 @@
 
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, GroupId, InvalidRequest, Key,
-    LeaseRequest, LoadEntry, LoadStep, Moved, Transaction, runtime,
+    LeaseRequest, LoadEntry, LoadStep, Moved, runtime,
 };
 use aspen_sharding::Topology;
 
@@ -134,7 +134,7 @@ fn moved(topology: &Topology, request: &ClientRequest) -> Result<(), Moved> {
             topology.check_owners(*group, keys.map(|key| Some(router.shard_for_key(key))))
         }
         ClientRequest::Propose { group, command, .. } => {
-            let parts = transaction(command).into_iter();
+            let parts = command.transaction().into_iter();
             topology.check_owners(*group, parts.flat_map(|part| router.shard_for_each(part)))
         }
         ClientRequest::Validate { group, reads } => {
@@ -149,18 +149,10 @@ fn moved(topology: &Topology, request: &ClientRequest) -> Result<(), Moved> {
     }
 }
 
-fn transaction(command: &Command) -> Option<&Transaction> {
-    match command {
-        Command::Transaction(transaction) => Some(transaction),
-        Command::Commit(step) => step.transaction(),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use aspen_core::{NodeId, Operation, Value};
+    use aspen_core::{NodeId, Operation, Transaction, Value};
     use aspen_sharding::ShardCount;
 
     use super::*;

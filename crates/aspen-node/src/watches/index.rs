@@ -1,9 +1,6 @@
-//! WatchIndex of watches by the keys that they watch.
+//! Index of watches by the keys that they watch.
 
-use std::collections::btree_map::{BTreeMap, Entry};
-
-use aspen_core::{Key, KeyRange, WatchFilter, WatchId};
-use bytes::Bytes;
+use aspen_core::{Key, KeyRange, RangeIndex, WatchFilter, WatchId};
 
 /// One watch.
 #[derive(Clone, Debug)]
@@ -14,42 +11,29 @@ pub(super) struct Watcher {
     pub(super) previous: bool,
 }
 
-/// Watches by the prefix that all their keys share, so a lookup visits only prefixes of its key.
 #[derive(Debug, Default)]
 pub(super) struct WatchIndex {
-    by_prefix_len: BTreeMap<usize, BTreeMap<(Bytes, WatchId), KeyRange>>,
+    ranges: RangeIndex<WatchId>,
     /// Only grows, until the index is empty.
     hull: Option<KeyRange>,
 }
 
 impl WatchIndex {
     pub(super) fn insert(&mut self, id: WatchId, range: &KeyRange) {
-        let prefix = range.common_prefix();
-        self.by_prefix_len.entry(prefix.len()).or_default().insert((prefix, id), range.clone());
+        self.ranges.insert(id.0, range.clone(), id);
         let KeyRange { start, end } = self.hull.take().unwrap_or_else(|| range.clone());
         let end = end.zip(range.end.clone()).map(|(old, new)| old.max(new));
         self.hull = Some(KeyRange { start: start.min(range.start.clone()), end });
     }
 
     pub(super) fn remove(&mut self, id: WatchId, range: &KeyRange) {
-        let prefix = range.common_prefix();
-        if let Entry::Occupied(mut ranges) = self.by_prefix_len.entry(prefix.len()) {
-            ranges.get_mut().remove(&(prefix, id));
-            if ranges.get().is_empty() {
-                ranges.remove();
-            }
-        }
-        self.hull.take_if(|_| self.by_prefix_len.is_empty());
+        self.ranges.remove(id.0, range);
+        self.hull.take_if(|_| self.ranges.is_empty());
     }
 
     /// The watches whose range has the key.
     pub(super) fn watching(&self, key: &Key) -> impl Iterator<Item = WatchId> {
-        let candidates =
-            self.by_prefix_len.range(..=key.as_bytes().len()).flat_map(|(len, ranges)| {
-                let prefix = key.clone().into_bytes().slice(..*len);
-                ranges.range((prefix.clone(), WatchId(0))..=(prefix, WatchId(u64::MAX)))
-            });
-        candidates.filter(|(_, range)| range.contains(key.as_bytes())).map(|((_, id), _)| *id)
+        self.ranges.containing(key).copied()
     }
 
     /// Returns a range that includes all watches, or `None` if there are none.
@@ -63,6 +47,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::collections::BTreeSet;
 
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;

@@ -89,10 +89,7 @@ impl RedbLogStore {
         options: LogOptions,
         free_bytes: FreeBytes,
     ) -> Result<Arc<Self>, LogError> {
-        let (queue_max, batch_max) = (
-            options.queue_max.clamp(1, tokio::sync::Semaphore::MAX_PERMITS),
-            options.batch_max.max(1),
-        );
+        let (queue_max, batch_max) = (options.queue_max, options.batch_max);
         let recovered = guarded(|| {
             header::initialize(&database, journal.is_sealed())?;
             replay(&database, &mut journal)?;

@@ -198,8 +198,6 @@ fn new_leases(command: &Command) -> usize {
     };
     match command {
         Command::GrantLease { .. } => 1,
-        Command::Transaction(transaction) => ttls(transaction),
-        Command::Commit(step) => step.transaction().map_or(0, ttls),
-        _ => 0,
+        other => other.transaction().map_or(0, ttls),
     }
 }
