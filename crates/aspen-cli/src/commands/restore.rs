@@ -101,9 +101,11 @@ async fn from_path(
         true => Some(etcd_target(client).await?),
         false => None,
     };
-    let restored = if let Some(shards) = shards {
+    if let Some(shards) = shards {
         let store = shards.with_etcd(keyspace);
-        watched(&bar, &progress, restore(&store, reader, options, &progress)).await
+        watched(&bar, &progress, restore(&store, reader, options, &progress))
+            .await
+            .map_err(restore_failed)
     } else {
         let (store, shard) = (StoreShards::single(keyspace.ok_or_else(no_etcd)?), ShardId::new(0));
         header.revisions = [(shard, header.revisions[&ETCD_SHARD])].into();
@@ -114,9 +116,9 @@ async fn from_path(
                 other => other,
             });
         let work = restore_blocks(&store, &header, Box::new(blocks), options, &progress);
-        watched(&counter(), &progress, work).await
-    };
-    restored.map_err(restore_failed)
+        let restored = watched(&counter(), &progress, work).await.map_err(restore_failed);
+        restored.map_err(|error| error.at("the etcd keyspace".to_owned()))
+    }
 }
 
 pub(super) async fn has_etcd_keys(client: &Client) -> Result<bool, CliError> {

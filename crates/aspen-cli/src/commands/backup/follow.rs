@@ -27,7 +27,8 @@ const SHARDS_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// Holds the etcd keyspace, as a continuous backup of its own.
 const ETCD_DIRECTORY: &str = "etcd";
 
-/// Reveals a copy of the backup that lacks [`ETCD_DIRECTORY`].
+/// Reveals a copy of the backup that lacks [`ETCD_DIRECTORY`]. Holds the last time at which the
+/// cluster was seen without the keyspace, if there was one.
 const ETCD_MARKER: &str = "has-etcd";
 
 #[derive(Clone)]
@@ -150,6 +151,19 @@ pub(in crate::commands) fn etcd_directory(directory: &Path) -> Option<PathBuf> {
     (etcd.is_dir() || directory.join(ETCD_MARKER).exists()).then_some(etcd)
 }
 
+/// Returns whether a directory is the etcd part of a continuous backup.
+pub(in crate::commands) fn is_etcd_directory(directory: &Path) -> bool {
+    let is_it =
+        |it: PathBuf| it.ends_with(ETCD_DIRECTORY) && it.with_file_name(ETCD_MARKER).exists();
+    directory.canonicalize().is_ok_and(is_it)
+}
+
+/// Returns whether the backup shows that the cluster had no etcd keyspace yet at a time.
+pub(in crate::commands) fn predates_etcd(directory: &Path, time_ms: u64) -> bool {
+    let marker = std::fs::read_to_string(directory.join(ETCD_MARKER)).unwrap_or_default();
+    marker.parse().is_ok_and(|absent_ms: u64| time_ms <= absent_ms)
+}
+
 /// Follows the etcd keyspace as soon as the cluster has one.
 async fn follow_etcd(
     client: &Client,
@@ -157,18 +171,23 @@ async fn follow_etcd(
     options: &FollowOptions,
     recorded: watch::Sender<EtcdPart>,
 ) -> Result<Infallible, CliError> {
+    let mut absent_ms = None;
     let store = loop {
-        // The follower of the shards reports a cluster that cannot be reached.
+        let asked_ms = runtime::unix_time_ms();
         match client.etcd_keyspace().await {
             Ok(Some(keyspace)) => break StoreShards::single(keyspace),
-            _ => runtime::sleep(SHARDS_AGAIN_AFTER).await,
+            Ok(None) => absent_ms = Some(asked_ms),
+            // The follower of the shards reports a cluster that cannot be reached.
+            Err(_) => {}
         }
+        runtime::sleep(SHARDS_AGAIN_AFTER).await;
     };
     recorded.send_replace(EtcdPart::Starting);
     let marker = directory.join(ETCD_MARKER);
     let unwritable = CliError::io(format!("cannot write {}", marker.display()));
-    let marked = runtime::spawn_blocking(move || std::fs::write(marker, "")).await;
-    marked.flatten().map_err(unwritable)?;
+    let absent = absent_ms.map(|it| it.to_string()).unwrap_or_default();
+    let mark = move || if marker.exists() { Ok(()) } else { std::fs::write(marker, absent) };
+    runtime::spawn_blocking(mark).await.flatten().map_err(unwritable)?;
     let mut observe =
         |status: &FollowStatus| drop(recorded.send_replace(EtcdPart::Recorded(status.clone())));
     follow(&store, &directory.join(ETCD_DIRECTORY), options, &mut observe).await.map_err(failed)

@@ -12,7 +12,7 @@ use aspen_core::{Revision, ShardId, runtime};
 
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::failed;
-use crate::commands::backup::follow::{etcd_directory, position};
+use crate::commands::backup::follow::{etcd_directory, is_etcd_directory, position, predates_etcd};
 use crate::commands::backup::shown::{counter, utc_ms, watched};
 use crate::commands::rfc3339::Time;
 use crate::exit::CliError;
@@ -35,6 +35,11 @@ pub(super) async fn restore_at(
         let detail = "--collection takes a single backup: name one of the bases in the directory";
         return Err(CliError::Invalid(detail.to_owned()));
     }
+    if is_etcd_directory(directory) {
+        let detail = "this directory holds the etcd keyspace of a backup; name its parent, with \
+                      --etcd to restore only the keyspace";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
     let recorded_etcd = etcd_directory(directory);
     let state = match args.etcd {
@@ -42,7 +47,13 @@ pub(super) async fn restore_at(
         false => find(directory.to_owned(), moment.clone()).await?,
     };
     let etcd = match recorded_etcd.filter(|_| !args.etcd && args.prefix.is_none()) {
-        Some(directory) => Some(find_etcd(directory, &moment).await?),
+        Some(recorded) => match (find_etcd(recorded, &moment).await, &moment) {
+            (Err(_), PastMoment::Time(time_ms)) if predates_etcd(directory, *time_ms) => {
+                eprintln!("aspen: the cluster had no etcd keyspace at that time");
+                None
+            }
+            (found, _) => Some(found?),
+        },
         None => None,
     };
     if etcd.is_some() {
