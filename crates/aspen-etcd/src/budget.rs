@@ -2,15 +2,25 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use crate::error::{Error, Result};
 
+/// When memory runs out, a client that does not read is disconnected within two of these intervals.
+pub(crate) const STALL_INTERVAL: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
-    used: Arc<AtomicUsize>,
+    usage: Arc<Usage>,
     max: usize,
     /// A charge up to this amount is never refused, so large ones cannot lock small ones out.
     exempt: usize,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    used: AtomicUsize,
+    overruns: AtomicUsize,
 }
 
 /// A part of a budget, returned when dropped.
@@ -22,7 +32,7 @@ pub(crate) struct Charge {
 
 impl Budget {
     pub(crate) fn new(max: usize, exempt: usize) -> Self {
-        Self { used: Arc::default(), max, exempt }
+        Self { usage: Arc::default(), max, exempt }
     }
 
     /// Returns a charge of nothing.
@@ -36,13 +46,28 @@ impl Budget {
     }
 }
 
+#[cfg(all(feature = "server", not(madsim)))]
+impl Budget {
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.usage.used.load(Relaxed) > self.max
+    }
+
+    /// Returns how many charges have failed.
+    pub(crate) fn overruns(&self) -> usize {
+        self.usage.overruns.load(Relaxed)
+    }
+}
+
 impl Charge {
     /// Adds to the charge, even if that exceeds the budget and fails.
     pub(crate) fn add(&mut self, amount: usize) -> Result<()> {
         self.amount += amount;
-        let used = self.budget.used.fetch_add(amount, Relaxed) + amount;
-        let fits = used <= self.budget.max || self.amount <= self.budget.exempt;
-        if fits { Ok(()) } else { Err(Error::TOO_MANY_REQUESTS) }
+        let Budget { usage, max, exempt } = &self.budget;
+        if usage.used.fetch_add(amount, Relaxed) + amount <= *max || self.amount <= *exempt {
+            return Ok(());
+        }
+        usage.overruns.fetch_add(1, Relaxed);
+        Err(Error::TOO_MANY_REQUESTS)
     }
 
     pub(crate) fn amount(&self) -> usize {
@@ -52,7 +77,7 @@ impl Charge {
     pub(crate) fn release(&mut self, amount: usize) {
         let amount = amount.min(self.amount);
         self.amount -= amount;
-        self.budget.used.fetch_sub(amount, Relaxed);
+        self.budget.usage.used.fetch_sub(amount, Relaxed);
     }
 }
 

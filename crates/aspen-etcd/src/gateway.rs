@@ -26,10 +26,10 @@ const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the leader must be missing before clients that require one are turned away.
 const LEADER_LOST_AFTER: Duration = Duration::from_secs(3);
 
-/// The memory for large requests and responses of all clients.
+/// The memory for requests and responses of all clients.
 const MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
-/// A request or response up to this size is limited only by the number of calls.
+/// A request or response up to this size is served even while memory is full.
 pub(crate) const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
 
 /// The messages of a streaming call.

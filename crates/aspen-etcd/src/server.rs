@@ -8,22 +8,22 @@ mod http;
 mod json;
 mod methods;
 mod metrics;
+mod outbox;
 mod tls;
 
 use std::sync::Arc;
 
 use aspen_core::trace::LogLimit;
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use tonic::body::Body;
 
 use crate::Gateway;
-use crate::budget::{Budget, Charge};
-use crate::gateway::SMALL_MESSAGE_BYTES;
+use crate::budget::Budget;
 pub use metrics::{CallMetrics, MethodMetrics};
+use outbox::Outbox;
 pub use tls::Tls;
 
 type Request = hyper::Request<Incoming>;
@@ -43,6 +43,7 @@ const ETCD_STREAMS_MAX: usize = 20_000;
 struct Peer {
     common_name: Option<Arc<str>>,
     is_exposed: bool,
+    outbox: Arc<Outbox>,
 }
 
 /// Serves a gateway on any number of listeners.
@@ -54,6 +55,7 @@ pub struct Server {
     unary_calls: Budget,
     streams: Budget,
     tls_failures: LogLimit,
+    disconnections: LogLimit,
 }
 
 impl Server {
@@ -70,43 +72,26 @@ impl Server {
             unary_calls,
             streams,
             tls_failures: LogLimit::default(),
+            disconnections: LogLimit::default(),
         })
     }
 
     async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> Response {
-        let content_type = request.headers().get(CONTENT_TYPE);
-        let response = if content_type.is_some_and(|it| it.as_ref().starts_with(grpc::MEDIA_TYPE)) {
+        let outbox = peer.outbox.clone();
+        let content_type = request.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+        let mut response = if content_type.is_some_and(|it| it.starts_with(grpc::MEDIA_TYPE)) {
             grpc::respond(&self, peer, request).await
         } else if let Some(method) = methods::by_json_path(request.uri().path()) {
             Box::pin(json::respond(&self, method, peer, request)).await
         } else {
             Box::pin(http::respond(&self, peer, request)).await
         };
-        response.map(|body| match hyper::body::Body::size_hint(&body).exact() {
-            Some(_) => body,
-            None => Body::new(body.map_frame(move |it| it.map_data(|data| self.metered(data)))),
-        })
-    }
-
-    /// Counts a large response against the memory limit until the client has taken it.
-    fn metered(&self, data: Bytes) -> Bytes {
-        struct Unsent {
-            data: Bytes,
-            _memory: Charge,
+        match hyper::body::Body::size_hint(response.body()).exact() {
+            Some(0) => return response,
+            // A mapped body does not know its length.
+            Some(len) => drop(response.headers_mut().insert(CONTENT_LENGTH, len.into())),
+            None => {}
         }
-
-        impl AsRef<[u8]> for Unsent {
-            fn as_ref(&self) -> &[u8] {
-                &self.data
-            }
-        }
-
-        if data.len() <= SMALL_MESSAGE_BYTES {
-            return data;
-        }
-        let mut memory = self.gateway.memory.open();
-        // It exists already, so only further requests can be refused.
-        let _ = memory.add(data.len());
-        Bytes::from_owner(Unsent { data, _memory: memory })
+        response.map(|body| Body::new(body.map_frame(move |it| it.map_data(|it| outbox.meter(it)))))
     }
 }

@@ -9,6 +9,7 @@ mod hub;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::etcd::Keys;
 use aspen_core::runtime::{self, Instant};
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Fuse, StreamExt};
 
 use crate::auth::{Principal, needs};
+use crate::budget::STALL_INTERVAL;
 use crate::error::{Error, Result};
 use crate::proto::{self, FilterType, WatchCreateRequest, WatchRequest, WatchResponse, signed};
 use crate::{Code, Gateway, Messages};
@@ -25,6 +27,10 @@ use hub::{Backlog, Inbox, Registration};
 
 /// The id in a response that is about the whole stream, or about a watch that was refused.
 const NO_WATCH: i64 = -1;
+
+/// How long a watch waits for memory: until clients that do not read have been disconnected.
+const MEMORY_TIMEOUT: Duration = STALL_INTERVAL.saturating_mul(3);
+const MEMORY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Watch {
     range: KeyRange,
@@ -39,6 +45,8 @@ struct Watch {
     progress_notify: bool,
     /// Whether it has had no events since the last periodic progress.
     is_idle: bool,
+    /// Since when there has been no memory for its next message.
+    starved_since: Option<Instant>,
     _registration: Registration,
 }
 
@@ -181,6 +189,7 @@ impl WatchStream {
             fragment: request.fragment,
             progress_notify: request.progress_notify,
             is_idle: true,
+            starved_since: None,
             _registration: registration.map_err(|_| "too many watches (WATCHES_BYTES_MAX)")?,
         };
         self.watches.insert(id, watch);
@@ -225,8 +234,17 @@ impl WatchStream {
                 self.cancel(id, Revision::ZERO, signed(compacted));
                 return Ok(());
             }
+            Err(error) if error == Error::TOO_MANY_REQUESTS => {
+                if watch.starved_since.get_or_insert_with(runtime::now).elapsed() > MEMORY_TIMEOUT {
+                    return Err(error);
+                }
+                self.backlog.add(id, span);
+                runtime::sleep(MEMORY_RETRY_INTERVAL).await;
+                return Ok(());
+            }
             read => read?,
         };
+        watch.starved_since = None;
         self.backlog.add(id, (through.next(), span.1));
         watch.is_idle &= events.is_empty();
         let runs = match watch.fragment || events.is_empty() {

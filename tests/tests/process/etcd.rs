@@ -9,3 +9,4 @@ mod limits;
 mod programs;
 mod protocol;
 mod requests;
+mod stalled_client;

@@ -58,6 +58,14 @@ impl Principal {
         Ok(())
     }
 
+    /// Fails if the listener serves nobody, so that a stream without messages is refused too.
+    pub(crate) async fn check_listener(&self) -> Result<()> {
+        if self.is_exposed && !self.gateway.policy(true).await?.is_enabled() {
+            self.authorize(&[]).await?;
+        }
+        Ok(())
+    }
+
     fn account<'a>(&self, policy: &'a Policy) -> Result<&'a Account> {
         let Some(token) = &self.token else {
             let name = self.common_name.as_deref().ok_or(Error::EMPTY_USER)?;

@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use super::format::Format;
 use super::methods::{Handler, Method};
 use super::metrics::CallTimer;
-use super::{Peer, Server};
+use super::{Outbox, Peer, Server};
 use crate::Messages;
 use crate::auth::Principal;
 use crate::budget::Charge;
-use crate::error::{Code, Error, Result};
+use crate::error::{Code, Error, Result, require};
 use crate::gateway::SMALL_MESSAGE_BYTES;
 
 /// How long a client may take to send a request, except on a bidirectional stream.
@@ -40,6 +40,7 @@ pub(super) struct Call {
     timer: CallTimer,
     /// The memory of the request, which is in use until the call ends.
     memory: Arc<Mutex<Charge>>,
+    outbox: Arc<Outbox>,
     _slot: Charge,
 }
 
@@ -52,7 +53,9 @@ impl Call {
     ) -> Result<Self> {
         let mut timer = CallTimer::start(&server.metrics, method);
         let slots = if method.is_lasting() { &server.streams } else { &server.unary_calls };
-        let _slot = slots.charge(1).inspect_err(|error| timer.end_with(Some(error)))?;
+        let _slot = require(!peer.outbox.is_blocked(), Error::TOO_MANY_REQUESTS)
+            .and_then(|()| slots.charge(1))
+            .inspect_err(|error| timer.end_with(Some(error)))?;
         let is_set = |name| headers.get(name).is_some_and(|value| value == "true");
         let requires_leader = is_set("hasleader") || is_set("grpc-metadata-hasleader");
         let memory = Arc::new(Mutex::new(server.gateway.memory.open()));
@@ -67,7 +70,7 @@ impl Call {
             is_exposed: peer.is_exposed,
             was_accepted: false.into(),
         });
-        Ok(Self { principal, method, requires_leader, timer, memory, _slot })
+        Ok(Self { principal, method, requires_leader, timer, memory, outbox: peer.outbox, _slot })
     }
 
     pub(super) fn has_many_requests(&self) -> bool {
@@ -128,12 +131,20 @@ impl Call {
             Handler::ServerStream(run) => {
                 Responses::Many(run(principal, format, one(requests).await?).await?)
             }
-            Handler::BidiStream(run) => Responses::Many(run(principal, format, requests)),
+            Handler::BidiStream(run) => {
+                principal.check_listener().await?;
+                Responses::Many(run(principal, format, requests))
+            }
         })
     }
 
     /// Keeps the call open until its responses end or fail, or the required leader is lost.
-    fn follow(mut self, mut responses: Messages<Bytes>) -> Messages<Bytes> {
+    fn follow(mut self, responses: Messages<Bytes>) -> Messages<Bytes> {
+        let next = |(mut responses, outbox): (Messages<Bytes>, Arc<Outbox>)| async move {
+            outbox.unblocked().await;
+            Some((responses.next().await?, (responses, outbox)))
+        };
+        let mut responses = stream::unfold((responses, self.outbox.clone()), next).boxed();
         let gateway = self.principal.gateway.clone();
         let mut lost = match self.requires_leader {
             true => async move { gateway.leader_lost().await }.boxed(),

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io::{self, Cursor};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Peer, Server, Tls};
+use super::{ETCD_CONNECTIONS_MAX, ETCD_STREAMS_MAX, Outbox, Peer, Server, Tls, UNARY_CALLS_MAX};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -26,6 +27,16 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// How often a silent HTTP/2 client is pinged, so that the watches of a lost one are freed.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
+
+const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
+
+/// h2 closes a connection whose buffered frames, at up to 256 bytes each, exceed half of this. A
+/// burst of keep-alives must fill its stream's window first, which only makes the client wait.
+const CONNECTION_WINDOW_BYTES: u32 = 64 * STREAM_WINDOW_BYTES;
+
+/// Bounds the refusals that a client leaves unread. It is above the server's limits, because calls
+/// beyond those should fail instead of waiting.
+const HTTP2_STREAMS_MAX: u32 = 2 * (UNARY_CALLS_MAX + ETCD_STREAMS_MAX) as u32;
 
 /// Without free file descriptors, the next accept would fail at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -62,13 +73,21 @@ impl Server {
                     continue;
                 }
             };
-            let Ok(slot) = self.connections.charge(1) else { continue };
-            let serving = self.clone().serve_connection(socket, tls.clone(), is_exposed);
+            let Ok(slot) = self.connections.charge(1) else {
+                self.log_closed(client, &format!("{ETCD_CONNECTIONS_MAX} connections are open"));
+                continue;
+            };
+            let (server, outbox) = (self.clone(), Outbox::new(self.gateway.memory.clone()));
+            let peer = Peer { common_name: None, is_exposed, outbox: outbox.clone() };
+            let serving = self.clone().serve_connection(socket, tls.clone(), peer);
             let mut stopped = running.subscribe();
             runtime::spawn(async move {
                 tokio::select! {
                     biased;
                     ended = serving => tracing::debug!(%client, ?ended, "an etcd client has left"),
+                    () = outbox.stalled() => {
+                        server.log_closed(client, "memory is full, and the client is not reading");
+                    }
                     _ = stopped.changed() => {}
                 }
                 drop(slot);
@@ -76,11 +95,17 @@ impl Server {
         }
     }
 
+    fn log_closed(&self, client: SocketAddr, reason: &str) {
+        if let Some(suppressed) = self.disconnections.admit() {
+            tracing::warn!(%client, reason, suppressed, "the etcd gateway closed a connection");
+        }
+    }
+
     async fn serve_connection(
         self: Arc<Self>,
         socket: TcpStream,
         tls: Option<Arc<Tls>>,
-        is_exposed: bool,
+        peer: Peer,
     ) -> io::Result<()> {
         let opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)).await;
         if let Ok(Err(error)) = &opened
@@ -90,7 +115,7 @@ impl Server {
             tracing::warn!(%error, suppressed, "the TLS handshake of an etcd client has failed");
         }
         let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
-        let peer = Peer { common_name, is_exposed };
+        let peer = Peer { common_name, ..peer };
         let is_http2 = first_bytes.starts_with(HTTP2_PREFACE);
         let (reader, writer) = tokio::io::split(stream);
         let stream = TokioIo::new(tokio::io::join(Cursor::new(first_bytes).chain(reader), writer));
@@ -99,10 +124,11 @@ impl Server {
         let service = hyper::service::service_fn(respond);
         let served = if is_http2 {
             let mut http = http2::Builder::new(Spawner);
-            // Calls beyond the server's limits get an error. A limit here would make them wait.
-            http.max_concurrent_streams(None);
+            http.max_concurrent_streams(HTTP2_STREAMS_MAX)
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
             // A client that times out cancels all of its requests at once.
-            http.max_pending_accept_reset_streams(super::UNARY_CALLS_MAX);
+            http.max_pending_accept_reset_streams(UNARY_CALLS_MAX);
             http.timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
                 .auto_date_header(false);

@@ -21,6 +21,9 @@ pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Re
     if request.method() != Method::GET && request.method() != Method::HEAD {
         return method_not_allowed("GET, HEAD");
     }
+    if peer.outbox.is_blocked() {
+        return response(StatusCode::TOO_MANY_REQUESTS, TEXT, "Too Many Requests\n");
+    }
     let is_guarded = peer.is_exposed && !matches!(path, "/version" | "/livez");
     if is_guarded && !server.gateway.policy(true).await.is_ok_and(|policy| policy.is_enabled()) {
         let reason = "this URL serves only while authentication is known to be enabled\n";

@@ -48,7 +48,7 @@ async fn run(
         false => stream::once(whole(chunks, bytes_max)).boxed(),
     };
     let mut responses = match call.run(Format::Json, requests).await? {
-        Responses::One(body) => return Ok(response(StatusCode::OK, JSON, server.metered(body))),
+        Responses::One(body) => return Ok(response(StatusCode::OK, JSON, body)),
         Responses::Many(responses) => responses,
     };
     // An error before the first message sets the HTTP status.

@@ -33,6 +33,15 @@ pub struct MethodMetrics {
 }
 
 impl CallMetrics {
+    /// Returns how many write calls were canceled, timed out or found no leader.
+    pub fn failed_writes(&self) -> u64 {
+        let writes = ["Put", "DeleteRange", "Txn", "Compact", "LeaseGrant", "LeaseRevoke"];
+        let methods = self.0.lock();
+        let writes = methods.iter().filter(|([name, ..], _)| writes.contains(name));
+        let codes = [Some(Code::Canceled), Some(Code::Unavailable)];
+        writes.flat_map(|(_, it)| codes.iter().filter_map(|code| it.handled.get(code))).sum()
+    }
+
     /// Returns the metrics of each method that has been called.
     pub fn by_method(&self) -> Vec<MethodMetrics> {
         let name = |code: &Option<Code>| code.map_or("OK".to_owned(), |code| format!("{code:?}"));

@@ -9,7 +9,7 @@ use aspen_core::runtime::{self, Instant};
 use der::{AnyRef, Decode, SliceReader};
 use parking_lot::Mutex;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
@@ -97,7 +97,8 @@ impl Files {
                 verifier.build().map_err(unusable(path))?
             }
         };
-        let key = PrivateKeyDer::from_pem_file(&self.key).map_err(unusable(&self.key))?;
+        let key =
+            PrivateKeyDer::from_pem_file(&self.key).map_err(not_pem(&self.key, "private key"))?;
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
@@ -116,7 +117,18 @@ fn elements(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(unusable(path))
+    CertificateDer::pem_file_iter(path)
+        .and_then(Iterator::collect)
+        .and_then(|all: Vec<_>| (!all.is_empty()).then_some(all).ok_or(pem::Error::NoItemsFound))
+        .map_err(not_pem(path, "certificate"))
+}
+
+fn not_pem(path: &Path, what: &str) -> impl FnOnce(pem::Error) -> io::Error {
+    move |error| match error {
+        pem::Error::Io(error) => unusable(path)(error),
+        pem::Error::NoItemsFound => unusable(path)(format!("no {what} in PEM format found")),
+        _ => unusable(path)(format!("the {what} is truncated or is not valid PEM")),
+    }
 }
 
 fn unusable<E: std::fmt::Display>(path: &Path) -> impl FnOnce(E) -> io::Error {

@@ -20,11 +20,6 @@ pub(super) fn of_node(core: &Core, log: &RedbLogStore, usage: Option<&DiskUsage>
         Family::gauge("etcd_server_has_leader", "Whether the keyspace has a leader.", has_leader),
         Family::gauge("etcd_server_is_leader", "Whether this node leads it.", is_leader),
         Family::counter("etcd_server_leader_changes_seen", "Changes of its leader.", changes),
-        Family::counter(
-            "etcd_server_proposals_failed",
-            "As aspen_raft_proposals_failed.",
-            raft.proposals_failed,
-        ),
         gauge("etcd_server_quota_backend_bytes", "The size at which puts are refused.", quota),
         gauge("etcd_mvcc_db_total_size_in_bytes", size_help, size),
         gauge("etcd_mvcc_db_total_size_in_use_in_bytes", size_help, size),
@@ -51,7 +46,7 @@ pub(super) fn of_node(core: &Core, log: &RedbLogStore, usage: Option<&DiskUsage>
     ]
 }
 
-pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 2] {
+pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 3] {
     let (mut handled, mut durations) = (Vec::new(), Vec::new());
     for method in calls.by_method() {
         let with_code = |code| [vec![("grpc_code", code)], method.labels.clone()].concat();
@@ -59,6 +54,11 @@ pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 2] {
         durations.push((method.labels, method.durations));
     }
     [
+        Family::counter(
+            "etcd_server_proposals_failed",
+            "Write calls that were canceled, timed out or found no leader.",
+            calls.failed_writes(),
+        ),
         Family::counters("grpc_server_handled", "Calls of etcd clients, by status.", handled),
         Family::histograms("grpc_server_handling_seconds", "Their durations.", durations),
     ]

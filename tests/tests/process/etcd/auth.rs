@@ -224,6 +224,7 @@ fn process_a_public_url_needs_authentication() {
         local.wait_until_healthy();
         assert_eq!(public.put("a", "", 0).await.unwrap_err().code, DENIED);
         assert_eq!(public.post("auth/user/add", json!({"name": "root"})).0, 403);
+        assert_eq!(public.post("watch", "").0, 403);
         assert_eq!(public.http("GET /health", "").unwrap().0, 503);
         protect(local).await;
         public.grpc().await.login("root", "rootpwd").await.unwrap().revision().await.unwrap();

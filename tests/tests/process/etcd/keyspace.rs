@@ -1,6 +1,7 @@
 //! The etcd keyspace through failovers, resizes, backups and recovery.
 
 use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_core::runtime;
 use aspen_tests::{ProcessCluster, program};
@@ -112,6 +113,8 @@ fn refuses_incomplete_restores(cluster: &ProcessCluster) {
     run(cluster, "kv del a").unwrap();
     with("nothing was restored", refusal("restore")).unwrap();
     with("give --at a time", refusal("restore --at 0:0,1:0")).unwrap();
+    let part = format!("restore {}/etcd", live.display());
+    with("name its parent", run(cluster, &part).unwrap_err()).unwrap();
     std::fs::remove_dir_all(live.join("etcd")).unwrap();
     for command in ["restore", "backup inspect"] {
         with("live/etcd", refusal(command)).unwrap();
@@ -125,4 +128,38 @@ async fn process_a_removed_node_closes_its_gateway() {
     run(&cluster, "cluster remove-node 3").unwrap();
     eventually(|| removed.http("GET /version", "").err().map(drop).ok_or("it is open".to_owned()));
     kept.wait_until_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_time_before_the_keyspace_is_restored_without_it() {
+    let mut source = ProcessCluster::start_with(1, |_| Vec::new()).await;
+    let (live, log) = (source.directory().join("live"), source.directory().join("follow.log"));
+    run(&source, "kv set a native").unwrap();
+    let following = Daemon::start(aspen(&source.ticket(), "backup --follow").arg(&live), log);
+    let recorded = |part: &str, after_ms: u64| {
+        let last = || aspen_backup::last_recorded_ms(&live.join(part));
+        eventually(|| last().filter(|it| *it > after_ms).ok_or(format!("{part} is behind")))
+    };
+    let before_ms = recorded(".", 0);
+    recorded(".", before_ms + 3_000);
+    let [endpoint] = free_ports().map(Endpoint);
+    source.restart_with(1, &["--etcd-listen-client-urls", &endpoint.to_string()]).await;
+    recorded("etcd", 0);
+    drop(following);
+
+    let (target, [_]) = cluster("").await;
+    let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(before_ms));
+    run(&target, &format!("restore {} --at {at}", live.display())).unwrap();
+    assert_eq!(run(&target, "kv get a").unwrap().trim(), "native");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_write_without_a_quorum_counts_as_a_failed_proposal() {
+    let (mut cluster, [endpoint, ..]) = cluster::<3>("").await;
+    cluster.kill(2);
+    cluster.kill(3);
+    let metrics = || endpoint.http("GET /metrics", "").unwrap().1;
+    eventually(|| with("etcd_server_has_leader 0", metrics()));
+    endpoint.put("a", "", 0).await.unwrap_err();
+    with("etcd_server_proposals_failed_total 1", metrics()).unwrap();
 }

@@ -11,9 +11,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
 use super::endpoint::{Endpoint, TIMEOUT, cluster};
+use super::stalled_client::StalledClient;
 use crate::shell::{eventually, with};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const RANGE: &str = "/etcdserverpb.KV/Range";
 const TOO_MANY: &str = "etcdserver: too many requests";
 
 /// Sends a request, and returns the open connection with the start of the response.
@@ -92,17 +94,47 @@ async fn process_unread_responses_count_against_the_memory_limit() {
     }
     let all = json!({"key": "AA==", "range_end": "AA=="}).to_string();
     let by_json = || begin(endpoint, "POST /v3/kv/range", &all).unwrap();
-    let mut unread_json = vec![by_json(), by_json(), by_json()];
+    let _unread_json = [by_json(), by_json(), by_json()];
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     let mut unread = Vec::new();
     for _ in 0..40 {
         let (grpc, request) = (endpoint.grpc().await, stream::iter([all.clone()]));
-        unread.extend(grpc.call::<RangeResponse>("/etcdserverpb.KV/Range", request).await.ok());
+        match grpc.call::<RangeResponse>(RANGE, request).await {
+            Ok(response) => unread.push(response),
+            Err(error) => {
+                assert_eq!(error.message, TOO_MANY);
+                break;
+            }
+        }
     }
     // The three in base64 take as much as four of these.
     assert!((25..=28).contains(&unread.len()), "{}", unread.len());
-    assert_eq!(by_json().1, "429");
     endpoint.put("small", "v", 0).await.unwrap();
-    unread_json.clear();
+    // The gateway disconnects the clients that do not read.
     eventually(|| with("200", by_json().1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "fills a gigabyte of memory"]
+async fn process_small_unread_responses_are_bounded_and_do_not_end_other_watches() {
+    let (_cluster, [endpoint]) = cluster("").await;
+    endpoint.put("small", vec![1; 30_000], 0).await.unwrap();
+    let revision = endpoint.put("large", vec![1; 1 << 20], 0).await.unwrap();
+    let (mut client, get) = (
+        StalledClient::connect(endpoint),
+        RangeRequest { key: "small".into(), ..Default::default() },
+    );
+    let accepted = (0..400).take_while(|_| client.are_accepted(RANGE, &get, 100)).count() * 100;
+    assert!((30_000..36_000).contains(&accepted), "{accepted}");
+    endpoint.put("other", "v", 0).await.unwrap();
+    assert_eq!(endpoint.watch_all(revision).await.next_revision().await, revision);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_burst_of_small_messages_keeps_its_connection() {
+    let (_cluster, [endpoint]) = cluster("").await;
+    let mut client = StalledClient::connect(endpoint);
+    let create = WatchRequest { create_request: Some(Default::default()), ..Default::default() };
+    client.stream(WATCH, &create, 9_000);
+    assert!(client.are_accepted(RANGE, &RangeRequest { key: "a".into(), ..Default::default() }, 1));
 }
