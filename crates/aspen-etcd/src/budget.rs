@@ -52,6 +52,10 @@ impl Budget {
         self.usage.used.load(Relaxed) > self.max
     }
 
+    pub(crate) fn is_half_used(&self) -> bool {
+        self.usage.used.load(Relaxed) > self.max / 2
+    }
+
     /// Returns how many charges have failed.
     pub(crate) fn overruns(&self) -> usize {
         self.usage.overruns.load(Relaxed)

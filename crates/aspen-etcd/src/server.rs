@@ -16,6 +16,7 @@ use std::sync::Arc;
 use aspen_core::trace::LogLimit;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use tonic::body::Body;
@@ -23,11 +24,12 @@ use tonic::body::Body;
 use crate::Gateway;
 use crate::budget::Budget;
 pub use metrics::{CallMetrics, MethodMetrics};
-use outbox::Outbox;
+use outbox::{Outbox, Unsent};
 pub use tls::Tls;
 
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Body>;
+type MeteredResponse = hyper::Response<UnsyncBoxBody<Unsent, tonic::Status>>;
 
 /// Returns the content type and the text of `/metrics`.
 pub type MetricsPage = Box<dyn Fn() -> BoxFuture<'static, (&'static str, String)> + Send + Sync>;
@@ -76,8 +78,8 @@ impl Server {
         })
     }
 
-    async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> Response {
-        let outbox = peer.outbox.clone();
+    async fn respond(self: Arc<Self>, peer: Peer, request: Request) -> MeteredResponse {
+        let (outbox, is_head) = (peer.outbox.clone(), request.method() == hyper::Method::HEAD);
         let content_type = request.headers().get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
         let mut response = if content_type.is_some_and(|it| it.starts_with(grpc::MEDIA_TYPE)) {
             grpc::respond(&self, peer, request).await
@@ -86,12 +88,14 @@ impl Server {
         } else {
             Box::pin(http::respond(&self, peer, request)).await
         };
-        match hyper::body::Body::size_hint(response.body()).exact() {
-            Some(0) => return response,
-            // A mapped body does not know its length.
-            Some(len) => drop(response.headers_mut().insert(CONTENT_LENGTH, len.into())),
-            None => {}
+        // A mapped body does not know its length.
+        if let Some(len @ 1..) = hyper::body::Body::size_hint(response.body()).exact() {
+            response.headers_mut().insert(CONTENT_LENGTH, len.into());
         }
-        response.map(|body| Body::new(body.map_frame(move |it| it.map_data(|it| outbox.meter(it)))))
+        response.map(|body| {
+            // hyper omits the body only for HTTP/1.
+            let body = if is_head { Body::empty() } else { body };
+            body.map_frame(move |frame| frame.map_data(|data| outbox.meter(data))).boxed_unsync()
+        })
     }
 }

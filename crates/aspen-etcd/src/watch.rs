@@ -69,6 +69,8 @@ struct WatchStream {
     /// The revision of this round, and the watches that it has yet to serve.
     through: Revision,
     round: VecDeque<i64>,
+    /// Whether a watch found no memory in this round.
+    is_starved: bool,
     /// The revision at the time of a progress request that has not been answered.
     requested: Option<Revision>,
     next_progress: Instant,
@@ -97,6 +99,7 @@ impl Gateway {
             backlog: Backlog::default(),
             through: Revision::ZERO,
             round: VecDeque::new(),
+            is_starved: false,
             requested: None,
         };
         stream::try_unfold(Box::new(stream), async |mut it| Ok(Some((it.next().await?, it))))
@@ -127,12 +130,15 @@ impl WatchStream {
     /// Waits until there is something to do, and handles one request if there is one.
     async fn wait(&mut self) -> Result<()> {
         let requested = self.gateway.hub.reach(self.requested.unwrap_or_default());
+        let is_starved = std::mem::take(&mut self.is_starved);
+        let has_work = !self.backlog.0.is_empty() && !is_starved;
         let request = tokio::select! {
             biased;
             Some(request) = self.requests.next() => request?,
-            () = std::future::ready(()), if !self.backlog.0.is_empty() => return Ok(()),
+            () = std::future::ready(()), if has_work => return Ok(()),
+            () = runtime::sleep(MEMORY_RETRY_INTERVAL), if is_starved => return Ok(()),
             () = self.inbox.changed.notified() => return Ok(()),
-            () = requested, if self.requested.is_some() => return Ok(()),
+            () = requested, if self.requested.is_some() && !is_starved => return Ok(()),
             () = runtime::sleep_until(self.next_progress) => return Ok(()),
         };
         let current = self.gateway.local_state().await?.revision;
@@ -239,7 +245,7 @@ impl WatchStream {
                     return Err(error);
                 }
                 self.backlog.add(id, span);
-                runtime::sleep(MEMORY_RETRY_INTERVAL).await;
+                self.is_starved = true;
                 return Ok(());
             }
             read => read?,

@@ -79,7 +79,7 @@ impl Server {
             };
             let (server, outbox) = (self.clone(), Outbox::new(self.gateway.memory.clone()));
             let peer = Peer { common_name: None, is_exposed, outbox: outbox.clone() };
-            let serving = self.clone().serve_connection(socket, tls.clone(), peer);
+            let serving = self.clone().serve_connection(socket, client, tls.clone(), peer);
             let mut stopped = running.subscribe();
             runtime::spawn(async move {
                 tokio::select! {
@@ -104,6 +104,7 @@ impl Server {
     async fn serve_connection(
         self: Arc<Self>,
         socket: TcpStream,
+        client: SocketAddr,
         tls: Option<Arc<Tls>>,
         peer: Peer,
     ) -> io::Result<()> {
@@ -112,7 +113,7 @@ impl Server {
             && error.kind() == io::ErrorKind::InvalidData
             && let Some(suppressed) = self.tls_failures.admit()
         {
-            tracing::warn!(%error, suppressed, "the TLS handshake of an etcd client has failed");
+            tracing::warn!(%client, %error, suppressed, "an etcd client's TLS handshake failed");
         }
         let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
         let peer = Peer { common_name, ..peer };

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aspen_core::runtime;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use crate::budget::{Budget, Charge, STALL_INTERVAL};
 
@@ -14,6 +14,10 @@ const CHUNK_OVERHEAD_BYTES: usize = 1024;
 
 /// How much a connection may leave unread while memory is full, so that small calls keep working.
 const EXEMPT_BYTES: u64 = 128 * 1024;
+
+/// A client is stalled if reading its backlog would take more stall intervals than this. Requiring
+/// only some progress would let one live stream hide many abandoned ones.
+const DRAIN_INTERVALS_MAX: u64 = 100;
 
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -26,7 +30,8 @@ pub(super) struct Outbox {
 
 #[derive(Clone, Copy)]
 struct Sample {
-    queued_total: u64,
+    backlog: u64,
+    sent_total: u64,
     overruns: usize,
 }
 
@@ -36,18 +41,17 @@ impl Outbox {
     }
 
     /// Counts a chunk against the memory limit until it is dropped.
-    pub(super) fn meter(self: &Arc<Self>, data: Bytes) -> Bytes {
+    pub(super) fn meter(self: &Arc<Self>, data: Bytes) -> Unsent {
         let mut memory = self.memory.open();
         // It exists already, so only further work can be refused.
         let _ = memory.add(data.len() + CHUNK_OVERHEAD_BYTES);
         self.queued_total.fetch_add(memory.amount() as u64, Relaxed);
-        Bytes::from_owner(Unsent { data, memory, outbox: self.clone() })
+        Unsent { data, _memory: memory, outbox: self.clone() }
     }
 
     /// Returns whether the client must read before it gets more responses.
     pub(super) fn is_blocked(&self) -> bool {
-        self.memory.is_exceeded()
-            && self.queued_total.load(Relaxed) > self.sent_total.load(Relaxed) + EXEMPT_BYTES
+        self.memory.is_exceeded() && self.sample().backlog > EXEMPT_BYTES
     }
 
     pub(super) async fn unblocked(&self) {
@@ -56,7 +60,7 @@ impl Outbox {
         }
     }
 
-    /// Returns once the client has left responses unread for an interval in which memory ran out.
+    /// Returns once the client has read almost nothing for an interval, and memory is short.
     pub(super) async fn stalled(&self) {
         loop {
             let sample = self.sample();
@@ -68,30 +72,44 @@ impl Outbox {
     }
 
     fn sample(&self) -> Sample {
-        Sample { queued_total: self.queued_total.load(Relaxed), overruns: self.memory.overruns() }
+        let sent_total = self.sent_total.load(Relaxed);
+        let backlog = self.queued_total.load(Relaxed).saturating_sub(sent_total);
+        Sample { backlog, sent_total, overruns: self.memory.overruns() }
     }
 
-    fn has_stalled_since(&self, sample: Sample) -> bool {
-        self.sent_total.load(Relaxed) < sample.queued_total
-            && (self.memory.is_exceeded() || self.memory.overruns() != sample.overruns)
+    fn has_stalled_since(&self, earlier: Sample) -> bool {
+        let now = self.sample();
+        let is_short = now.overruns != earlier.overruns && self.memory.is_half_used();
+        now.sent_total - earlier.sent_total < earlier.backlog / DRAIN_INTERVALS_MAX
+            && (is_short || self.memory.is_exceeded())
     }
 }
 
-struct Unsent {
+/// A chunk of a response, which records its progress as it is written to the socket.
+pub(super) struct Unsent {
     data: Bytes,
-    memory: Charge,
+    _memory: Charge,
     outbox: Arc<Outbox>,
 }
 
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
+impl Buf for Unsent {
+    fn remaining(&self) -> usize {
+        self.data.len()
+    }
+
+    fn chunk(&self) -> &[u8] {
         &self.data
+    }
+
+    fn advance(&mut self, len: usize) {
+        self.data.advance(len);
+        self.outbox.sent_total.fetch_add(len as u64, Relaxed);
     }
 }
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        self.outbox.sent_total.fetch_add(self.memory.amount() as u64, Relaxed);
+        self.outbox.sent_total.fetch_add((self.data.len() + CHUNK_OVERHEAD_BYTES) as u64, Relaxed);
     }
 }
 
@@ -115,16 +133,21 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_stalls_only_if_it_holds_old_responses_when_memory_runs_out() {
+    fn a_connection_stalls_only_if_it_does_not_read_while_memory_is_short() {
         let memory = Budget::new(MIB, 0);
         let outbox = Outbox::new(memory.clone());
-        let old = outbox.meter("old".into());
-        let sample = outbox.sample();
-        let _new = outbox.meter("new".into());
-        assert!(!outbox.has_stalled_since(sample));
+        let (idle, mut response) = (outbox.sample(), outbox.meter(vec![0; 100_000].into()));
+        let (sample, others) = (outbox.sample(), memory.charge(MIB / 2).unwrap());
+        assert!(!outbox.has_stalled_since(sample), "nobody was refused");
         memory.charge(MIB).unwrap_err();
-        assert!(outbox.has_stalled_since(sample));
-        drop(old);
-        assert!(!outbox.has_stalled_since(sample));
+        response.advance(100);
+        assert!(outbox.has_stalled_since(sample) && !outbox.has_stalled_since(idle));
+        drop(others);
+        assert!(!outbox.has_stalled_since(sample), "memory is free again");
+        let _others = memory.charge(MIB / 2).unwrap();
+        response.advance(2_000);
+        assert!(!outbox.has_stalled_since(sample), "it is reading");
+        drop(response);
+        assert_eq!(outbox.sample().backlog, 0);
     }
 }

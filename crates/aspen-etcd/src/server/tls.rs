@@ -104,6 +104,7 @@ impl Files {
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier)
             .with_single_cert(certificates(&self.cert)?, key)
+            .map_err(|it| format!("not a valid certificate for {} ({it})", self.key.display()))
             .map_err(unusable(&self.cert))?;
         config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
         Ok(config)

@@ -128,3 +128,11 @@ async fn process_tls_admits_only_clients_with_a_trusted_certificate() {
     root.unary::<()>("/etcdserverpb.Auth/UserGrantRole", grant).await.unwrap();
     read(Some(client)).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_head_over_http2_has_no_body() {
+    let (_cluster, [endpoint]) = cluster("").await;
+    let mut client = super::stalled_client::StalledClient::connect(endpoint);
+    assert!(client.response_has_body("GET", "/health"));
+    assert!(!client.response_has_body("HEAD", "/health"));
+}

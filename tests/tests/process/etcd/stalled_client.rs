@@ -32,7 +32,7 @@ impl StalledClient {
 
     /// Opens a stream, and sends a message many times.
     pub(super) fn stream(&mut self, path: &str, message: &impl Message, times: usize) {
-        self.open(path).unwrap();
+        self.open("POST", path).unwrap();
         (0..times).try_for_each(|_| self.send_message(message, 0)).unwrap();
     }
 
@@ -44,9 +44,14 @@ impl StalledClient {
         calls: usize,
     ) -> bool {
         let earlier = self.stream_id;
-        (0..calls)
-            .all(|_| self.open(path).and_then(|()| self.send_message(request, END_STREAM)).is_ok())
-            && (0..calls).all(|_| self.response_flags(earlier).is_ok_and(|it| it & END_STREAM == 0))
+        (0..calls).all(|_| {
+            self.open("POST", path).and_then(|()| self.send_message(request, END_STREAM)).is_ok()
+        }) && (0..calls).all(|_| self.response_flags(earlier).is_ok_and(|it| it & END_STREAM == 0))
+    }
+
+    pub(super) fn response_has_body(&mut self, method: &str, path: &str) -> bool {
+        self.open(method, path).unwrap();
+        self.response_flags(self.stream_id - 1).unwrap() & END_STREAM == 0
     }
 
     fn response_flags(&mut self, after_stream_id: u32) -> std::io::Result<u8> {
@@ -61,13 +66,14 @@ impl StalledClient {
         }
     }
 
-    fn open(&mut self, path: &str) -> std::io::Result<()> {
+    fn open(&mut self, method: &str, path: &str) -> std::io::Result<()> {
         self.stream_id = (self.stream_id + 1) | 1;
+        let content_type = if method == "POST" { "application/grpc" } else { "text/plain" };
         let headers = [
-            (":method", "POST"),
+            (":method", method),
             (":scheme", "http"),
             (":path", path),
-            ("content-type", "application/grpc"),
+            ("content-type", content_type),
         ];
         let literal = |text: &str| [&[text.len().try_into().unwrap()], text.as_bytes()].concat();
         let block = headers.map(|(name, value)| [vec![0], literal(name), literal(value)].concat());

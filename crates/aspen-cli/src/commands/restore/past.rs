@@ -52,7 +52,9 @@ pub(super) async fn restore_at(
                 eprintln!("aspen: the cluster had no etcd keyspace at that time");
                 None
             }
-            (found, _) => Some(found?),
+            (found, _) => Some(found.map_err(|error| {
+                error.at("the etcd keyspace (leave it out with --prefix '')".to_owned())
+            })?),
         },
         None => None,
     };
@@ -98,13 +100,12 @@ async fn find(directory: PathBuf, moment: PastMoment) -> Result<PastState, CliEr
 }
 
 async fn find_etcd(directory: PathBuf, moment: &PastMoment) -> Result<PastState, CliError> {
-    let found = match moment {
+    match moment {
         PastMoment::Position(_) => Err(CliError::Invalid(
             "a position names only the shards' revisions; give --at a time".to_owned(),
         )),
         _ => find(directory, moment.clone()).await,
-    };
-    found.map_err(|error| error.at("the etcd keyspace (leave it out with --prefix '')".to_owned()))
+    }
 }
 
 /// Refuses before the shards are restored, instead of afterwards.
