@@ -243,9 +243,11 @@ unsafe extern "C" fn read(
             Extent::Page if runtime::planted("checksum-skipped") => code,
             Extent::Page | Extent::Other => ffi::SQLITE_IOERR_DATA,
             Extent::Frame => {
-                // A torn frame is no error. It keeps its trailer, so SQLite's checksum fails.
                 let page = &mut *buffer.byte_add(FRAME_HEADER_BYTES).cast::<Page>();
-                id.verify(page, kind, offset + FRAME_HEADER_BYTES as u64);
+                if !id.verify(page, kind, offset + FRAME_HEADER_BYTES as u64) {
+                    // A torn frame ends the log. SQLite's checksum would accept a zeroed trailer.
+                    buffer.cast::<u8>().write_bytes(0, FRAME_HEADER_BYTES);
+                }
                 code
             }
             Extent::Header => code,

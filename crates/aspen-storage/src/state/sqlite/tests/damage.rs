@@ -133,6 +133,21 @@ async fn a_damaged_log_gives_no_wrong_answer_before_or_after_a_checkpoint() {
     }
 }
 
+/// A sector boundary can fall right before the trailer, which SQLite's own checksum takes as zeros.
+#[tokio::test]
+async fn a_torn_last_frame_is_no_damage() {
+    let image = Image::new(false).await;
+    // The file can be longer than the log, whose frames repeat the salts of its header.
+    let (header, frames) = image.wal.split_at(32);
+    let live = frames.chunks_exact(24 + PAGE).take_while(|it| it[8..16] == header[16..24]);
+    let end = header.len() + live.map(<[u8]>::len).sum::<usize>();
+    for lost in [8, 16, 512, PAGE] {
+        let mut torn = image.clone();
+        torn.wal[end - lost..end].fill(0);
+        assert!(!torn.is_reported("a torn frame").await, "{lost} bytes");
+    }
+}
+
 #[tokio::test]
 async fn a_state_that_fails_to_open_keeps_its_files() {
     let (dir, mut image) = (tempfile::tempdir().unwrap(), Image::new(false).await);
