@@ -43,11 +43,13 @@ pub enum Scenario {
     StaleRegistry,
     /// A replica closes on an outdated answer that it has left, after it has become a voter again.
     LateClose,
+    /// A leader that is cut off with some clients answers their reads after it has been replaced.
+    DeposedLeader,
 }
 
 impl Scenario {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::LeaderRestore,
         Self::ApplyAheadOfLog,
         Self::AnswerAheadOfLog,
@@ -57,6 +59,7 @@ impl Scenario {
         Self::LateCoordinator,
         Self::StaleRegistry,
         Self::LateClose,
+        Self::DeposedLeader,
     ];
 
     /// The planted bug that it finds: the protection is switched off.
@@ -71,6 +74,7 @@ impl Scenario {
             Self::LateCoordinator => "old-coordinator-obeyed",
             Self::StaleRegistry => "stale-registry-opens-replica",
             Self::LateClose => "closed-replica-stays-closed",
+            Self::DeposedLeader => "leader-reads-alone",
         }
     }
 
@@ -90,6 +94,7 @@ impl Scenario {
             Self::LeaderRestore | Self::ApplyAheadOfLog | Self::FailedSync => 3_000,
             Self::AnswerAheadOfLog | Self::StaleRegistry | Self::LateClose => 5_000,
             Self::ForgottenLease | Self::RetryAfterMove | Self::LateCoordinator => 6_000,
+            Self::DeposedLeader => 4_000,
         }
     }
 
@@ -109,6 +114,9 @@ impl Scenario {
                 think_ms_max: 200,
                 ..Self::calm(seed, "counter")
             },
+            Self::DeposedLeader => {
+                Setup { clients: 6, client: impatient(), ..Self::calm(seed, "register") }
+            }
             _ => Self::calm(seed, "register"),
         }
     }
@@ -168,6 +176,7 @@ impl Scenario {
                 vec![resize, event(0, 3_500, Fault::LateCoordinator(LateCoordinator))]
             }
             Self::StaleRegistry => restart_with_stale_registry(event),
+            Self::DeposedLeader => vec![event(0, 2_500, split)],
             Self::LateClose => shrink_and_grow(event),
             Self::LeaderRestore => {
                 vec![event(0, 700, slow(50, 200)), event(650, 1, crash(leader, Crash::PowerFailed))]
@@ -195,13 +204,16 @@ impl Scenario {
 /// over.
 fn with_long_leases(setup: Setup) -> Setup {
     let raft = RaftOptions { heartbeat_ms: 60, election_ms_max: 4_000, ..setup.raft };
-    let client = ClientOptions {
+    Setup { clients: 6, run_ms: 30_000, think_ms_max: 5, raft, client: impatient(), ..setup }
+}
+
+fn impatient() -> ClientOptions {
+    ClientOptions {
         request_timeout_ms: 300,
         attempt_timeout_ms: 100,
         refresh_ms: 1_000,
         ..ClientOptions::default()
-    };
-    Setup { clients: 6, run_ms: 30_000, think_ms_max: 5, raft, client, ..setup }
+    }
 }
 
 /// Only a snapshot flushes a state, and the log syncs every write on its own.

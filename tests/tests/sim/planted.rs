@@ -125,11 +125,6 @@ fn slow_a_backup_that_misses_changes_before_it_follows_is_found() {
 }
 
 #[test]
-fn slow_a_leader_that_reads_as_if_it_were_alone_is_found() {
-    is_found("leader-reads-alone", "register", 100);
-}
-
-#[test]
 fn slow_a_backup_that_forgets_the_ttls_of_rewritten_keys_is_found() {
     is_found("backup-forgets-ttls", "lifecycle", 10);
 }

@@ -59,3 +59,8 @@ fn slow_a_deleted_replica_does_not_come_back_empty() {
 fn slow_a_replica_that_votes_again_does_not_stay_closed() {
     judge(Scenario::LateClose);
 }
+
+#[test]
+fn slow_a_deposed_leader_answers_no_reads() {
+    judge(Scenario::DeposedLeader);
+}
