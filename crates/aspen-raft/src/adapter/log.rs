@@ -8,6 +8,7 @@ use std::sync::Arc;
 use aspen_core::trace::Stage;
 use aspen_core::{LogIndex, NodeId, codec, runtime};
 use aspen_storage::{GroupLog, LogError};
+use futures_util::FutureExt;
 use futures_util::stream::{self, Stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -168,7 +169,11 @@ impl LogAdapter {
         self.cache.lock().push(entries.iter().cloned());
         self.durability.begin();
         if self.queue.push(entries, callback) {
-            runtime::spawn(self.clone().write_queued());
+            // Starts the sync now: a new task would run only after earlier entries are applied.
+            let mut writer = Box::pin(self.clone().write_queued());
+            if writer.as_mut().now_or_never().is_none() {
+                runtime::spawn(writer);
+            }
         }
     }
 
