@@ -70,7 +70,7 @@ fn cells(runs: &[Row]) -> Option<[String; HEAD.len()]> {
         row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
         cpu_us(row),
         of_peer(cpu_us),
-        row.busiest_cpu_us_per_op.map_or_else(dash, |us| us.to_string()),
+        row.busiest_cpu_us_per_op.map_or_else(dash, |us| format!("{us:.1}")),
         row.limit_us.map_or_else(dash, ms),
     ])
 }
@@ -82,7 +82,7 @@ pub(super) fn rate(row: &Row) -> String {
 }
 
 fn cpu_us(row: &Row) -> String {
-    row.cpu_us_per_op.map_or_else(|| "-".to_string(), |us| us.to_string())
+    row.cpu_us_per_op.map_or_else(|| "-".to_string(), |us| format!("{us:.1}"))
 }
 
 fn ms(us: u64) -> String {
