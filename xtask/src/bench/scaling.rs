@@ -77,7 +77,7 @@ fn cells(setups: &[Pairs]) -> Vec<[String; HEAD.len()]> {
             table::rate(&row),
             table::ratios(pairs.iter().map(|[base, row]| Some(row.ops_per_s / base.ops_per_s))),
             row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
-            row.busiest_cpu_us_per_op.map_or_else(dash, |us| format!("{us:.1}")),
+            table::cpu_us(row.busiest_cpu_us_per_op),
             table::ratios(pairs.iter().map(|pair| Some(capacity(pair)? / best))),
         ])
     };

@@ -68,9 +68,9 @@ fn cells(runs: &[Row]) -> Option<[String; HEAD.len()]> {
         of_peer(|peer| ms(peer.p99_us)),
         ratios(ours.iter().zip(&theirs).map(|(row, peer)| Some(row.ops_per_s / peer.ops_per_s))),
         row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
-        cpu_us(row),
-        of_peer(cpu_us),
-        row.busiest_cpu_us_per_op.map_or_else(dash, |us| format!("{us:.1}")),
+        cpu_us(row.cpu_us_per_op),
+        of_peer(|peer| cpu_us(peer.cpu_us_per_op)),
+        cpu_us(row.busiest_cpu_us_per_op),
         row.limit_us.map_or_else(dash, ms),
     ])
 }
@@ -81,8 +81,8 @@ pub(super) fn rate(row: &Row) -> String {
     format!("{:.*}{errors}", usize::from(row.ops_per_s < 100.0), row.ops_per_s)
 }
 
-fn cpu_us(row: &Row) -> String {
-    row.cpu_us_per_op.map_or_else(|| "-".to_string(), |us| format!("{us:.1}"))
+pub(super) fn cpu_us(us: Option<f64>) -> String {
+    us.map_or_else(|| "-".to_string(), |us| format!("{us:.1}"))
 }
 
 fn ms(us: u64) -> String {
