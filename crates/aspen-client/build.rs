@@ -8,14 +8,17 @@ const OVERRIDE: &str = "ASPEN_BUILD_COMMIT";
 
 fn main() {
     println!("cargo::rerun-if-env-changed={OVERRIDE}");
-    // The simulator reports no commit, so that committing does not rebuild it.
-    if std::env::var_os("CARGO_CFG_MADSIM").is_some() {
-        return;
-    }
-    let commit = std::env::var(OVERRIDE).ok().or_else(checked_out_commit);
+    let commit = std::env::var(OVERRIDE).ok().or_else(|| is_release().then(checked_out_commit)?);
     if let Some(commit) = commit.filter(|commit| !commit.is_empty()) {
         println!("cargo::rustc-env=BUILD_COMMIT={commit}");
     }
+}
+
+/// Only release builds ask git, because every commit would rebuild this crate and its dependents.
+fn is_release() -> bool {
+    // Cargo reports "release" for every profile that inherits from it.
+    std::env::var("PROFILE").is_ok_and(|profile| profile == "release")
+        && std::env::var_os("CARGO_CFG_MADSIM").is_none()
 }
 
 fn checked_out_commit() -> Option<String> {
