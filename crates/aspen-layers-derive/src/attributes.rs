@@ -42,7 +42,7 @@ impl OfType {
         each(attributes, |meta| {
             if meta.path.is_ident("schema") {
                 match read.schema.replace(meta.value()?.parse()?) {
-                    Some(_) => Err(meta.error("there is a schema already")),
+                    Some(_) => Err(meta.error("duplicate `schema` attribute")),
                     None => Ok(()),
                 }
             } else if meta.path.is_ident("index") {
@@ -78,7 +78,7 @@ impl Index {
             Some(name) if !fields.is_empty() => {
                 Ok(Self { name, fields, covering, only, is_unique })
             }
-            _ => Err(meta.error("an index has a name and fields: name = \"…\", fields(…)")),
+            _ => Err(meta.error("an index requires a name and fields: name = \"…\", fields(…)")),
         }
     }
 }

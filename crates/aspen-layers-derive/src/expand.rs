@@ -41,7 +41,7 @@ fn id(home: &TokenStream, fields: &[Field]) -> syn::Result<Option<TokenStream>> 
     let mut ids = fields.iter().filter(|field| field.attributes.is_id).map(|field| &field.ident);
     let id = ids.next();
     if let Some(second) = ids.next() {
-        return Err(syn::Error::new_spanned(second, "another field is the id already"));
+        return Err(syn::Error::new_spanned(second, "only one field can be the id"));
     }
     Ok(id.map(|id| {
         quote! {

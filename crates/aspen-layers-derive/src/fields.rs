@@ -26,10 +26,10 @@ pub(crate) fn of(input: &DeriveInput) -> syn::Result<Vec<Field>> {
     context.check()?;
     let error = |problem| Err(syn::Error::new_spanned(&input.ident, problem));
     let Some(Container { data: Data::Struct(Style::Struct, fields), attrs, .. }) = container else {
-        return error("a document is made of a struct with named fields");
+        return error("a document type must be a struct with named fields");
     };
     if attrs.transparent() || attrs.type_into().is_some() {
-        return error("serde makes a document of something else than these fields");
+        return error("serde's `transparent` and `into` attributes are not supported");
     }
     fields.iter().map(Field::read).collect()
 }
@@ -50,9 +50,9 @@ impl Field {
         let error = |problem| Err(syn::Error::new_spanned(&self.ident, problem));
         let is_plain = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
         match &self.name {
-            None => error("documents have no such field, for serde skips or flattens it"),
+            None => error("this field is not in the document: serde skips or flattens it"),
             Some(name) if !name.is_empty() && name.chars().all(is_plain) => Ok(name.clone()),
-            Some(name) if name.contains("']") => error("no path can hold this name"),
+            Some(name) if name.contains("']") => error("a field path cannot contain this name"),
             Some(name) => Ok(format!("['{name}']")),
         }
     }

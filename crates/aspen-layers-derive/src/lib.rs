@@ -16,25 +16,25 @@ mod fields;
 #[cfg(test)]
 mod tests;
 
-/// Implements the trait `DocumentType` for a struct with named fields. Fields have the names that
-/// serde gives them, renamed ones too.
+/// Implements the `DocumentType` trait for a struct with named fields. Fields are named as serde
+/// serializes them, including any renames.
 ///
 /// On a field:
-/// * `#[document(id)]`: the document's id is the field as text.
-/// * `#[document(index)]`: an index `by_FIELD` sorts documents by it; with `unique` instead, no two
-///   documents may have the same value; with `each`, an array gives an entry for each element.
+/// * `#[document(id)]`: uses the field, converted to a string, as the document id.
+/// * `#[document(index)]`: adds an index `by_FIELD` that sorts documents by the field. Use `unique`
+///   instead to reject duplicate values, or `each` to index every element of an array.
 ///
-/// On the struct, each as often as there are such indexes, except the schema:
+/// On the struct (`index` may be repeated, `schema` may not):
 /// * `#[document(index(name = "board", fields(state, "author.name"), covering(title), only =
-///   "priority > 3", unique))]`: an index of several fields, of fields within a field, or of some
-///   documents alone. All but the name and the fields may be left out.
-/// * `#[document(schema = function)]`: a function that answers the JSON Schema of the documents.
+///   "priority > 3", unique))]`: adds a compound index, an index on nested fields, or a partial
+///   index. Only `name` and `fields` are required.
+/// * `#[document(schema = function)]`: names a function that returns the documents' JSON Schema.
 #[proc_macro_derive(DocumentType, attributes(document))]
 pub fn derive_document_type(input: TokenStream) -> TokenStream {
     derive(&quote!(::aspen_layers::document), input)
 }
 
-/// The same macro for programs that depend on `aspen-db`, which exports it as `DocumentType`.
+/// The same macro for applications that depend on `aspen-db`, which exports it as `DocumentType`.
 #[proc_macro_derive(DbDocumentType, attributes(document))]
 pub fn derive_db_document_type(input: TokenStream) -> TokenStream {
     derive(&quote!(::aspen_db::document), input)

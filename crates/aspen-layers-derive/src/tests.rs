@@ -11,7 +11,7 @@ fn problem_of(tokens: proc_macro2::TokenStream) -> String {
 
 #[test]
 fn a_document_is_a_struct_of_named_fields() {
-    let wants = "a document is made of a struct with named fields";
+    let wants = "a document type must be a struct with named fields";
     assert_eq!(
         problem_of(quote!(
             struct A(u8);
@@ -32,7 +32,7 @@ fn a_document_is_a_struct_of_named_fields() {
             c: u8,
         }
     ));
-    assert!(other.contains("something else"), "{other}");
+    assert!(other.contains("`transparent` and `into` attributes are not supported"), "{other}");
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn fields_are_those_that_documents_have() {
                     c: u8,
                 }
             ),
-            "is the id already",
+            "only one field can be the id",
         ),
         (
             quote!(
@@ -57,7 +57,7 @@ fn fields_are_those_that_documents_have() {
                     b: u8,
                 }
             ),
-            "no such field",
+            "this field is not in the document",
         ),
         (
             quote!(
@@ -121,7 +121,7 @@ fn unknown_words_are_refused_with_the_known_ones() {
                     b: u8,
                 }
             ),
-            "has a name and fields",
+            "requires a name and fields",
         ),
         (
             quote!(
@@ -130,7 +130,7 @@ fn unknown_words_are_refused_with_the_known_ones() {
                     b: u8,
                 }
             ),
-            "a schema already",
+            "duplicate `schema` attribute",
         ),
     ] {
         let problem = problem_of(tokens);

@@ -1,16 +1,17 @@
 //! Coordination primitives: locks, elections, barriers, counters, queues and rate limiters.
 //!
-//! A [`Coordinator`] creates them, each by its name:
+//! A [`Coordinator`] creates them by name:
 //!
 //! * mutual exclusion: [`Lock`], [`ReadWriteLock`], [`Semaphore`], [`Election`];
 //! * synchronization: [`Barrier`], [`DoubleBarrier`];
 //! * shared numbers: [`Counter`], [`Sequence`], [`RateLimiter`];
 //! * distribution of work: [`Queue`].
 //!
-//! What is held is attached to a lease of its own, which its guard keeps alive: a holder that dies,
-//! or a waiter whose write has an unknown outcome, leaves nothing behind for longer than its TTL. A
-//! holder that is paused for longer does not notice in time, so the protected resource must compare
-//! [`FencingToken`]s (Kleppmann, "How to do distributed locking", 2016).
+//! Everything that is held is attached to its own lease, which the guard keeps alive. A holder that
+//! dies, or a waiter whose write has an unknown outcome, leaves nothing behind once the TTL has
+//! passed. A holder that is paused for longer than the TTL does not notice the loss in time, so the
+//! protected resource must compare [`FencingToken`]s (Kleppmann, "How to do distributed locking",
+//! 2016).
 //!
 //! Every primitive has its keys in one partition of the key space: `PREFIX KIND/NAME 00 …`
 //! (`docs/format.md`).

@@ -2,7 +2,7 @@
 //!
 //! A [`DirectoryLayer`] gives every path a [`Directory`] with a [`crate::subspace::Subspace`] whose
 //! prefix is a few bytes, however long the path. Directories can be moved and listed without
-//! touching their contents. Every operation is part of a transaction of the caller.
+//! touching their contents. Every operation runs in the caller's transaction.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -27,8 +27,8 @@
 //! # Ok::<_, Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! What is stored is what FoundationDB's directory layer stores, version 1.0.0 (`docs/format.md`),
-//! except for its partitions, whose layer id is refused.
+//! The stored format is that of FoundationDB's directory layer, version 1.0.0 (`docs/format.md`).
+//! Directory partitions are not supported, and their layer id is rejected.
 
 mod allocator;
 mod error;

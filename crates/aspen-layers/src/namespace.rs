@@ -8,10 +8,10 @@ use bytes::Bytes;
 /// Leaves room for each layer's own prefix within that layer's limit.
 const NAMESPACE_BYTES_MAX: usize = 512;
 
-/// A prefix in front of the default prefixes of the layers. The default namespace is empty.
+/// A prefix that is prepended to the layers' default prefixes. The default namespace is empty.
 ///
-/// Programs share a lock or a collection exactly if they use the same namespace. A namespace with a
-/// zero byte keeps all of its keys in one shard.
+/// Applications share a lock or a collection if and only if they use the same namespace. A
+/// namespace that contains a zero byte keeps all of its keys in one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Namespace(Bytes);
 

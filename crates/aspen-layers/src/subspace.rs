@@ -22,13 +22,13 @@ use crate::tuple::{self, PackError, PackTuple, Packer, UnpackError, UnpackReason
 ///
 /// # Partitions
 ///
-/// The bytes of a key before its first `00` are its *partition*, which alone chooses its shard.
-/// Packed tuples hold `00` bytes: at the end of text, bytes and nested tuples, for null, and here
-/// and there within numbers. So
+/// The bytes of a key before its first `00` are its *partition*, which alone determines its shard.
+/// Packed tuples contain `00` bytes: at the end of strings, byte strings and nested tuples, for
+/// null, and sometimes inside numbers. As a result:
 ///
 /// * the keys of a subspace whose prefix holds a `00` all live in one partition
 ///   ([`Subspace::partition`] names it), so that one shard serves all of them.
-///   [`Subspace::in_one_partition`] makes such a subspace of any other;
+///   [`Subspace::in_one_partition`] turns any subspace into one of these;
 /// * the keys of any other subspace spread over partitions by the elements that follow, up to the
 ///   first that contains a `00`. To spread by customer, make the customer the first element; to
 ///   spread by order, begin with a number or a raw prefix, and put text after it.
@@ -38,7 +38,7 @@ pub struct Subspace {
 }
 
 impl Subspace {
-    /// The keys that begin with these bytes, which may be none.
+    /// Creates the subspace of keys that begin with `prefix`, which may be empty.
     pub fn new(prefix: impl Into<Bytes>) -> Self {
         Self { prefix: prefix.into() }
     }
@@ -56,19 +56,19 @@ impl Subspace {
         &self.prefix
     }
 
-    /// The key of a tuple; of the empty tuple, the prefix itself.
+    /// Packs a tuple into a key in this subspace. The empty tuple packs to the prefix itself.
     ///
     /// # Errors
-    /// As [`tuple::pack`]; names `KEY_BYTES_MAX` when the key is too long.
+    /// As [`tuple::pack`], or if the key exceeds `KEY_BYTES_MAX`.
     pub fn pack<T: PackTuple + ?Sized>(&self, tuple: &T) -> Result<Key, PackError> {
         Ok(Key::new(self.packed(tuple)?.finish()?)?)
     }
 
-    /// The key of a tuple that holds one incomplete versionstamp, and where the commit writes it:
-    /// for [`aspen_txn::Transaction::set_versionstamped`].
+    /// Packs a tuple that contains one incomplete versionstamp. Returns the key and the position at
+    /// which the commit writes the stamp, for [`aspen_txn::Transaction::set_versionstamped`].
     ///
     /// # Errors
-    /// As [`tuple::pack_with_versionstamp`]; names `KEY_BYTES_MAX` when the key is too long.
+    /// As [`tuple::pack_with_versionstamp`], or if the key exceeds `KEY_BYTES_MAX`.
     pub fn pack_with_versionstamp<T: PackTuple + ?Sized>(
         &self,
         tuple: &T,
@@ -77,10 +77,11 @@ impl Subspace {
         Ok((Key::new(bytes)?, StampPosition::Key(offset)))
     }
 
-    /// The tuple of a key.
+    /// Unpacks a key in this subspace into a tuple.
     ///
     /// # Errors
-    /// When the key is not of this subspace, or not such a tuple; names the offset in the key.
+    /// If the key is outside this subspace, or is not a tuple of type `T`. The error gives the
+    /// offset in the key.
     pub fn unpack<T: UnpackTuple>(&self, key: &Key) -> Result<T, UnpackError> {
         let bytes = key.as_bytes();
         if !self.contains(key) {
@@ -96,7 +97,7 @@ impl Subspace {
         key.as_bytes().starts_with(&self.prefix)
     }
 
-    /// The keys of all tuples but the empty one.
+    /// Returns the key range of all non-empty tuples.
     pub fn range(&self) -> KeyRange {
         tuple::range_after(&self.prefix)
     }
@@ -120,8 +121,9 @@ impl Subspace {
         Some(&self.prefix[..zero])
     }
 
-    /// A subspace whose keys live in one partition: this one if they already do, otherwise that of
-    /// the tuples that begin with null, whose code is the zero byte.
+    /// Returns a subspace whose keys all live in one partition. This is the subspace itself if they
+    /// already do, and otherwise the subspace of tuples that begin with null, which packs to a zero
+    /// byte.
     pub fn in_one_partition(&self) -> Self {
         match self.partition() {
             Some(_) => self.clone(),

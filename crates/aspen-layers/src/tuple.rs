@@ -1,4 +1,4 @@
-//! Tuples packed to bytes that keep their order, in the format of FoundationDB's tuple layer.
+//! An order-preserving encoding of tuples as bytes, in the format of FoundationDB's tuple layer.
 //!
 //! The bytes are exactly those that FoundationDB's bindings write (the specification is
 //! `design/tuple.md` of apple/foundationdb). [`pack`] takes Rust tuples of up to 12 elements, or a
@@ -26,11 +26,11 @@
 //! total order, so that `-0.0 < 0.0` and NaNs are at both ends; text by its UTF-8 bytes. [`Tuple`]
 //! and [`Element`] compare the same way.
 //!
-//! # What is refused
+//! # Rejected input
 //!
-//! [`unpack`] accepts exactly what [`pack`] makes, so that every tuple has one key only: an integer
-//! with a leading zero, which no binding writes, is refused. So are the type codes that the
-//! specification only reserves. Nothing nests deeper than [`TUPLE_DEPTH_MAX`].
+//! [`unpack`] accepts only what [`pack`] produces, so every tuple has exactly one key. It rejects
+//! integers with a leading zero, which no binding writes, and type codes that the specification
+//! only reserves. Nesting is limited to [`TUPLE_DEPTH_MAX`].
 
 mod code;
 mod dynamic;
@@ -58,19 +58,19 @@ pub use unpacker::Unpacker;
 pub use uuid::Uuid;
 pub use versionstamp::TupleVersionstamp;
 
-/// The bytes of a tuple.
+/// Packs a tuple into bytes.
 ///
 /// # Errors
-/// When it nests too deep, or holds an incomplete versionstamp, for which there is
-/// [`pack_with_versionstamp`].
+/// If the tuple is nested too deeply, or contains an incomplete versionstamp (use
+/// [`pack_with_versionstamp`] for that).
 pub fn pack<T: PackTuple + ?Sized>(tuple: &T) -> Result<Vec<u8>, PackError> {
     let mut packer = Packer::default();
     tuple.pack_elements(&mut packer)?;
     packer.finish()
 }
 
-/// The bytes of a tuple that holds one incomplete versionstamp, and the offset at which the 10
-/// zero bytes are that the commit replaces: what [`aspen_core::StampPosition`] takes.
+/// Packs a tuple that contains one incomplete versionstamp. Also returns the offset of the 10 zero
+/// bytes that the commit replaces, for use with [`aspen_core::StampPosition`].
 ///
 /// ```
 /// use aspen_core::StampPosition;
@@ -85,7 +85,7 @@ pub fn pack<T: PackTuple + ?Sized>(tuple: &T) -> Result<Vec<u8>, PackError> {
 /// ```
 ///
 /// # Errors
-/// When it nests too deep, or the incomplete versionstamps in it are not exactly one.
+/// If the tuple is nested too deeply, or does not contain exactly one incomplete versionstamp.
 pub fn pack_with_versionstamp<T: PackTuple + ?Sized>(
     tuple: &T,
 ) -> Result<(Vec<u8>, u32), PackError> {
@@ -94,10 +94,10 @@ pub fn pack_with_versionstamp<T: PackTuple + ?Sized>(
     packer.finish_with_versionstamp()
 }
 
-/// The tuple that packs to these bytes: a Rust tuple, or a [`Tuple`] for any elements.
+/// Unpacks bytes into a Rust tuple, or into a [`Tuple`] if the element types are not known.
 ///
 /// # Errors
-/// Names the offset and what is wrong there.
+/// If the bytes are not a tuple of type `T`. The error gives the offset and the reason.
 pub fn unpack<T: UnpackTuple>(bytes: &[u8]) -> Result<T, UnpackError> {
     unpack_after(bytes, 0)
 }

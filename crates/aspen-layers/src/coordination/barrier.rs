@@ -25,7 +25,7 @@ impl Barrier {
         Self { keyspace }
     }
 
-    /// Holds the barrier, alone or together with others.
+    /// Holds the barrier. Several holders may hold it at the same time.
     ///
     /// # Errors
     /// See [`CoordinationError`].
@@ -35,10 +35,10 @@ impl Barrier {
         Ok(Guard::new(lease, place.revision))
     }
 
-    /// Waits until nobody holds the barrier; at once when nobody does.
+    /// Waits until nobody holds the barrier. Returns immediately if it is already open.
     ///
     /// # Errors
-    /// When the cluster does not serve for a minute, or refuses.
+    /// If the cluster is unavailable for a minute, or rejects the request.
     pub async fn wait(&self) -> Result<(), CoordinationError> {
         let holders = self.keyspace.range(&[HOLDERS]);
         while let (Some(holder), revision) = self.keyspace.first(holders.clone()).await? {

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::Namespace;
 
-/// The longest prefix of a coordinator, in bytes; with the longest name it leaves room for what
-/// follows in a key.
+/// The maximum length of a coordinator's prefix, in bytes. Even with the longest name, it leaves
+/// room for the rest of a key.
 pub const COORDINATION_PREFIX_BYTES_MAX: usize = 1024;
 
 /// The default prefix of the keys.
@@ -57,12 +57,12 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Primitives over a store.
+    /// Creates a coordinator for a store.
     pub fn new<S: KeyValueStore + Watch + Leases + 'static>(store: Arc<S>) -> Self {
         Self::over(store.clone(), store.clone(), store)
     }
 
-    /// The same for a store whose traits separate objects implement.
+    /// Creates a coordinator for a store whose traits are implemented by separate objects.
     pub fn over(
         store: Arc<dyn KeyValueStore>,
         watch: Arc<dyn Watch>,
@@ -85,51 +85,51 @@ impl Coordinator {
         Self { prefix: namespace.join(PREFIX_DEFAULT), ..self }
     }
 
-    /// The same with keys under another prefix than `coordination/`. A prefix that holds a zero
-    /// byte keeps all primitives under it in one partition; otherwise each has its own.
+    /// Sets the key prefix, which is `coordination/` by default. If the prefix contains a zero
+    /// byte, all primitives under it share one partition; otherwise each has its own.
     ///
     /// # Errors
-    /// Names [`COORDINATION_PREFIX_BYTES_MAX`].
+    /// If the prefix exceeds [`COORDINATION_PREFIX_BYTES_MAX`].
     pub fn with_prefix(self, prefix: impl Into<Bytes>) -> Result<Self, InvalidRequest> {
         let (prefix, limit) = (prefix.into(), COORDINATION_PREFIX_BYTES_MAX);
         InvalidRequest::check_limit("COORDINATION_PREFIX_BYTES_MAX", limit, prefix.len())?;
         Ok(Self { prefix, ..self })
     }
 
-    /// The same with another TTL of leases, by which what is held outlives a holder that dies; the
-    /// default is 10 s. With a shorter one, others take over sooner, and a holder that cannot reach
-    /// the cluster loses it sooner.
+    /// Sets the lease TTL, which is how long a primitive stays held after its holder dies. The
+    /// default is 10 s. With a shorter TTL others take over sooner, but a holder that cannot reach
+    /// the cluster also loses the primitive sooner.
     ///
     /// # Errors
-    /// Names the limit of a lease's TTL.
+    /// If the TTL is outside the limits for a lease. The error names the limit.
     pub fn with_ttl(self, ttl: Duration) -> Result<Self, InvalidRequest> {
         validate_ttl(milliseconds(ttl))?;
         Ok(Self { ttl, ..self })
     }
 
-    /// The same with an identity, which others can read while this one holds a lock; empty by
+    /// Sets the identity that others can read while this coordinator holds a lock. It is empty by
     /// default.
     pub fn with_identity(self, identity: Value) -> Self {
         Self { identity, ..self }
     }
 
-    /// Waits until everything that was taken through this coordinator or its clones is given up, a
-    /// place in a queue included. What is dropped is given up in the background: a program that
-    /// ends right after should wait for it, or others wait for the TTL. Without a connection to the
-    /// cluster this takes as long as the store retries, so give it a timeout.
+    /// Waits until everything acquired through this coordinator or its clones has been released,
+    /// including places in wait queues. Dropped guards are released in the background, so call this
+    /// before exiting; otherwise others have to wait for the TTL. If the cluster is unreachable,
+    /// this takes as long as the store keeps retrying, so use a timeout.
     pub async fn released(&self) {
         self.open_leases.closed().await;
     }
 
-    /// A lock.
+    /// Returns the lock with this name.
     ///
     /// # Errors
-    /// The name is empty, too long or holds a zero byte; so for every other primitive.
+    /// If the name is empty, is too long or contains a zero byte. This applies to all primitives.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Result<Lock, InvalidRequest> {
         Ok(Lock::new(self.keyspace("lock", name)?))
     }
 
-    /// A lock that many readers or one writer hold.
+    /// Returns a lock that can be held by many readers or one writer.
     ///
     /// # Errors
     /// As [`Coordinator::lock`].
@@ -137,10 +137,10 @@ impl Coordinator {
         Ok(ReadWriteLock::new(self.keyspace("rwlock", name)?))
     }
 
-    /// A semaphore of `permits`; all of its users must give the same number.
+    /// Returns a semaphore with `permits` permits. All of its users must pass the same number.
     ///
     /// # Errors
-    /// As [`Coordinator::lock`]; names [`SEMAPHORE_PERMITS_MAX`].
+    /// As [`Coordinator::lock`], or if `permits` is 0 or exceeds [`SEMAPHORE_PERMITS_MAX`].
     pub fn semaphore(
         &self,
         name: impl AsRef<[u8]>,
@@ -150,7 +150,7 @@ impl Coordinator {
         Ok(Semaphore::new(self.keyspace("semaphore", name)?, permits))
     }
 
-    /// An election.
+    /// Returns the election with this name.
     ///
     /// # Errors
     /// As [`Coordinator::lock`].
@@ -158,7 +158,7 @@ impl Coordinator {
         Ok(Election::new(self.keyspace("election", name)?))
     }
 
-    /// A barrier.
+    /// Returns the barrier with this name.
     ///
     /// # Errors
     /// As [`Coordinator::lock`].
@@ -166,10 +166,10 @@ impl Coordinator {
         Ok(Barrier::new(self.keyspace("barrier", name)?))
     }
 
-    /// A double barrier of `members`; all of them must give the same number.
+    /// Returns a double barrier for `members` members. All of them must pass the same number.
     ///
     /// # Errors
-    /// As [`Coordinator::lock`]; names [`DOUBLE_BARRIER_MEMBERS_MAX`].
+    /// As [`Coordinator::lock`], or if `members` is 0 or exceeds [`DOUBLE_BARRIER_MEMBERS_MAX`].
     pub fn double_barrier(
         &self,
         name: impl AsRef<[u8]>,
@@ -179,7 +179,7 @@ impl Coordinator {
         Ok(DoubleBarrier::new(self.keyspace("double-barrier", name)?, members))
     }
 
-    /// A counter.
+    /// Returns the counter with this name.
     ///
     /// # Errors
     /// As [`Coordinator::lock`].
@@ -187,19 +187,19 @@ impl Coordinator {
         Ok(Counter::new(self.keyspace("counter", name)?))
     }
 
-    /// A sequence that takes `block` numbers at a time.
+    /// Returns a sequence that reserves `block` numbers at a time.
     ///
     /// # Errors
-    /// As [`Coordinator::lock`]; names [`SEQUENCE_BLOCK_MAX`].
+    /// As [`Coordinator::lock`], or if `block` is 0 or exceeds [`SEQUENCE_BLOCK_MAX`].
     pub fn sequence(&self, name: impl AsRef<[u8]>, block: u32) -> Result<Sequence, InvalidRequest> {
         validate_count("SEQUENCE_BLOCK_MAX", SEQUENCE_BLOCK_MAX, block)?;
         Ok(Sequence::new(self.keyspace("sequence", name)?, block))
     }
 
-    /// A queue.
+    /// Returns the queue with this name.
     ///
     /// # Errors
-    /// As [`Coordinator::lock`]; names the option that is out of bounds.
+    /// As [`Coordinator::lock`], or if an option is out of range. The error names the option.
     pub fn queue(
         &self,
         name: impl AsRef<[u8]>,
@@ -209,10 +209,10 @@ impl Coordinator {
         Ok(Queue::new(self.keyspace("queue", name)?, options))
     }
 
-    /// A rate limiter, to which all of its users must give the same limit.
+    /// Returns a rate limiter. All of its users must pass the same limit.
     ///
     /// # Errors
-    /// As [`Coordinator::lock`]; names the part of the limit that is out of bounds.
+    /// As [`Coordinator::lock`], or if a field of the limit is out of range. The error names it.
     pub fn rate_limiter(
         &self,
         name: impl AsRef<[u8]>,
@@ -222,8 +222,9 @@ impl Coordinator {
         Ok(RateLimiter::new(self.keyspace("rate", name)?, limit))
     }
 
-    /// The partition of all keys of a primitive, by its kind (`lock`, `election`, …) and name. A
-    /// store of several shards keeps it in one of them: the one whose leases it needs.
+    /// Returns the partition that holds all keys of a primitive, given its kind (`lock`,
+    /// `election`, …) and name. A sharded store keeps the partition in one shard, whose leases the
+    /// primitive uses.
     ///
     /// # Errors
     /// As [`Coordinator::lock`].
@@ -239,7 +240,7 @@ impl Coordinator {
 /// Checks that a number lies in `1..=limit`.
 fn validate_count(limit_name: &str, limit: u32, actual: u32) -> Result<(), InvalidRequest> {
     match actual {
-        0 => Err(InvalidRequest::new("at least 1 is needed")),
+        0 => Err(InvalidRequest::new("the count must be at least 1")),
         actual => InvalidRequest::check_limit(limit_name, limit, actual),
     }
 }

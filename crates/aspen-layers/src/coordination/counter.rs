@@ -9,7 +9,7 @@ use aspen_txn::TransactionBuilder;
 use super::CoordinationError;
 use super::keyspace::Keyspace;
 
-/// A shared number. Concurrent additions do not conflict. It wraps around at the ends of `i64`.
+/// A shared counter. Concurrent additions do not conflict. It wraps around on `i64` overflow.
 #[derive(Clone, Debug)]
 pub struct Counter {
     keyspace: Keyspace,
@@ -23,22 +23,21 @@ impl Counter {
     /// Adds a number, which may be negative, and returns the sum. One round trip.
     ///
     /// # Errors
-    /// See [`CoordinationError`]; after one with `may_have_applied` the number may have been
-    /// added.
+    /// See [`CoordinationError`]. If `may_have_applied` is true, the number may have been added.
     pub async fn add(&self, delta: i64) -> Result<i64, CoordinationError> {
         add_and_get(&self.keyspace, delta.to_le_bytes()).await.map(i64::from_le_bytes)
     }
 
-    /// The sum; 0 before anything was added.
+    /// Returns the current value, which is 0 if nothing has been added yet.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the read fails.
     pub async fn get(&self) -> Result<i64, CoordinationError> {
         let found = self.keyspace.store().get(key(&self.keyspace)).await?;
         Ok(found.map_or(0, |entry| i64::from_le_bytes(bytes_of(&entry.value))))
     }
 
-    /// Sets the sum to 0.
+    /// Resets the counter to 0.
     ///
     /// # Errors
     /// As [`Counter::add`].
@@ -70,7 +69,8 @@ pub(super) async fn add_and_get(
     match outcome.results.last() {
         Some(OperationResult::Get(Some(entry))) => Ok(bytes_of(&entry.value)),
         other => {
-            let bug = WriteFailure::Bug(format!("a sum was answered by {other:?}"));
+            let bug =
+                WriteFailure::Bug(format!("unexpected result of a counter update: {other:?}"));
             Err(WriteError::maybe_applied(bug).into())
         }
     }

@@ -11,7 +11,7 @@ use super::keyspace::Keyspace;
 use super::wait_queue::KeyKind;
 use super::waiting::with_timeout;
 
-/// How many members a double barrier has at most: as many as one page of a scan holds.
+/// The maximum number of members of a double barrier, chosen to fit in one page of a scan.
 pub const DOUBLE_BARRIER_MEMBERS_MAX: u32 = 1_000;
 
 const _: () = assert!(DOUBLE_BARRIER_MEMBERS_MAX <= aspen_core::SCAN_RESULTS_DEFAULT);
@@ -20,9 +20,9 @@ const _: () = assert!(DOUBLE_BARRIER_MEMBERS_MAX <= aspen_core::SCAN_RESULTS_DEF
 const MEMBERS: KeyKind = b'm';
 const READY: &[u8] = b"r";
 
-/// Members begin together, when all have entered, and end together, when all have left (ZooKeeper's
-/// recipe). A member that dies counts as one that has not entered yet, or, once all were inside, as
-/// one that has left.
+/// A barrier whose members start together, once all have entered, and finish together, once all
+/// have left (ZooKeeper's recipe). A member that dies before all have entered counts as not having
+/// entered yet. One that dies later counts as having left.
 #[derive(Clone, Debug)]
 pub struct DoubleBarrier {
     keyspace: Keyspace,
@@ -34,7 +34,7 @@ impl DoubleBarrier {
         Self { keyspace, members }
     }
 
-    /// Enters, and waits until all have entered. Dropping the future leaves.
+    /// Enters the barrier and waits for all members to enter. Dropping the future leaves it.
     ///
     /// # Errors
     /// [`CoordinationError::Full`] while all members are inside, or some of them have not left yet;
@@ -94,8 +94,8 @@ async fn members(keyspace: &Keyspace, tx: &Transaction) -> Result<Vec<Key>, Coor
     Ok(found.into_iter().map(|(key, _)| key).collect())
 }
 
-/// A member that is inside. Dropped, it leaves without waiting for the others.
-#[must_use = "a guard that is dropped leaves"]
+/// A member that has entered the barrier. Dropping it leaves without waiting for the others.
+#[must_use = "dropping the guard leaves the barrier"]
 pub struct DoubleBarrierGuard {
     keyspace: Keyspace,
     lease: HeldLease,
@@ -103,12 +103,12 @@ pub struct DoubleBarrierGuard {
 }
 
 impl DoubleBarrierGuard {
-    /// Whether the others surely count this member as inside.
+    /// Returns whether the other members are guaranteed to still count this one as inside.
     pub fn is_held(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// Waits until the others may count this member as gone.
+    /// Waits until the other members may consider this one gone.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }

@@ -18,8 +18,7 @@ use super::{CoordinationError, FencingToken, Guard};
 /// The candidates in the order in which they came. The first one leads.
 const CANDIDATES: KeyKind = b'c';
 
-/// An election: candidates lead one after the other, in the order in which they came (etcd's
-/// recipe).
+/// A leader election. Candidates become leader one at a time, in arrival order (etcd's recipe).
 #[derive(Clone, Debug)]
 pub struct Election {
     keyspace: Keyspace,
@@ -28,9 +27,9 @@ pub struct Election {
 /// The leader of an election, as others see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Its token.
+    /// The leader's fencing token.
     pub token: FencingToken,
-    /// What it proclaims.
+    /// The value that the leader has proclaimed.
     pub value: Value,
 }
 
@@ -45,8 +44,8 @@ impl Election {
         Self { keyspace }
     }
 
-    /// Stands for election and waits until elected; `value` is what the leader proclaims at first.
-    /// Dropping the future withdraws.
+    /// Becomes a candidate and waits until elected. `value` is the leader's initial proclaimed
+    /// value. Dropping the future withdraws the candidacy.
     ///
     /// # Errors
     /// As [`super::Lock::lock`].
@@ -69,27 +68,28 @@ impl Election {
         with_timeout(timeout, self.campaign(value)).await
     }
 
-    /// The present leader; `None` without candidates.
+    /// Returns the current leader, or `None` if there are no candidates.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the read fails.
     pub async fn leader(&self) -> Result<Option<Leader>, CoordinationError> {
         let (first, _) = self.keyspace.first(self.keyspace.range(&[CANDIDATES])).await?;
         Ok(first.as_ref().map(Leader::of))
     }
 
-    /// The present leader, each later one, and everything they proclaim, in order and complete,
-    /// unless the observer falls behind the history that is kept: then it continues with the leader
-    /// of that time. Times without a leader are not reported.
+    /// Returns a stream of the current leader, every later leader and every value they proclaim, in
+    /// order and without gaps. An observer that falls behind the retained history resumes with the
+    /// leader at that time. Periods without a leader are not reported.
     ///
-    /// The stream ends with an error when the cluster does not serve for a minute, or refuses.
+    /// The stream ends with an error if the cluster is unavailable for a minute, or rejects the
+    /// request.
     pub fn observe(&self) -> BoxStream<'static, Result<Leader, CoordinationError>> {
         Observer::new(self.keyspace.clone()).into_stream()
     }
 }
 
-/// Leadership: until it is resigned or dropped, or its lease is lost.
-#[must_use = "a leadership that is dropped is resigned"]
+/// A guard for leadership, which lasts until it is resigned or dropped, or its lease is lost.
+#[must_use = "dropping the leadership resigns it"]
 pub struct Leadership {
     keyspace: Keyspace,
     key: Key,
@@ -97,30 +97,31 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// A number higher than that of every earlier leader; see [`FencingToken`].
+    /// Returns the [`FencingToken`], which is higher than that of every earlier leader.
     pub fn token(&self) -> FencingToken {
         self.guard.token()
     }
 
-    /// Whether this is surely the leader.
+    /// Returns whether this candidate is guaranteed to still be the leader.
     pub fn is_held(&self) -> bool {
         self.guard.is_held()
     }
 
-    /// For how long this is surely the leader; see [`Guard::remaining`].
+    /// Returns how much longer the leadership is guaranteed to last; see [`Guard::remaining`].
     pub fn remaining(&self) -> Duration {
         self.guard.remaining()
     }
 
-    /// Waits until this is not surely the leader any more.
+    /// Waits until the leadership is no longer guaranteed.
     pub async fn lost(&self) {
         self.guard.lost().await;
     }
 
-    /// Tells observers another value.
+    /// Publishes a new value to observers.
     ///
     /// # Errors
-    /// [`CoordinationError::LeaseLost`] when another leads, or may; see [`CoordinationError`].
+    /// [`CoordinationError::LeaseLost`] if another candidate is, or may be, the leader; see
+    /// [`CoordinationError`].
     pub async fn proclaim(&self, value: Value) -> Result<(), CoordinationError> {
         let (key, lease) = (self.key.clone(), Some(self.guard.lease_id()));
         let is_mine = Compare {

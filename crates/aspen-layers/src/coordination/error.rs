@@ -8,13 +8,13 @@ use aspen_txn::TransactionError;
 /// Why an operation of a primitive failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinationError {
-    /// What was held, or the place in the queue, is lost: its lease has ended, or the cluster could
-    /// not be reached for so long that it may have. Another may hold it already. For a message: its
-    /// time is over and it is, or will be, delivered again.
+    /// The primitive, or the place in its wait queue, was lost: the lease has ended, or the cluster
+    /// was unreachable for so long that it may have. Another client may already hold the primitive.
+    /// For a message, the visibility timeout has expired and it has been, or will be, redelivered.
     #[error("lease lost: it may have expired or been revoked")]
     LeaseLost,
-    /// The caller's timeout has passed. Nothing is held; a place in the queue is given up, at the
-    /// latest when its lease ends.
+    /// The caller's timeout expired. Nothing is held, and any place in the wait queue is released
+    /// no later than when its lease expires.
     #[error("timed out")]
     DeadlinePassed,
     /// All members of the double barrier are already inside.
@@ -23,7 +23,7 @@ pub enum CoordinationError {
         /// How many members there are.
         members: u32,
     },
-    /// The request is wrong.
+    /// The request is invalid.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
     /// A transaction failed.
@@ -41,7 +41,7 @@ pub enum CoordinationError {
 }
 
 impl CoordinationError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::LeaseLost | Self::Full { .. } => ErrorKind::Conflict,
@@ -54,9 +54,9 @@ impl CoordinationError {
         }
     }
 
-    /// Whether a change that the operation was to make may have happened, or may still happen: a
-    /// counter may have been raised, a message may be in the queue. Locks and the like are never
-    /// held after an error: they are attached to a lease that ends.
+    /// Returns whether the operation's change may have been applied, or may still be: a counter may
+    /// have been incremented, or a message enqueued. Locks and similar primitives are never held
+    /// after an error, because they are attached to a lease that expires.
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::Transaction(error) => error.may_have_committed(),

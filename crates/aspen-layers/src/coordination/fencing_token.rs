@@ -2,12 +2,12 @@
 
 use aspen_core::Revision;
 
-/// A number that only grows from one holder of a primitive to the next: the create revision of its
+/// A number that increases with each holder of a primitive: the create revision of the holder's
 /// key.
 ///
-/// Send it along with every request to what is protected, which refuses any that is lower than the
-/// highest it has seen. Then a holder that was paused, and does not know that another has taken
-/// over, does no harm (Kleppmann, "How to do distributed locking", 2016). Tokens of different
+/// Send it with every request to the protected resource, which must reject any token lower than the
+/// highest it has seen. A holder that was paused, and does not know that another has taken over,
+/// then does no harm (Kleppmann, "How to do distributed locking", 2016). Tokens of different
 /// primitives are not comparable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken(Revision);

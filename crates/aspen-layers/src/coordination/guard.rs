@@ -7,12 +7,13 @@ use aspen_core::{LeaseId, Revision};
 use super::held_lease::HeldLease;
 use super::{CoordinationError, FencingToken};
 
-/// Something that is held (a lock, permits of a semaphore, a barrier) until it is released or
-/// dropped, or its lease is lost.
+/// A guard that holds a lock, semaphore permits or a barrier until it is released or dropped, or
+/// its lease is lost.
 ///
-/// It is surely held while [`Guard::is_held`]; stop when [`Guard::lost`] returns. As a process may
-/// be paused between looking and acting, give [`Guard::token`] to what is protected.
-#[must_use = "a guard that is dropped releases what it holds"]
+/// The primitive is guaranteed to be held while [`Guard::is_held`] is true. Stop working when
+/// [`Guard::lost`] returns. A process can be paused between checking and acting, so also pass
+/// [`Guard::token`] to the protected resource.
+#[must_use = "dropping the guard releases it immediately"]
 pub struct Guard {
     lease: HeldLease,
     token: FencingToken,
@@ -23,23 +24,25 @@ impl Guard {
         Self { lease, token: FencingToken::new(since) }
     }
 
-    /// A number higher than that of every earlier holder.
+    /// Returns the fencing token, which is higher than that of every earlier holder.
     pub fn token(&self) -> FencingToken {
         self.token
     }
 
-    /// Whether it is surely held.
+    /// Returns whether the primitive is guaranteed to still be held.
     pub fn is_held(&self) -> bool {
         self.lease.is_held()
     }
 
-    /// For how long it is surely held even if the cluster cannot be reached from now on; zero once
-    /// it is lost. Clocks that run at different speeds, within 10 %, shorten that by as much.
+    /// Returns how much longer the primitive is guaranteed to be held, even if the cluster becomes
+    /// unreachable now, or zero once it is lost. Clock rates that differ by up to 10 % shorten this
+    /// time by the same proportion.
     pub fn remaining(&self) -> Duration {
         self.lease.remaining()
     }
 
-    /// Waits until it is not surely held any more. Another may hold it then.
+    /// Waits until the primitive is no longer guaranteed to be held. Another client may then hold
+    /// it.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
@@ -49,11 +52,11 @@ impl Guard {
         self.lease.id()
     }
 
-    /// Releases it, and waits until the next one can have it.
+    /// Releases the primitive, and waits until the next waiter can acquire it.
     ///
     /// # Errors
-    /// [`CoordinationError::LeaseLost`] when it was lost before: another may have held it
-    /// meanwhile. After any other it ends within its TTL.
+    /// [`CoordinationError::LeaseLost`] if it had already been lost, in which case another client
+    /// may have held it in the meantime. After any other error it is released within its TTL.
     pub async fn release(self) -> Result<(), CoordinationError> {
         self.lease.revoke().await
     }

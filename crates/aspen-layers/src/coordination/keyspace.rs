@@ -34,7 +34,7 @@ impl Keyspace {
     ) -> Result<Self, InvalidRequest> {
         let limit = COORDINATION_NAME_BYTES_MAX;
         if name.is_empty() || name.contains(&0) {
-            return Err(InvalidRequest::new("name: it must not be empty or contain a zero byte"));
+            return Err(InvalidRequest::new("name must not be empty or contain a zero byte"));
         }
         InvalidRequest::check_limit("COORDINATION_NAME_BYTES_MAX", limit, name.len())?;
         let prefix = [prefix, kind.as_bytes(), b"/", name, b"\0"].concat().into();

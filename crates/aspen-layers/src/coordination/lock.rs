@@ -13,16 +13,17 @@ use super::{CoordinationError, FencingToken, Guard};
 /// The wait queue of a lock. Its first place is the holder's.
 const QUEUE: KeyKind = b'l';
 
-/// An exclusive lock. Waiters get it in the order in which they came (etcd's recipe: keys in the
-/// order of their create revisions, each waiter watches the one before it).
+/// An exclusive lock. Waiters acquire it in arrival order (etcd's recipe: keys are ordered by
+/// create revision, and each waiter watches its predecessor).
 ///
-/// Without waiting it costs two writes to take, one of which grants the lease, and one to release.
+/// Without contention, acquiring it takes two writes, one of which grants the lease, and releasing
+/// it takes one.
 #[derive(Clone, Debug)]
 pub struct Lock {
     keyspace: Keyspace,
 }
 
-/// Who holds a lock.
+/// The holder of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockHolder {
     /// Its token.
@@ -39,7 +40,8 @@ impl Lock {
     /// Takes the lock if nobody holds it or waits for it; `None` when somebody does.
     ///
     /// # Errors
-    /// See [`CoordinationError`]; nothing is held then, and nothing stays behind beyond its lease.
+    /// See [`CoordinationError`]. After an error the lock is not held, and nothing outlives the
+    /// lease.
     pub async fn try_lock(&self) -> Result<Option<Guard>, CoordinationError> {
         if self.holder().await?.is_some() {
             return Ok(None);
@@ -57,8 +59,8 @@ impl Lock {
     /// the queue.
     ///
     /// # Errors
-    /// As [`Lock::try_lock`]; [`CoordinationError::LeaseLost`] when the place in the queue was
-    /// lost, since the cluster could not be reached for the lease's TTL.
+    /// As [`Lock::try_lock`]; [`CoordinationError::LeaseLost`] if the place in the queue was lost
+    /// because the cluster was unreachable for the lease's TTL.
     pub async fn lock(&self) -> Result<Guard, CoordinationError> {
         let lease = HeldLease::grant(&self.keyspace).await?;
         let identity = self.keyspace.coordinator.identity.clone();
@@ -74,10 +76,10 @@ impl Lock {
         with_timeout(timeout, self.lock()).await
     }
 
-    /// The present holder of the lock; it may be another one a moment later.
+    /// Returns the current holder of the lock, which may change at any moment.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the read fails.
     pub async fn holder(&self) -> Result<Option<LockHolder>, CoordinationError> {
         let (first, _) = self.keyspace.first(self.keyspace.range(&[QUEUE])).await?;
         Ok(first.map(|entry| {

@@ -21,15 +21,15 @@ pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
 
 /// A queue of messages, each delivered at least once.
 ///
-/// * A message that a consumer takes is invisible to others for its *visibility timeout*. Until
-///   then the consumer acknowledges it, extends the time or gives it back; otherwise it is
-///   delivered again.
+/// * A dequeued message is invisible to other consumers for its *visibility timeout*. Within that
+///   time the consumer must acknowledge it, extend the timeout or give it back; otherwise it is
+///   redelivered.
 /// * The timeout is the TTL of a lease, measured by the cluster's leader and not by a client's
 ///   clock. It never ends early, and a change of leader may prolong it.
 /// * A message that was delivered `attempts_max` times becomes a *dead letter* instead of being
 ///   delivered once more.
-/// * Messages are delivered in the order of their commits, except after conflicts of consumers and
-///   when one is delivered again.
+/// * Messages are delivered in commit order, except after conflicts between consumers and when a
+///   message is redelivered.
 ///
 /// A consumer may be paused beyond the timeout of its message, so its work should be idempotent.
 #[derive(Clone, Debug)]
@@ -38,12 +38,12 @@ pub struct Queue {
     options: QueueOptions,
 }
 
-/// How many messages a queue has.
+/// The number of messages in a queue, by state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueStatus {
     /// Not delivered yet.
     pub ready: u64,
-    /// Delivered and not acknowledged; those that timed out or were given back included.
+    /// Delivered but not acknowledged, including messages that timed out or were given back.
     pub in_flight: u64,
     /// Dead letters.
     pub dead: u64,
@@ -57,7 +57,7 @@ impl Queue {
     /// Adds a message. Concurrent calls do not conflict.
     ///
     /// # Errors
-    /// See [`CoordinationError`]; after one with `may_have_applied` it may be in the queue.
+    /// See [`CoordinationError`]. If `may_have_applied` is true, the message may be in the queue.
     pub async fn enqueue(&self, body: Value) -> Result<MessageId, CoordinationError> {
         let committed = self
             .keyspace
@@ -77,8 +77,8 @@ impl Queue {
     /// Takes a message if there is one.
     ///
     /// # Errors
-    /// See [`CoordinationError`]; after one with `may_have_applied` a message may be invisible
-    /// until its timeout.
+    /// See [`CoordinationError`]. If `may_have_applied` is true, a message may stay invisible until
+    /// its timeout.
     pub async fn try_dequeue(&self) -> Result<Option<Message>, CoordinationError> {
         let claims = MessageClaims { keyspace: &self.keyspace, options: &self.options };
         loop {
@@ -130,16 +130,16 @@ impl Queue {
     /// [`Queue::dequeue`] with a timeout.
     ///
     /// # Errors
-    /// As [`Queue::dequeue`]; [`CoordinationError::DeadlinePassed`]: then a message may have been
-    /// taken that no consumer has, and is delivered again after its timeout.
+    /// As [`Queue::dequeue`]; [`CoordinationError::DeadlinePassed`], in which case a message may
+    /// have been dequeued without reaching any consumer. It is redelivered after its timeout.
     pub async fn dequeue_within(&self, timeout: Duration) -> Result<Message, CoordinationError> {
         with_timeout(timeout, self.dequeue()).await
     }
 
-    /// How many messages there are.
+    /// Returns the number of messages in each state.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If the read fails.
     pub async fn status(&self) -> Result<QueueStatus, CoordinationError> {
         Ok(QueueStatus {
             ready: self.count(keys::READY).await?,
@@ -154,10 +154,10 @@ impl Queue {
         Ok(self.keyspace.scan(request).await?.count)
     }
 
-    /// The oldest dead letters, at most `limit`.
+    /// Returns up to `limit` dead letters, oldest first.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// If the read fails.
     pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, CoordinationError> {
         let all = RangeQuery::new(self.keyspace.range(&[keys::DEAD])).limit(u64::from(limit));
         let (mut letters, mut left) = (Vec::new(), Some(all));
@@ -190,8 +190,8 @@ impl Queue {
         Ok(letters)
     }
 
-    /// Puts a dead letter back into the queue, as if it had never been delivered; false when there
-    /// is none of this id.
+    /// Puts a dead letter back into the queue, as if it had never been delivered. Returns false if
+    /// no dead letter has this id.
     ///
     /// # Errors
     /// See [`CoordinationError`].
@@ -199,7 +199,7 @@ impl Queue {
         self.remove_dead_letter(id, true).await
     }
 
-    /// Removes a dead letter; false when there is none of this id.
+    /// Removes a dead letter. Returns false if no dead letter has this id.
     ///
     /// # Errors
     /// See [`CoordinationError`].

@@ -10,7 +10,7 @@ use self::bucket::Bucket;
 use super::CoordinationError;
 use super::keyspace::Keyspace;
 
-/// How many permits a bucket holds at most, and how many it may gain in a period.
+/// The maximum number of permits that a bucket can hold, or gain in one period.
 pub const RATE_PERMITS_MAX: u32 = 1_000_000_000;
 
 /// The longest period of a limit. A limit for longer is a quota, for which there are counters.
@@ -23,30 +23,31 @@ pub struct RateLimit {
     pub permits: u32,
     /// The period, from 1 ms to a day.
     pub period: Duration,
-    /// How many permits the bucket holds, `1..=RATE_PERMITS_MAX`: what can be taken at once after a
-    /// pause. A larger one admits bursts, a smaller one spreads what is admitted evenly.
+    /// The bucket's capacity, `1..=RATE_PERMITS_MAX`: the number of permits that can be taken at
+    /// once after an idle period. A larger value allows bursts; a smaller one spreads requests
+    /// evenly.
     pub burst: u32,
 }
 
 impl RateLimit {
-    /// This many permits a second, all of which may be taken at once.
+    /// Creates a limit of `permits` per second, all of which may be taken at once.
     pub fn per_second(permits: u32) -> Self {
         Self { permits, period: Duration::from_secs(1), burst: permits }
     }
 
-    /// Checks the bounds.
+    /// Validates the limit.
     ///
     /// # Errors
-    /// Names the field that is out of bounds.
+    /// If a field is out of range. The error names the field.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         let permits = 1..=RATE_PERMITS_MAX;
         if !permits.contains(&self.permits) || !permits.contains(&self.burst) {
-            let detail = format!("permits, burst: not within 1 and {RATE_PERMITS_MAX}");
+            let detail = format!("permits and burst must be between 1 and {RATE_PERMITS_MAX}");
             return Err(InvalidRequest::new(detail + " (RATE_PERMITS_MAX)"));
         }
         match self.period {
             period if period < Duration::from_millis(1) || period > RATE_PERIOD_MAX => {
-                Err(InvalidRequest::new("period: not within 1 ms and a day"))
+                Err(InvalidRequest::new("period must be between 1 ms and 1 day"))
             }
             _ => Ok(()),
         }
@@ -56,9 +57,10 @@ impl RateLimit {
 /// Whether permits were taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RateDecision {
-    /// They were.
+    /// The permits were taken.
     Admitted,
-    /// They were not; there will be enough after this time, unless others take them.
+    /// The permits were not taken. Enough will be available after the delay, unless others take
+    /// them first.
     Refused {
         /// How long to wait.
         retry_after: Duration,
@@ -67,12 +69,12 @@ pub enum RateDecision {
 
 /// A token bucket that all clients share.
 ///
-/// **Clocks:** the wall clock of each caller says how much time has passed. The bucket never goes
-/// back in time, so the fastest clock fills it, and callers with slower ones find it as that left
-/// it: over any time T by that clock at most `burst + permits * T / period` are admitted. A caller
-/// whose clock is ahead by D gains `permits * D / period` once, and one that is behind waits for up
-/// to D longer. Keep clocks synchronized to within the time that a burst takes to refill. For a
-/// limit that must hold whatever clocks show, use a [`super::Semaphore`].
+/// **Clocks:** each caller measures elapsed time with its own wall clock. The bucket's time never
+/// moves backwards, so the fastest clock refills it, and callers with slower clocks see the state
+/// that it left. Over any interval T on that clock, at most `burst + permits * T / period` permits
+/// are granted. A caller whose clock is ahead by D gains `permits * D / period` once, and one that
+/// is behind waits for up to D longer. Keep clocks synchronized to within the time that a burst
+/// takes to refill. For a limit that must hold regardless of clocks, use a [`super::Semaphore`].
 ///
 /// Each decision is a transaction: a read and, when permits are taken, a write.
 #[derive(Clone, Debug)]
@@ -89,14 +91,14 @@ impl RateLimiter {
     /// Takes permits if there are enough.
     ///
     /// # Errors
-    /// Names the number when it is 0 or above the burst; see [`CoordinationError`]. After one with
-    /// `may_have_applied` they may be taken.
+    /// If `permits` is 0 or exceeds the burst; see also [`CoordinationError`]. If
+    /// `may_have_applied` is true, the permits may have been taken.
     pub async fn try_acquire(&self, permits: u32) -> Result<RateDecision, CoordinationError> {
         self.try_acquire_at(permits, runtime::unix_time_ms()).await
     }
 
-    /// [`RateLimiter::try_acquire`] by another clock: milliseconds since the Unix epoch. All users
-    /// of the limiter must share it.
+    /// Like [`RateLimiter::try_acquire`], but the caller supplies the time, in milliseconds since
+    /// the Unix epoch. All users of the limiter must use the same clock.
     ///
     /// # Errors
     /// As [`RateLimiter::try_acquire`].
@@ -106,7 +108,8 @@ impl RateLimiter {
         unix_time_ms: u64,
     ) -> Result<RateDecision, CoordinationError> {
         if permits == 0 || permits > self.limit.burst {
-            let detail = format!("permits: {permits} is not within 1 and {}", self.limit.burst);
+            let detail =
+                format!("permits must be between 1 and {}, got {permits}", self.limit.burst);
             return Err(InvalidRequest::new(detail).into());
         }
         let key = self.key();

@@ -14,10 +14,10 @@ use super::{CoordinationError, Guard};
 const READERS: KeyKind = b'r';
 const WRITERS: KeyKind = b'w';
 
-/// A lock that many readers or one writer hold. Whoever came first goes first: a reader waits for
-/// the writers before it, a writer for everyone before it, so that neither can starve the other.
-/// The token of a writer is higher than those of everyone before it; readers that hold the lock at
-/// once have tokens of their own.
+/// A lock that can be held by many readers or one writer. It is granted in arrival order: a reader
+/// waits for earlier writers and a writer for everyone before it, so neither can starve the other.
+/// A writer's token is higher than those of everyone before it. Concurrent readers each have their
+/// own token.
 #[derive(Clone, Debug)]
 pub struct ReadWriteLock {
     keyspace: Keyspace,
@@ -34,7 +34,8 @@ impl ReadWriteLock {
         Self { keyspace }
     }
 
-    /// Waits until no writer that came earlier is left. Dropping the future gives up the place.
+    /// Takes the lock for reading, once all earlier writers are gone. Dropping the future gives up
+    /// the place in the queue.
     ///
     /// # Errors
     /// As [`super::Lock::lock`].
@@ -58,7 +59,8 @@ impl ReadWriteLock {
         self.try_take(READ).await
     }
 
-    /// Waits until nobody that came earlier is left. Dropping the future gives up the place.
+    /// Takes the lock for writing, once all earlier readers and writers are gone. Dropping the
+    /// future gives up the place in the queue.
     ///
     /// # Errors
     /// As [`super::Lock::lock`].

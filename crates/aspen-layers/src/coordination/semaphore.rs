@@ -12,8 +12,8 @@ use super::wait_queue::{KeyKind, QueuePlace};
 use super::waiting::with_timeout;
 use super::{CoordinationError, Guard};
 
-/// The most permits of a semaphore. Each transaction counts the holders, which must fit one page of
-/// a scan. Where more permits are needed, use a rate limiter.
+/// The maximum number of permits of a semaphore. Each transaction counts the holders, which must
+/// fit in one page of a scan. If you need more permits, use a rate limiter.
 pub const SEMAPHORE_PERMITS_MAX: u32 = 1_000;
 
 const _: () = assert!(SEMAPHORE_PERMITS_MAX <= aspen_core::SCAN_RESULTS_DEFAULT);
@@ -25,11 +25,11 @@ const WAITERS: KeyKind = b'w';
 /// The key of the semaphore's number of permits.
 const LIMIT: &[u8] = b"n";
 
-/// A counting semaphore. Waiters get their permits in the order in which they came, also those that
-/// want many.
+/// A counting semaphore. Waiters get their permits in arrival order, even those that request many.
 ///
-/// The number of permits is stored at the first use; a user that gives another number is refused.
-/// Permits are counted in the transaction that takes them, so that never too many are held.
+/// The number of permits is stored on first use, and a user that passes a different number is
+/// rejected. Permits are counted in the transaction that takes them, so the limit is never
+/// exceeded.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     keyspace: Keyspace,
@@ -57,7 +57,7 @@ impl Semaphore {
     /// up the place in the queue.
     ///
     /// # Errors
-    /// As [`Semaphore::acquire`]; names the number when it is 0 or more than there are.
+    /// As [`Semaphore::acquire`], or if `permits` is 0 or exceeds the semaphore's total.
     pub async fn acquire_many(&self, permits: u32) -> Result<Guard, CoordinationError> {
         self.validate(permits)?;
         let lease = HeldLease::grant(&self.keyspace).await?;
@@ -94,7 +94,8 @@ impl Semaphore {
         match permits {
             wanted if (1..=self.permits).contains(&wanted) => Ok(()),
             wanted => {
-                let detail = format!("permits: {wanted} is not within 1 and {}", self.permits);
+                let detail =
+                    format!("permits must be between 1 and {}, got {wanted}", self.permits);
                 Err(InvalidRequest::new(detail))
             }
         }
@@ -165,7 +166,10 @@ impl Semaphore {
         match number_of(&found) {
             agreed if agreed == self.permits => Ok(()),
             agreed => {
-                let detail = format!("permits: {} where others say {agreed}", self.permits);
+                let detail = format!(
+                    "permits is {}, but the semaphore was created with {agreed}",
+                    self.permits
+                );
                 Err(InvalidRequest::new(detail).into())
             }
         }

@@ -10,15 +10,15 @@ use super::CoordinationError;
 use super::counter::add_and_get;
 use super::keyspace::Keyspace;
 
-/// How many numbers a sequence takes at a time at most. Those that are taken and not given are
-/// gaps.
+/// The maximum number of values that a sequence reserves at a time. Values that are reserved but
+/// never returned leave gaps.
 pub const SEQUENCE_BLOCK_MAX: u32 = 1_000_000;
 
-/// Gives each number to one caller only: 0, 1, 2 … with a block of 1.
+/// A generator of unique numbers. With a block size of 1, it returns 0, 1, 2 and so on.
 ///
-/// With larger blocks a round trip serves many numbers. Each handle then gives growing numbers, and
-/// handles take turns by blocks; numbers that a handle has taken and not given are never given.
-/// Clones share a block. A write with an unknown outcome leaves a gap as well.
+/// With larger blocks, one round trip reserves many numbers. Each handle then returns increasing
+/// numbers, and handles interleave block by block. Numbers that a handle reserves but does not
+/// return are never used. Clones share a block. A write with an unknown outcome also leaves a gap.
 #[derive(Clone, Debug)]
 pub struct Sequence {
     keyspace: Keyspace,
@@ -31,7 +31,8 @@ impl Sequence {
         Self { keyspace, block, left: Arc::default() }
     }
 
-    /// A number that was never given before, higher than all that this handle has given.
+    /// Returns a number that has never been returned before, and is higher than all earlier numbers
+    /// from this handle.
     ///
     /// # Errors
     /// See [`CoordinationError`]; also when there are no numbers left.
@@ -49,7 +50,7 @@ impl Sequence {
         let block = u64::from(self.block);
         let end = u64::from_le_bytes(add_and_get(&self.keyspace, block.to_le_bytes()).await?);
         let start = end.checked_sub(block);
-        let start = start.ok_or_else(|| InvalidRequest::new("the sequence is used up"))?;
+        let start = start.ok_or_else(|| InvalidRequest::new("the sequence is exhausted"))?;
         Ok(start..end)
     }
 }

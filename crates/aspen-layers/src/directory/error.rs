@@ -14,13 +14,13 @@ pub enum DirectoryError {
         /// The path asked for.
         path: Vec<String>,
     },
-    /// There is such a directory already.
+    /// The directory already exists.
     #[error("directory {} already exists", name_of(.path))]
     Exists {
         /// The path asked for.
         path: Vec<String>,
     },
-    /// The directory has another layer than expected.
+    /// The directory's layer is not the expected one.
     #[error(
         "directory {} has the layer \"{}\", not \"{}\"",
         name_of(.path), .found.escape_ascii(), .expected.escape_ascii()
@@ -39,26 +39,26 @@ pub enum DirectoryError {
     /// A directory cannot move into itself.
     #[error("directory {} cannot move to {}, which is inside it", name_of(.from), name_of(.to))]
     IntoItself {
-        /// What was to move.
+        /// The source path.
         from: Vec<String>,
-        /// Where to.
+        /// The destination path.
         to: Vec<String>,
     },
-    /// The prefix is part of another directory's, or another's is part of it, or it has no bytes.
-    #[error("the prefix \"{}\" is not free", .prefix.escape_ascii())]
+    /// The prefix is empty, or overlaps the prefix of another directory.
+    #[error("the prefix \"{}\" is empty or already in use", .prefix.escape_ascii())]
     PrefixInUse {
         /// The prefix.
         prefix: Vec<u8>,
     },
-    /// There are keys where the allocator wants to put a directory, which no directory owns.
+    /// The newly allocated prefix already contains keys that belong to no directory.
     #[error("there are keys that belong to no directory under the new prefix \"{}\"",
         .prefix.escape_ascii())]
     KeysInTheWay {
         /// The prefix.
         prefix: Vec<u8>,
     },
-    /// Prefixes chosen by hand are not allowed by this layer.
-    #[error("the directory layer does not allow prefixes chosen by hand")]
+    /// This layer does not allow manually chosen prefixes.
+    #[error("the directory layer does not allow manually chosen prefixes")]
     PrefixByHand,
     /// FoundationDB's directory partitions are not supported.
     #[error("directory {} is a partition, which is not supported", name_of(.path))]
@@ -66,19 +66,19 @@ pub enum DirectoryError {
         /// The path of the partition.
         path: Vec<String>,
     },
-    /// The directories are of a version that this program must not touch, or not write.
+    /// The stored directories have a version that this build must not access, or must not write to.
     #[error("unsupported directory layer version {found}; this build supports 1.0.0")]
     Version {
         /// The version found.
         found: String,
     },
-    /// What is stored about directories is not what should be.
+    /// The stored directory metadata is corrupt.
     #[error("the directories are damaged: {detail}")]
     Corrupt {
         /// What is wrong.
         detail: String,
     },
-    /// A key cannot be made, most often since a path or prefix is too long.
+    /// A key cannot be encoded, usually because a path or prefix is too long.
     #[error(transparent)]
     Pack(#[from] PackError),
     /// The transaction failed.
@@ -94,7 +94,7 @@ fn name_of(path: &[String]) -> String {
 }
 
 impl DirectoryError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Missing { .. }
@@ -113,7 +113,7 @@ impl DirectoryError {
         }
     }
 
-    /// Whether the transaction may have happened, or may still happen.
+    /// Returns whether the transaction may have committed, or may still commit.
     pub fn may_have_committed(&self) -> bool {
         matches!(self, Self::Transaction(error) if error.may_have_committed())
     }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use crate::subspace::Subspace;
 
-/// A directory as it was when it was opened. It stays usable when the directory moves; when the
-/// directory is removed, others may not see what is written through it.
+/// A handle to a directory as it was when opened. It stays valid if the directory is moved. If the
+/// directory is removed, writes through the handle may not be visible to others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directory {
     pub(super) path: Vec<String>,
@@ -14,18 +14,19 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The names from the root on.
+    /// Returns the path components, starting at the root.
     pub fn path(&self) -> &[String] {
         &self.path
     }
 
-    /// The layer that its creator gave, which says what it holds; empty when none was given.
+    /// Returns the layer id given at creation, which identifies the kind of contents. It is empty
+    /// if none was given.
     pub fn layer(&self) -> &Bytes {
         &self.layer
     }
 
-    /// The subspace of its contents. No other directory, above it or below it, shares a key with
-    /// it.
+    /// Returns the subspace for the directory's contents. It shares no keys with any other
+    /// directory, including ancestors and descendants.
     pub fn subspace(&self) -> &Subspace {
         &self.subspace
     }

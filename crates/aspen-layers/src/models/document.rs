@@ -31,7 +31,7 @@
 //! # Ok::<_, Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # What is kept
+//! # Stored form
 //!
 //! A document is stored as compact JSON text, which preserves the order of its fields, strings
 //! exactly, and integers from `i64::MIN` to `u64::MAX`; all other numbers are stored as the nearest

@@ -1,10 +1,10 @@
 //! Queries of indexed collections: filters, orders, planning and execution.
 //!
-//! A [`Query`] selects records of a [`crate::index::Collection`]: it is a [`Predicate`] over
-//! fields, an order and a limit. The planner chooses between a scan of all records, ranges of an
-//! index with or without its records, and an intersection or a union of indexes, by the statistics
-//! of the readable indexes. [`Explanation`] shows the plan, which affects how long a query takes,
-//! never its result.
+//! A [`Query`] selects records from a [`crate::index::Collection`]. It consists of a [`Predicate`]
+//! over fields, an order and a limit. The planner uses the statistics of the readable indexes to
+//! choose between a full scan, index range scans with or without record lookups, and an
+//! intersection or union of indexes. [`Explanation`] shows the plan, which affects how long a query
+//! takes but never its result.
 //!
 //! ```
 //! use aspen_layers::query::{Field, Query, field};

@@ -3,11 +3,11 @@
 //! A [`TimeSeriesLayer`] creates and opens collections. A [`TimeSeries`] collection takes points in
 //! batches ([`PointBatch`]), answers [`Query`]s over windows and tags, and deletes old points.
 //!
-//! * Points are kept in compressed blocks, many to a key, each series in a partition of its own.
-//! * Roll-ups (a minute and an hour by default) are part of the transactions that
-//!   write points, so they always agree with the points; queries use them automatically.
-//! * Of two points of one series at the same time the later write counts; points may come in any
-//!   order and as late as their bucket is kept.
+//! * Points are stored in compressed blocks, many per key, and each series has its own partition.
+//! * Roll-ups (per minute and per hour by default) are updated in the transactions that write
+//!   points, so they always agree with the points. Queries use them automatically.
+//! * If a series gets two points with the same timestamp, the later write wins. Points may arrive
+//!   in any order, and late points are accepted as long as their bucket is retained.
 
 mod aggregate;
 mod batch;

@@ -17,12 +17,12 @@ use super::Element;
 pub struct Tuple(Vec<Element>);
 
 impl Tuple {
-    /// The tuple of no elements.
+    /// Creates an empty tuple.
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// The tuple with one more element.
+    /// Appends an element and returns the tuple.
     pub fn with(mut self, element: impl Into<Element>) -> Self {
         self.push(element);
         self

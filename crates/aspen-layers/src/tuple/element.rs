@@ -10,7 +10,7 @@ use super::{Integer, Tuple, TupleVersionstamp, Uuid};
 /// An element. It compares as its packed bytes do.
 #[derive(Clone, Debug)]
 pub enum Element {
-    /// Nothing.
+    /// Null.
     Null,
     /// Bytes.
     Bytes(Bytes),
@@ -20,11 +20,11 @@ pub enum Element {
     Tuple(Tuple),
     /// An integer.
     Integer(Integer),
-    /// A float of 32 bits; every NaN is kept as it is.
+    /// A 32-bit float. NaN bit patterns are preserved.
     Float(f32),
-    /// A float of 64 bits; every NaN is kept as it is.
+    /// A 64-bit float. NaN bit patterns are preserved.
     Double(f64),
-    /// A truth value; false sorts first.
+    /// A boolean; false sorts first.
     Bool(bool),
     /// A UUID.
     Uuid(Uuid),

@@ -14,21 +14,21 @@ pub enum PackError {
     #[error("the tuple nests deeper than {TUPLE_DEPTH_MAX} (TUPLE_DEPTH_MAX)")]
     TooDeep,
     /// It holds an incomplete versionstamp, which only a commit can complete.
-    #[error("the tuple holds an incomplete versionstamp: pack it with the versionstamp")]
+    #[error("the tuple holds an incomplete versionstamp: use `pack_with_versionstamp`")]
     Incomplete,
-    /// It was to hold exactly one incomplete versionstamp.
+    /// The tuple must contain exactly one incomplete versionstamp, but does not.
     #[error("expected exactly 1 incomplete versionstamp in the tuple, found {found}")]
     VersionstampCount {
         /// How many it holds.
         found: usize,
     },
-    /// The key that it makes is too long, or has no bytes.
+    /// The resulting key is too long or empty.
     #[error(transparent)]
     Key(#[from] InvalidKey),
 }
 
 impl PackError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         ErrorKind::Invalid
     }
@@ -47,11 +47,11 @@ impl From<PackError> for TransactionError {
     }
 }
 
-/// Bytes that are not the tuple asked for.
+/// The error for bytes that cannot be unpacked as the requested tuple.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot unpack tuple: at offset {offset}, {reason}")]
 pub struct UnpackError {
-    /// Where, in the bytes given.
+    /// The offset of the error in the input.
     pub offset: usize,
     /// What is wrong there.
     pub reason: UnpackReason,
@@ -60,14 +60,14 @@ pub struct UnpackError {
 /// What is wrong with the bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UnpackReason {
-    /// The bytes end within an element.
+    /// The input ends in the middle of an element.
     Truncated {
-        /// Within what.
+        /// The type of the truncated element.
         within: &'static str,
     },
     /// Text is not UTF-8.
     NotUtf8,
-    /// No type has this code.
+    /// The type code is unknown.
     UnknownCode {
         /// The code.
         code: u8,
@@ -76,14 +76,14 @@ pub enum UnpackReason {
     ReservedCode {
         /// The code.
         code: u8,
-        /// For what.
+        /// The purpose for which it is reserved.
         purpose: &'static str,
     },
     /// An integer is written with more bytes than it needs.
     PaddedInteger,
     /// It nests deeper than [`TUPLE_DEPTH_MAX`].
     TooDeep,
-    /// Another type was asked for.
+    /// The element does not have the requested type.
     OtherType {
         /// The type asked for.
         expected: &'static str,
@@ -109,9 +109,9 @@ pub enum UnpackReason {
 impl fmt::Display for UnpackReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Truncated { within } => write!(f, "the bytes end within {within}"),
+            Self::Truncated { within } => write!(f, "the input ends inside {within}"),
             Self::NotUtf8 => f.write_str("the text is not UTF-8"),
-            Self::UnknownCode { code } => write!(f, "no type has the code {code:#04x}"),
+            Self::UnknownCode { code } => write!(f, "unknown type code {code:#04x}"),
             Self::ReservedCode { code, purpose } => {
                 write!(f, "the type code {code:#04x} is reserved for {purpose}")
             }
@@ -121,9 +121,9 @@ impl fmt::Display for UnpackReason {
             }
             Self::OtherType { expected, found } => write!(f, "{expected} expected, {found} found"),
             Self::OutOfRange { expected } => write!(f, "the integer does not fit {expected}"),
-            Self::Missing { expected } => write!(f, "{expected} expected, the tuple ends"),
-            Self::Trailing => f.write_str("the end of the tuple expected, more elements found"),
-            Self::OutsideSubspace => f.write_str("the key leaves the subspace"),
+            Self::Missing { expected } => write!(f, "{expected} expected, but the tuple ends"),
+            Self::Trailing => f.write_str("the tuple has more elements than expected"),
+            Self::OutsideSubspace => f.write_str("the key is outside the subspace"),
         }
     }
 }

@@ -3,14 +3,14 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-/// The most bytes of an integer's magnitude: their number is one byte.
+/// The maximum length of an integer's magnitude, in bytes. The length is encoded in one byte.
 pub const INTEGER_BYTES_MAX: usize = 255;
 
 /// The bytes of a `u128`, up to which magnitudes are kept as a number.
 const SMALL_BYTES: usize = 16;
 
-/// An integer of up to [`INTEGER_BYTES_MAX`] bytes and its sign. It converts from every integer of
-/// Rust, and to those that it fits.
+/// A signed integer with a magnitude of up to [`INTEGER_BYTES_MAX`] bytes. It converts from every
+/// Rust integer type, and to any that can hold its value.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Integer {
     /// Never set for zero.

@@ -12,7 +12,7 @@ pub trait PackElement {
     /// Appends the element.
     ///
     /// # Errors
-    /// When it nests too deep.
+    /// If the element is nested too deeply.
     fn pack_element(&self, packer: &mut Packer) -> Result<(), PackError>;
 }
 
@@ -21,7 +21,7 @@ pub trait PackTuple {
     /// Appends the elements one after another.
     ///
     /// # Errors
-    /// When one of them nests too deep.
+    /// If an element is nested too deeply.
     fn pack_elements(&self, packer: &mut Packer) -> Result<(), PackError>;
 }
 

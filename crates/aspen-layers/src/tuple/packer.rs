@@ -5,7 +5,7 @@ use aspen_core::Versionstamp;
 use super::integer::without_zeros;
 use super::{Integer, PackError, TupleVersionstamp, Uuid, code};
 
-/// How deep tuples may nest: deeper than any use, shallow enough for a small stack.
+/// The maximum nesting depth of tuples: more than any real use needs, yet safe on a small stack.
 pub const TUPLE_DEPTH_MAX: usize = 64;
 
 /// Appends elements to bytes: the output of implementations of [`super::PackElement`].
@@ -56,21 +56,21 @@ impl Packer {
         }
     }
 
-    /// Appends a float of 32 bits.
+    /// Appends a 32-bit float.
     pub fn float(&mut self, float: f32) {
         let bits = float.to_bits();
         let mask = if float.is_sign_negative() { u32::MAX } else { 1 << 31 };
         self.coded(code::FLOAT, &(bits ^ mask).to_be_bytes());
     }
 
-    /// Appends a float of 64 bits.
+    /// Appends a 64-bit float.
     pub fn double(&mut self, double: f64) {
         let bits = double.to_bits();
         let mask = if double.is_sign_negative() { u64::MAX } else { 1 << 63 };
         self.coded(code::DOUBLE, &(bits ^ mask).to_be_bytes());
     }
 
-    /// Appends a truth value.
+    /// Appends a boolean.
     pub fn bool(&mut self, truth: bool) {
         self.bytes.push(if truth { code::TRUE } else { code::FALSE });
     }
@@ -96,7 +96,7 @@ impl Packer {
     /// Appends a nested tuple of the elements that the closure appends.
     ///
     /// # Errors
-    /// When it nests deeper than [`TUPLE_DEPTH_MAX`], and the closure's own.
+    /// If nesting exceeds [`TUPLE_DEPTH_MAX`], or the closure fails.
     pub fn nested(
         &mut self,
         elements: impl FnOnce(&mut Self) -> Result<(), PackError>,

@@ -13,17 +13,17 @@ pub trait UnpackElement: Sized {
     /// Takes the next element.
     ///
     /// # Errors
-    /// Names the offset and what is wrong there.
+    /// If the next element cannot be unpacked. The error gives the offset and the reason.
     fn unpack_element(unpacker: &mut Unpacker<'_>) -> Result<Self, UnpackError>;
 }
 
-/// A value that a whole tuple can be unpacked to: a Rust tuple of up to 12 elements, which must be
-/// as many, or a [`Tuple`].
+/// A value that a whole tuple can be unpacked to: a [`Tuple`], or a Rust tuple with the same number
+/// of elements, up to 12.
 pub trait UnpackTuple: Sized {
     /// Takes the elements.
     ///
     /// # Errors
-    /// Names the offset and what is wrong there.
+    /// If the elements cannot be unpacked. The error gives the offset and the reason.
     fn unpack_elements(unpacker: &mut Unpacker<'_>) -> Result<Self, UnpackError>;
 }
 

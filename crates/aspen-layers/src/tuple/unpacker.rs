@@ -20,15 +20,16 @@ impl<'a> Unpacker<'a> {
         Self { bytes, offset, depth: 0 }
     }
 
-    /// Where the next element begins, in the bytes given.
+    /// Returns the offset of the next element in the input.
     pub fn offset(&self) -> usize {
         self.offset
     }
 
-    /// The next element; `None` where the tuple, or the nested one, ends.
+    /// Reads the next element. Returns `None` at the end of the tuple or of the current nested
+    /// tuple.
     ///
     /// # Errors
-    /// Names the offset and what is wrong there.
+    /// If the element is malformed. The error gives the offset and the reason.
     pub fn element(&mut self) -> Result<Option<Element>, UnpackError> {
         if self.at_end() {
             return Ok(None);
@@ -74,8 +75,8 @@ impl<'a> Unpacker<'a> {
     /// Reads a nested tuple with the closure, which must read it to its end.
     ///
     /// # Errors
-    /// When the next element is no tuple, or nests deeper than [`TUPLE_DEPTH_MAX`]; the closure's
-    /// own.
+    /// If the next element is not a tuple, nesting exceeds [`TUPLE_DEPTH_MAX`], or the closure
+    /// fails.
     pub fn nested<T>(
         &mut self,
         elements: impl FnOnce(&mut Self) -> Result<T, UnpackError>,

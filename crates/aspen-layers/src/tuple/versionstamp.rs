@@ -4,9 +4,9 @@ use std::fmt;
 
 use aspen_core::Versionstamp;
 
-/// A versionstamp with a number that orders what one transaction stamps: 80 + 16 bits.
+/// An 80-bit versionstamp plus a 16-bit number that orders the stamps within one transaction.
 ///
-/// Incomplete until the commit, which alone knows the transaction's stamp; incomplete ones sort
+/// It is incomplete until the commit assigns the transaction's stamp. Incomplete versionstamps sort
 /// after all others.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TupleVersionstamp {
@@ -15,12 +15,12 @@ pub struct TupleVersionstamp {
 }
 
 impl TupleVersionstamp {
-    /// The stamp of a transaction that has committed.
+    /// Creates a complete versionstamp from the stamp of a committed transaction.
     pub const fn complete(transaction: Versionstamp, user: u16) -> Self {
         Self { transaction: Some(transaction), user }
     }
 
-    /// The stamp of the transaction that will write it.
+    /// Creates an incomplete versionstamp, to be completed by the transaction that writes it.
     pub const fn incomplete(user: u16) -> Self {
         Self { transaction: None, user }
     }

@@ -80,7 +80,7 @@ async fn a_different_number_of_permits_is_refused() {
     let guard = coordinator.semaphore("a", 2).unwrap().acquire().await.unwrap();
     let error = coordinator.semaphore("a", 3).unwrap().acquire().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
-    assert!(error.to_string().contains("3 where others say 2"), "{error}");
+    assert!(error.to_string().contains("3, but the semaphore was created with 2"), "{error}");
     let error = coordinator.semaphore("a", 2).unwrap().acquire_many(3).await.unwrap_err();
     assert!(matches!(error, CoordinationError::Invalid(_)), "{error}");
     let error = coordinator.semaphore("a", SEMAPHORE_PERMITS_MAX + 1).unwrap_err();

@@ -138,7 +138,7 @@ async fn definitions_that_break_a_rule_are_refused() {
     let plain = || CollectionDefinition::new(People);
     for (definition, part) in [
         (plain().index(by_email()).placement(several), "single partition"),
-        (plain().index(by_age()).index(by_age()), "two indexes `by_age`"),
+        (plain().index(by_age()).index(by_age()), "duplicate index name `by_age`"),
         (plain().index(IndexDefinition::new("none")), "no columns"),
         (plain().placement(Placement::Local { partitions: 0 }), "COLLECTION_PARTITIONS_MAX"),
     ] {

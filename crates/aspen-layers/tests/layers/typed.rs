@@ -48,7 +48,10 @@ fn an_unexpected_type_is_reported_with_its_offset() {
             error_of::<((i8, i8),)>(b"\x05\x15\x01\x00"),
             "at offset 3, an integer expected, the tuple",
         ),
-        (error_of::<((i8,),)>(b"\x05\x15\x01"), "at offset 3, the bytes end within a nested tuple"),
+        (
+            error_of::<((i8,),)>(b"\x05\x15\x01"),
+            "at offset 3, the input ends inside a nested tuple",
+        ),
     ];
     for (error, expected) in cases {
         assert!(error.contains(expected), "{error}, not {expected}");
@@ -85,7 +88,7 @@ fn a_subspace_refuses_the_keys_of_others() {
     let subspace = Subspace::new("app/").nested(&(1,)).unwrap();
     let other = Key::try_from("app!").unwrap();
     let error = subspace.unpack::<Tuple>(&other).unwrap_err().to_string();
-    assert!(error.contains("at offset 3, the key leaves the subspace"), "{error}");
+    assert!(error.contains("at offset 3, the key is outside the subspace"), "{error}");
     let short = Key::try_from("app").unwrap();
     assert!(!subspace.contains(&short));
     assert_eq!(subspace.unpack::<Tuple>(&short).unwrap_err().offset, 3);

@@ -10,12 +10,12 @@ use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;
 
-/// The id of a message in its queue. Ids grow in the order of enqueueing.
+/// The id of a message in its queue. Ids increase in enqueue order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(Revision);
 
 impl MessageId {
-    /// The message that was enqueued at a revision.
+    /// Returns the id of the message that was enqueued at a revision.
     pub const fn new(revision: Revision) -> Self {
         Self(revision)
     }
@@ -39,11 +39,11 @@ pub struct DeadLetter {
     pub id: MessageId,
     /// Its content.
     pub body: Value,
-    /// How often it was delivered.
+    /// The number of times it was delivered.
     pub attempts: u32,
 }
 
-/// A message that was taken. Dropped, it is delivered again after its timeout.
+/// A dequeued message. If it is dropped, it is redelivered after its timeout.
 #[derive(Debug)]
 #[must_use = "a message that is not acknowledged is delivered again"]
 pub struct Message {
@@ -76,26 +76,27 @@ impl Message {
         &self.body
     }
 
-    /// How often it was delivered, this time included.
+    /// Returns the number of deliveries, including this one.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// Removes the message: its work is done.
+    /// Acknowledges the message as processed, which removes it from the queue.
     ///
     /// # Errors
-    /// [`CoordinationError::LeaseLost`] when its time was over: it is, or will be, delivered again.
-    /// After one with `may_have_applied` it may be removed.
+    /// [`CoordinationError::LeaseLost`] if the visibility timeout had expired: the message has
+    /// been, or will be, redelivered. If `may_have_applied` is true, it may have been removed.
     pub async fn ack(self) -> Result<(), CoordinationError> {
         let removed = [keys::CLAIM, keys::IN_FLIGHT, keys::BODY];
         let delete = |kind| Operation::Delete { key: self.keyspace.message_key(kind, self.id) };
         self.while_claimed(removed.map(delete)).await
     }
 
-    /// Makes the message invisible to others for this time from now on, instead of what is left.
+    /// Resets the visibility timeout to `visibility` from now, replacing the remaining time.
     ///
     /// # Errors
-    /// As [`Message::ack`]; names the limit of a lease's TTL.
+    /// As [`Message::ack`], or if `visibility` is outside the limits for a lease's TTL. The error
+    /// names the limit.
     pub async fn extend(&self, visibility: Duration) -> Result<(), CoordinationError> {
         let ttl_ms = milliseconds(visibility);
         validate_ttl(ttl_ms)?;

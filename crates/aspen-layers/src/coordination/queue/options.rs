@@ -6,8 +6,8 @@ use aspen_core::{InvalidRequest, validate_ttl};
 
 use crate::coordination::coordinator::milliseconds;
 
-/// How many messages of a queue may be in flight. Each delivery searches them for expired ones;
-/// beyond this nothing is delivered until one is acknowledged or times out.
+/// The maximum number of in-flight messages in a queue. Each delivery searches them for expired
+/// ones. At the limit, nothing is delivered until a message is acknowledged or times out.
 pub const QUEUE_IN_FLIGHT_MAX: usize = 1_000;
 
 const _: () = assert!(2 * QUEUE_IN_FLIGHT_MAX <= aspen_core::SCAN_RESULTS_MAX as usize);
@@ -15,10 +15,11 @@ const _: () = assert!(2 * QUEUE_IN_FLIGHT_MAX <= aspen_core::SCAN_RESULTS_MAX as
 /// How a queue delivers its messages. All of its users should give the same options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueOptions {
-    /// How long a message that is delivered stays invisible to others, from 1 s. A longer time
-    /// suits longer work; with a shorter one, the message of a dead consumer is redelivered sooner.
+    /// How long a delivered message stays invisible to other consumers; at least 1 s. A longer
+    /// timeout suits longer work; with a shorter one, a dead consumer's message is redelivered
+    /// sooner.
     pub visibility: Duration,
-    /// How often a message is delivered before it becomes a dead letter, at least once.
+    /// The number of deliveries after which a message becomes a dead letter; at least 1.
     pub attempts_max: u32,
 }
 
@@ -29,10 +30,10 @@ impl Default for QueueOptions {
 }
 
 impl QueueOptions {
-    /// Checks the bounds.
+    /// Validates the options.
     ///
     /// # Errors
-    /// Names the option that is out of bounds.
+    /// If an option is out of range. The error names the option.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         validate_ttl(milliseconds(self.visibility))?;
         match self.attempts_max {

@@ -44,8 +44,9 @@ impl DocumentCodec {
                 &parsed
             }
         };
-        let value =
-            body.value().map_err(|error| NoSuchField::new(format!("{path} (no JSON: {error})")))?;
+        let value = body
+            .value()
+            .map_err(|error| NoSuchField::new(format!("{path} (invalid JSON: {error})")))?;
         Ok(find(named, value))
     }
 }

@@ -15,7 +15,7 @@ use crate::subspace::Subspace;
 
 /// A collection of JSON documents. Cheap to clone; clones share one handle.
 ///
-/// A handle can be kept: after a change of the options, its next write uses the new ones.
+/// A handle can be long-lived: if the options change, its next write uses the new ones.
 #[derive(Clone)]
 pub struct Collection {
     inner: Arc<Inner>,
@@ -28,7 +28,7 @@ struct Inner {
 }
 
 impl Collection {
-    /// Creates a collection whose keys are those of a subspace, which should hold nothing else.
+    /// Creates a collection that stores its keys in a subspace, which should hold nothing else.
     ///
     /// # Errors
     /// [`DocumentError::CollectionExists`]; [`DocumentError::InvalidSchema`]; others when the
@@ -97,8 +97,9 @@ impl Collection {
         &self.inner.subspace
     }
 
-    /// The collection at its newest revision, for reads that may take some minutes. Only the shards
-    /// that may hold documents of it are asked; [`Database::snapshot`] asks all shards.
+    /// Returns a snapshot of the collection at its latest revision, for reads that may take several
+    /// minutes. Contacts only the shards that may hold its documents, whereas
+    /// [`Database::snapshot`] contacts all shards.
     ///
     /// # Errors
     /// As [`Database::snapshot_of`].
@@ -106,7 +107,7 @@ impl Collection {
         Ok(self.opened().records.snapshot().await?)
     }
 
-    /// The options, as this handle knows them.
+    /// Returns the options as last seen by this handle.
     pub fn options(&self) -> CollectionOptions {
         self.opened().metadata.options.clone()
     }

@@ -145,9 +145,9 @@ impl Collections {
         Ok(found)
     }
 
-    /// Drops a collection with all its documents, some thousand keys at a time. After an
-    /// interruption call it again to continue. From the first step on no handle can open the
-    /// collection or write to it.
+    /// Drops a collection and all its documents, a few thousand keys at a time. If interrupted,
+    /// call it again to resume. After the first step, no handle can open the collection or write to
+    /// it.
     ///
     /// # Errors
     /// [`DocumentError::NotAlone`] when there are collections below it, or other directories that

@@ -61,7 +61,7 @@ pub enum DocumentError {
         /// What is wrong there.
         problem: String,
     },
-    /// The document to be inserted exists already.
+    /// The document to be inserted already exists.
     #[error("document {id} already exists")]
     Exists {
         /// Its id.
@@ -112,14 +112,14 @@ pub enum DocumentError {
         /// The text at the position.
         found: String,
     },
-    /// The document does not have the Rust type.
+    /// The document cannot be converted to or from the Rust type.
     #[error("cannot convert document{} to or from {type_name}: {problem}", named(.id))]
     OtherType {
         /// The document's id, if it has one.
         id: Option<DocumentId>,
         /// The Rust type.
         type_name: &'static str,
-        /// The difference.
+        /// The conversion error.
         problem: String,
     },
     /// The collection does not exist.
@@ -128,7 +128,7 @@ pub enum DocumentError {
         /// Its path, or the prefix of its keys.
         name: String,
     },
-    /// The collection to be created exists already.
+    /// The collection to be created already exists.
     #[error("collection {name} already exists")]
     CollectionExists {
         /// Its path, or the prefix of its keys.
@@ -159,7 +159,7 @@ pub enum DocumentError {
     /// The request breaks a rule or a limit; the message names it.
     #[error(transparent)]
     Invalid(#[from] InvalidRequest),
-    /// A directory failed.
+    /// A directory operation failed.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     /// A key cannot be encoded, usually because the collection's prefix is too long.
@@ -182,7 +182,7 @@ fn named(id: &Option<DocumentId>) -> String {
 }
 
 impl DocumentError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotJson { .. }

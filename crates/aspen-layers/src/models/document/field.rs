@@ -14,9 +14,9 @@ pub const ID_PATH: &str = "@id";
 /// The longest path, in bytes.
 pub const FIELD_PATH_BYTES_MAX: usize = 256;
 
-/// The path of a field in a document: names from the outside in, and `[*]` for each element of an
-/// array. `author.name`, `labels[*]`, `lines[*].product`, `['odd name'].x`; a leading `$.` is
-/// allowed, as in JSONPath, and has no meaning.
+/// The path of a field in a document: field names from outermost to innermost, with `[*]` for every
+/// element of an array. Examples are `author.name`, `labels[*]`, `lines[*].product` and
+/// `['odd name'].x`. A leading `$.` is allowed, as in JSONPath, and is ignored.
 ///
 /// ```
 /// use aspen_layers::document::FieldPath;
@@ -64,8 +64,8 @@ impl FieldPath {
         self.segments.contains(&PathSegment::Each)
     }
 
-    /// The values of a document at this path, in its order. Without `[*]` it is exactly one: null
-    /// if the field is missing.
+    /// Returns the values at this path, in document order. Without `[*]` there is exactly one
+    /// value, which is null if the field is missing.
     pub fn values<'a>(&self, document: &'a Value) -> Vec<&'a Value> {
         self.values_after(0, document)
     }
@@ -98,7 +98,7 @@ impl FieldPath {
         }
     }
 
-    /// The same as a single value: with `[*]` an array.
+    /// Returns the values at this path as a single value, which is an array if the path has `[*]`.
     pub fn value(&self, document: &Value) -> Value {
         let mut found = self.values(document).into_iter().cloned();
         match self.is_each() {
@@ -142,7 +142,7 @@ pub(crate) fn parse_prefix(text: &str) -> Result<(FieldPath, &str), &'static str
             segments.push(PathSegment::Each);
             rest = after;
         } else if let Some(quoted) = rest.strip_prefix("['") {
-            let (name, after) = quoted.split_once("']").ok_or("a name is not closed by ']")?;
+            let (name, after) = quoted.split_once("']").ok_or("missing '] after a quoted name")?;
             segments.push(PathSegment::Name(name.to_owned()));
             rest = after;
         } else if let Some(named) = rest.strip_prefix('.') {
@@ -153,7 +153,7 @@ pub(crate) fn parse_prefix(text: &str) -> Result<(FieldPath, &str), &'static str
             segments.push(PathSegment::Name(name.to_owned()));
             rest = after;
         } else if rest.starts_with('[') {
-            return Err("only [*] and ['name'] may stand in brackets");
+            return Err("only [*] and ['name'] are allowed in brackets");
         } else if segments.is_empty() {
             return Err("it names no field");
         } else {
@@ -166,8 +166,8 @@ fn plain_name(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c| !is_plain(c)).unwrap_or(text.len()))
 }
 
-/// A value as an element of an index's tuples. The order is null, arrays (all equal), objects (all
-/// equal), strings, numbers by their value whatever their form, false, true.
+/// Converts a value to an element of an index tuple. The sort order is null, arrays (all equal),
+/// objects (all equal), strings, numbers (by value, regardless of representation), false, true.
 pub fn element(value: &Value) -> Element {
     match value {
         Value::Null => Element::Null,

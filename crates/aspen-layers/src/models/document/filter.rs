@@ -17,11 +17,11 @@ const DEPTH_MAX: usize = 32;
 
 /// Parses a filter: tests of fields, combined with `and`, `or`, `not` and parentheses.
 ///
-/// A test is a path ([`super::FieldPath`], or `@id` for the document's id), an operator and a value
-/// in JSON: `=`, `!=`, `<`, `<=`, `>`, `>=`, `in [1, 2]`, `starts with "x"`, `is null`, `is not
-/// null`. A path with `[*]` passes when one of its values does; `!=` means `not … =`. A comparison
-/// holds only for values of the same type. A field that is missing is null, and so is one of `[*]`
-/// without any values.
+/// A test is a path ([`super::FieldPath`], or `@id` for the document's id), an operator and a JSON
+/// value: `=`, `!=`, `<`, `<=`, `>`, `>=`, `in [1, 2]`, `starts with "x"`, `is null`,
+/// `is not null`. A path with `[*]` matches if any of its values does; `!=` means `not … =`. A
+/// comparison matches only values of the same type. A missing field is null, and so is a `[*]` path
+/// with no values.
 ///
 /// ```
 /// use aspen_layers::document::filter;

@@ -42,10 +42,9 @@ impl Collection {
         Ok(found.and_then(|((id,), body)| async move { Document::read(id, body) }).boxed())
     }
 
-    /// The values of some fields of the documents that a query finds, in the order of the fields
-    /// named ([`super::FieldPath`]): null for a missing field, an array for a path with `[*]`. If
-    /// an index covers all fields that the query names ([`super::DocumentIndex::covering`]), no
-    /// documents are read.
+    /// Returns selected fields ([`super::FieldPath`]) of the matching documents, in the order
+    /// given. A missing field is null, and a path with `[*]` is an array. If an index covers all
+    /// fields that the query names ([`super::DocumentIndex::covering`]), no documents are read.
     ///
     /// # Errors
     /// As [`Collection::find`].

@@ -18,7 +18,7 @@ const _: () = assert!(DOCUMENT_ID_BYTES_MAX * 8 <= aspen_core::KEY_BYTES_MAX);
 pub struct DocumentId(String);
 
 impl DocumentId {
-    /// An id of this text.
+    /// Creates an id from a string.
     ///
     /// # Errors
     /// [`DocumentError::InvalidId`] when it is empty, too long or contains a control character.
@@ -44,14 +44,14 @@ impl DocumentId {
                 "{len} bytes exceed the limit of {DOCUMENT_ID_BYTES_MAX} bytes \
                  (DOCUMENT_ID_BYTES_MAX)"
             ),
-            _ if text.chars().any(char::is_control) => "it holds a control character".to_owned(),
+            _ if text.chars().any(char::is_control) => "it contains a control character".to_owned(),
             _ => return Ok(Self(text)),
         };
         Err((text, problem))
     }
 
-    /// A new id that sorts after those generated in earlier milliseconds, by this process's wall
-    /// clock: a UUID of version 7 (RFC 9562, section 5.7) in its text form.
+    /// Generates a version 7 UUID (RFC 9562, section 5.7) in text form. It sorts after ids
+    /// generated in earlier milliseconds, according to this process's wall clock.
     pub fn generate() -> Self {
         let mut bytes: [u8; 16] = runtime::random_bytes();
         let [_, _, time @ ..] = runtime::unix_time_ms().to_be_bytes();

@@ -21,16 +21,16 @@ use crate::index::IndexDefinition;
 pub struct DocumentIndex {
     /// Its name, unique in the collection.
     pub name: String,
-    /// The paths of the fields that it sorts documents by ([`FieldPath`]). One with `[*]` gives a
-    /// document an entry for each value there; a document without any is not in the index. Others
-    /// give one entry, with null where the field is missing.
+    /// The paths of the fields to sort by ([`FieldPath`]). A path with `[*]` produces one entry per
+    /// value, and a document with no values there is not indexed. Other paths produce one entry,
+    /// with null if the field is missing.
     pub fields: Vec<String>,
     /// Whether no two documents may have the same values. Null never equals null.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unique: bool,
-    /// The paths of further fields that its entries contain. If there are any, a query that selects
-    /// only these and [`DocumentIndex::fields`] ([`super::Collection::select`]) reads only the
-    /// index, unless one of the fields that it sorts by has a `[*]`.
+    /// The paths of additional fields to store in the entries. If there are any, a query that
+    /// selects only these and [`DocumentIndex::fields`] ([`super::Collection::select`]) reads only
+    /// the index, unless one of the sort fields has a `[*]`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub covering: Vec<String>,
     /// Only documents that pass this filter ([`filter`]) are in the index.

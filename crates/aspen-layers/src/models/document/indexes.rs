@@ -22,9 +22,9 @@ impl Collection {
         Ok(self.opened().records.clear_dropped().await?)
     }
 
-    /// Builds an index while the collection is written. The size of its steps adapts to the load of
-    /// the store, and `observe` gets the progress after each step. After an interruption call it
-    /// again to continue the build.
+    /// Builds an index online, without blocking writes. The step size adapts to the store's load,
+    /// and `observe` receives the progress after each step. If interrupted, call it again to resume
+    /// the build.
     ///
     /// # Errors
     /// [`DocumentError::NotUnique`] when two documents have the same values: change one of them,
@@ -104,7 +104,7 @@ impl Collection {
         Ok(opened.records.statistics(&snapshot, name).await?)
     }
 
-    /// Collects the statistics of an index again.
+    /// Recomputes the statistics of an index.
     ///
     /// # Errors
     /// [`crate::index::IndexError::NoSuchIndex`].
@@ -112,7 +112,7 @@ impl Collection {
         Ok(self.refresh().await?.records.analyze(name).await?)
     }
 
-    /// Compares an index with the documents, while the collection is written.
+    /// Checks an index against the documents, without blocking writes.
     ///
     /// # Errors
     /// [`crate::index::IndexError::NoSuchIndex`].
@@ -120,7 +120,7 @@ impl Collection {
         Ok(self.refresh().await?.records.check(name).await?)
     }
 
-    /// Does the same, and corrects the index.
+    /// Checks an index against the documents, and repairs any differences.
     ///
     /// # Errors
     /// As [`Collection::check_index`].

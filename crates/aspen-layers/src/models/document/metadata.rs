@@ -17,8 +17,8 @@ const FORMAT: u32 = 1;
 /// The options of a collection: schema, placement and indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CollectionOptions {
-    /// The JSON Schema that every document must satisfy when it is written: of the draft that
-    /// `$schema` names, 2020-12 by default. It may refer to itself and to the published drafts;
+    /// The JSON Schema that every document must satisfy when it is written. `$schema` selects the
+    /// draft, 2020-12 by default. The schema may refer to itself and to the published drafts;
     /// nothing is ever fetched. Its patterns cannot use look-around or back-references.
     pub schema: Option<Value>,
     /// The placement of documents and index entries. It cannot be changed after the collection is
@@ -103,7 +103,7 @@ impl Metadata {
             .map_err(|error| damaged(error.to_string()))?;
         let StoredMetadata { format, generation, partitions, indexes, schema } = found;
         if format != FORMAT {
-            return Err(damaged(format!("format {format}; this program knows {FORMAT}")));
+            return Err(damaged(format!("unsupported format {format}, expected {FORMAT}")));
         }
         let placement = match partitions {
             0 => Placement::Global,

@@ -60,7 +60,7 @@ impl Collection {
     /// Inserts or replaces a document; returns whether it is new.
     ///
     /// # Errors
-    /// As [`Collection::insert`], whether it exists or not.
+    /// As [`Collection::insert`], except that an existing document is not an error.
     pub async fn upsert(
         &self,
         tx: &Transaction,
@@ -71,8 +71,8 @@ impl Collection {
         Ok(before.iter().all(Option::is_none))
     }
 
-    /// Inserts documents, with as many read requests as for a single one. If one cannot be
-    /// inserted, none is.
+    /// Inserts several documents, using no more read requests than for one. If any of them cannot
+    /// be inserted, none is.
     ///
     /// # Errors
     /// As [`Collection::insert`].
@@ -129,8 +129,8 @@ impl Collection {
         Ok(before.iter().any(Option::is_some))
     }
 
-    /// Checks a document as a write does, by the options that this handle knows. Unique values are
-    /// not checked, since that takes a transaction.
+    /// Validates a document as a write would, using the options last seen by this handle.
+    /// Uniqueness is not checked, because that requires a transaction.
     ///
     /// # Errors
     /// As [`Collection::insert`].

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::field::is_equal;
 use super::shape::{self, DOCUMENT_BYTES_MAX, DOCUMENT_DEPTH_MAX};
 
-/// The most operations of a JSON Patch: each may copy the whole document.
+/// The maximum number of operations in a JSON Patch. Each one may copy the whole document.
 pub const PATCH_OPERATIONS_MAX: usize = 1_000;
 
 /// A change of a document.
@@ -16,7 +16,7 @@ pub enum Patch {
     /// JSON Merge Patch (RFC 7386): an object whose fields replace the document's, level by level;
     /// null removes a field.
     Merge(Value),
-    /// JSON Patch (RFC 6902): a sequence of operations, applied all or not at all.
+    /// JSON Patch (RFC 6902): a sequence of operations, applied atomically.
     Operations(Operations),
 }
 
@@ -24,7 +24,7 @@ pub enum Patch {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operations(json_patch::Patch);
 
-/// Errors of patches: invalid, or not applicable. The document stays unchanged.
+/// The error for a patch that is invalid or cannot be applied. The document is left unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
     /// The value is not a JSON Patch.
@@ -43,7 +43,7 @@ pub enum PatchError {
         count: usize,
     },
     /// A `test` operation failed.
-    #[error("the patch does not apply: operation {operation} tests {pointer:?}: other value")]
+    #[error("the patch does not apply: operation {operation} tests {pointer:?}: value differs")]
     TestFailed {
         /// Which operation, counted from 0.
         operation: usize,
@@ -63,7 +63,7 @@ pub enum PatchError {
 }
 
 impl PatchError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::TestFailed { .. } => ErrorKind::Conflict,
@@ -173,10 +173,10 @@ fn refused(at: usize, operation: &PatchOperation, kind: &PatchErrorKind) -> Patc
             PatchError::TestFailed { operation: at, pointer: operation.path().to_string() }
         }
         PatchErrorKind::InvalidPointer => {
-            does_not_apply(at, operation, "there is no such place".to_owned())
+            does_not_apply(at, operation, "the path does not exist".to_owned())
         }
         PatchErrorKind::InvalidFromPointer => {
-            does_not_apply(at, operation, "there is nothing at its \"from\"".to_owned())
+            does_not_apply(at, operation, "the \"from\" path does not exist".to_owned())
         }
         other => does_not_apply(at, operation, other.to_string()),
     }
@@ -220,7 +220,7 @@ mod tests {
         let error = apply(json!([{"op": "remove", "path": "/a"}, {"op": "remove", "path": "/a"}]));
         assert_eq!(
             error.to_string(),
-            "the patch does not apply: operation 1 at \"/a\": there is no such place"
+            "the patch does not apply: operation 1 at \"/a\": the path does not exist"
         );
         let error = apply(json!([{"op": "test", "path": "/a", "value": 2}]));
         assert_eq!(error.kind(), ErrorKind::Conflict);

@@ -10,7 +10,7 @@ use super::DocumentError;
 /// The largest schema, in bytes of compact JSON: every handle of the collection compiles it.
 pub const SCHEMA_BYTES_MAX: usize = 256 * 1024;
 
-/// The most violations of a document that an error lists; further ones are only counted.
+/// The maximum number of violations that an error lists. Any others are only counted.
 pub const SCHEMA_PROBLEMS_MAX: usize = 8;
 
 /// A violation of the collection's schema at one place of a document.

@@ -100,7 +100,7 @@ impl<T: DocumentType> TypedCollection<T> {
         Ok(id)
     }
 
-    /// Replaces the value with an id.
+    /// Replaces the value with the given id.
     ///
     /// # Errors
     /// As [`Collection::replace`].
@@ -113,7 +113,7 @@ impl<T: DocumentType> TypedCollection<T> {
         self.collection.replace(tx, id, &json(value)?).await
     }
 
-    /// Inserts or replaces the value with an id; returns whether it is new.
+    /// Inserts or replaces the value with the given id; returns whether it is new.
     ///
     /// # Errors
     /// As [`Collection::upsert`].
@@ -126,7 +126,7 @@ impl<T: DocumentType> TypedCollection<T> {
         self.collection.upsert(tx, id, &json(value)?).await
     }
 
-    /// Reads the value with an id.
+    /// Reads the value with the given id.
     ///
     /// # Errors
     /// As [`Collection::get`]; [`DocumentError::OtherType`] when the document does not have this
@@ -140,8 +140,8 @@ impl<T: DocumentType> TypedCollection<T> {
         found.map(|document: Document| document.to()).transpose()
     }
 
-    /// Reads the value with an id, changes it and writes it back; returns the new value. All of it
-    /// is part of the transaction, so no concurrent change is lost.
+    /// Reads the value with the given id, modifies it and writes it back; returns the new value.
+    /// This all happens in the transaction, so no concurrent change is lost.
     ///
     /// # Errors
     /// [`DocumentError::Missing`] when there is none; otherwise as [`Collection::replace`].
@@ -158,7 +158,7 @@ impl<T: DocumentType> TypedCollection<T> {
         Ok(value)
     }
 
-    /// Deletes the value with an id; returns whether it existed.
+    /// Deletes the value with the given id; returns whether it existed.
     ///
     /// # Errors
     /// When the transaction fails.

@@ -12,9 +12,9 @@ use super::progress::StoredProgress;
 use super::statistics::decode_count;
 use super::{Codec, Collection, IndexError, IndexState, Progress, Reader};
 
-/// The build of one index, one step at a time; each step is a transaction that also stores the
-/// progress. A build can be dropped between steps or during one, and another can continue it at any
-/// later time. Several builds of the same index at once are safe, but hardly faster.
+/// An incremental build of one index. Each step is a transaction that also stores the progress. A
+/// build can be dropped between steps or during one, and another can resume it at any later time.
+/// Concurrent builds of the same index are safe, but barely faster.
 pub struct IndexBuild<C: Codec> {
     collection: Collection<C>,
     name: String,
@@ -33,8 +33,8 @@ struct PreparedStep {
 }
 
 impl<C: Codec> Collection<C> {
-    /// The build of an index: continues one that was interrupted, and starts from the beginning
-    /// when the index is disabled.
+    /// Returns a build for an index. It resumes an interrupted build, or starts from the beginning
+    /// if the index is disabled.
     pub fn index_build(&self, name: impl Into<String>) -> IndexBuild<C> {
         IndexBuild {
             collection: self.clone(),
@@ -60,7 +60,7 @@ impl<C: Codec> Collection<C> {
         Ok(progress)
     }
 
-    /// Builds every index that is being built, and removes what is left of those that were dropped.
+    /// Finishes all pending index builds, and removes the leftover entries of dropped indexes.
     ///
     /// # Errors
     /// As [`IndexBuild::step`].

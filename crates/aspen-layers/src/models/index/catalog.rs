@@ -46,7 +46,7 @@ impl Catalog {
         let (version, partitions, generation, last, indexes): (u8, u8, u64, u32, Tuple) =
             tuple::unpack(bytes).map_err(damaged)?;
         if version != VERSION {
-            let why = format!("it has version {version}; this program knows {VERSION}");
+            let why = format!("unsupported version {version}, expected {VERSION}");
             return Err(IndexError::corrupt("the list of indexes", why));
         }
         let placement = match partitions {
@@ -148,7 +148,7 @@ impl StoredIndex {
     }
 
     fn decode(element: Element) -> Result<Self, IndexError> {
-        let damaged = || IndexError::corrupt("the list of indexes", "an index is not one");
+        let damaged = || IndexError::corrupt("the list of indexes", "an entry is malformed");
         let Element::Tuple(tuple) = element else { return Err(damaged()) };
         let bytes = tuple::pack(&tuple)?;
         let (number, name, state, definition): (u32, String, u8, String) =

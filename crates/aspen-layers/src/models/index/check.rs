@@ -12,7 +12,7 @@ use super::keys::{Keys, packed, rest_after, unpacked};
 use super::{Codec, Collection, IndexDefinition, IndexError, Reader};
 use crate::subspace::Subspace;
 
-/// The most findings that a report lists; further ones are only counted.
+/// The maximum number of findings that a report lists. Any others are only counted.
 pub const FINDINGS_MAX: usize = 100;
 
 /// How many records or entries one transaction compares; fewer where a record may have many
@@ -67,9 +67,9 @@ enum CheckMode {
 }
 
 impl<C: Codec> Collection<C> {
-    /// Compares an index with its records in both directions: every record has its entries, and
-    /// every entry its record. Each page is compared at one revision of its own, so that writes can
-    /// continue and no history has to be kept.
+    /// Checks an index against the records in both directions: every record must have its entries,
+    /// and every entry its record. Each page is compared at its own revision, so writes can
+    /// continue and no history has to be retained.
     ///
     /// # Errors
     /// [`IndexError::NoSuchIndex`]; [`IndexError::State`] when writes do not update it; read
@@ -78,8 +78,7 @@ impl<C: Codec> Collection<C> {
         self.compare(name, CheckMode::Check).await
     }
 
-    /// Does the same as [`Collection::check`], and corrects the index, one transaction for each
-    /// page.
+    /// Like [`Collection::check`], but also repairs the index, using one transaction per page.
     ///
     /// # Errors
     /// As [`Collection::check`]; errors of the transactions.

@@ -55,25 +55,25 @@ pub trait Codec: Send + Sync + 'static {
     /// A record.
     type Record: Send + Sync + 'static;
 
-    /// A record's bytes.
+    /// Encodes a record as bytes.
     ///
     /// # Errors
     /// When the record cannot be encoded.
     fn encode(&self, record: &Self::Record) -> Result<Bytes, CodecError>;
 
-    /// Decodes what [`Codec::encode`] made.
+    /// Decodes the output of [`Codec::encode`].
     ///
     /// # Errors
     /// When the bytes are not a record.
     fn decode(&self, bytes: Bytes) -> Result<Self::Record, CodecError>;
 
-    /// The values that a record has at a path: one for a plain field, any number where the path
-    /// names several, such as the elements of a list; none for a missing field. The same record
-    /// must always give the same values.
+    /// Returns a record's values at a path: one for a plain field, any number for a multi-valued
+    /// path such as the elements of a list, and none for a missing field. The same record must
+    /// always give the same values.
     ///
     /// # Errors
-    /// When records never have such a field. This is usually a typing error in a query, which would
-    /// otherwise find nothing.
+    /// If records never have such a field. This is usually a typo in a query, which would otherwise
+    /// match nothing.
     fn field(
         &self,
         key: &Self::Key,

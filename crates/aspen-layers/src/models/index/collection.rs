@@ -18,8 +18,8 @@ use super::{
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
 
-/// Records with indexes, which every write through the collection updates in the same transaction.
-/// Clones are handles of the same collection.
+/// A collection of indexed records. Every write through the collection updates the indexes in the
+/// same transaction. Clones are handles to the same collection.
 ///
 /// Every writer of a collection must define all its indexes; one that lacks an index gets
 /// [`IndexError::UnknownIndex`], since its writes would leave the index out of date.
@@ -99,13 +99,14 @@ impl<C: Codec> Collection<C> {
         &self.inner.indexes
     }
 
-    /// Where its keys live.
+    /// Returns the placement of its records and index entries.
     pub fn placement(&self) -> Placement {
         self.inner.placement
     }
 
-    /// The collection at its newest revision, for reads that may take some minutes, as long as
-    /// history is kept. Only the shards that may hold a part of the collection are asked.
+    /// Returns a snapshot of the collection at its latest revision, for reads that may take several
+    /// minutes. It stays readable while its history is retained. Contacts only the shards that may
+    /// hold part of the collection.
     ///
     /// # Errors
     /// As [`Database::snapshot_of`].
@@ -201,7 +202,7 @@ impl<C: Codec> Collection<C> {
     /// take one or two requests, whatever the number of changes; the writes are sent by the commit.
     ///
     /// Calls in one transaction must not overlap. Unique indexes are checked after all changes of a
-    /// call, so two records can exchange a unique value in one.
+    /// call, so two records can swap a unique value within one call.
     ///
     /// # Errors
     /// [`IndexError::NotUnique`], [`IndexError::UnknownIndex`], and errors of the codec, the
@@ -240,9 +241,9 @@ impl<C: Codec> Collection<C> {
         Ok(before)
     }
 
-    /// The states of all indexes, in the order in which they were added, with those that are being
-    /// dropped at the end. An index over several partitions is readable once it is readable in all
-    /// of them.
+    /// Returns the states of all indexes in the order in which they were added, with indexes that
+    /// are being dropped last. An index that spans several partitions is readable once it is
+    /// readable in all of them.
     ///
     /// # Errors
     /// Read errors.

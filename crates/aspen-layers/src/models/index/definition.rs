@@ -9,13 +9,13 @@ use super::{Codec, Placement};
 use crate::query::Predicate;
 use crate::tuple::{Element, Tuple};
 
-/// The most indexes of a collection. Every write updates all of them.
+/// The maximum number of indexes in a collection. Every write updates all of them.
 pub const INDEXES_MAX: usize = 64;
 
-/// The most columns of an index, and the most fields that it covers.
+/// The maximum number of columns in an index, and of fields that it covers.
 pub const COLUMNS_MAX: usize = 16;
 
-/// Makes the entries of a record: tuples of as many elements as the index has columns.
+/// A function that computes a record's index entries: tuples with one element per index column.
 pub type Extractor<C> =
     Arc<dyn Fn(&<C as Codec>::Key, &<C as Codec>::Record) -> Vec<Tuple> + Send + Sync>;
 
@@ -83,8 +83,8 @@ impl<C: Codec> IndexDefinition<C> {
         }
     }
 
-    /// An index whose tuples a function computes, any number for each record. Queries name its
-    /// columns as they name fields: a record's values there are those of its tuples.
+    /// Creates an index whose tuples are computed by a function, which may return any number per
+    /// record. Queries refer to its columns like fields, and see the values of the record's tuples.
     ///
     /// The function is not stored: raise [`IndexDefinition::version`] whenever it changes.
     pub fn extracted(
@@ -254,9 +254,9 @@ impl<C: Codec> CollectionDefinition<C> {
         Self { placement, ..self }
     }
 
-    /// The generation of the definition, 0 by default. Raise it whenever the definition changes, or
-    /// metadata that is kept beside it: handles with another generation cannot write then.
-    /// Opening with a higher generation drops the indexes that the definition lacks.
+    /// Sets the generation of the definition, 0 by default. Increase it whenever the definition, or
+    /// metadata stored alongside it, changes. Handles with a different generation can then no
+    /// longer write. Opening with a higher generation drops the indexes that the definition omits.
     pub fn generation(self, generation: u64) -> Self {
         Self { generation, ..self }
     }
@@ -280,7 +280,7 @@ impl<C: Codec> CollectionDefinition<C> {
         for (at, index) in self.indexes.iter().enumerate() {
             index.validate(self.placement)?;
             if self.indexes[..at].iter().any(|other| other.name == index.name) {
-                let what = format!("there are two indexes `{}`", index.name);
+                let what = format!("duplicate index name `{}`", index.name);
                 return Err(InvalidRequest::new(what));
             }
         }

@@ -11,7 +11,7 @@ use crate::tuple::{
     self, Element, PackError, PackTuple, Packer, Tuple, UnpackElement, UnpackTuple, Unpacker,
 };
 
-/// The most entries of one record in one index; a write of the record may change all of them.
+/// The maximum number of entries per record in one index. One write may change all of them.
 pub const ENTRIES_OF_RECORD_MAX: usize = 1_000;
 
 /// A decoded index entry.

@@ -21,7 +21,7 @@ pub enum IndexError {
         /// The key of the record that has the tuple.
         other: String,
     },
-    /// The record to be inserted exists already.
+    /// The record to be inserted already exists.
     #[error("record {key} already exists")]
     Exists {
         /// The key.
@@ -36,13 +36,13 @@ pub enum IndexError {
         /// Its stored definition.
         stored: String,
     },
-    /// The collection's definition has another generation than the one this program opened: it has
-    /// changed, or is being changed. Open the collection again.
+    /// The collection's definition has changed, or is being changed, and its generation is no
+    /// longer the one that this handle opened. Reopen the collection.
     #[error("the collection's definition is at generation {stored}, but it was opened at {known}")]
     OtherGeneration {
         /// The generation stored.
         stored: u64,
-        /// The generation known.
+        /// The generation that the handle opened.
         known: u64,
     },
     /// The collection does not exist, since it was dropped.
@@ -88,7 +88,7 @@ pub enum IndexError {
         /// The number of values.
         count: usize,
     },
-    /// An extractor's tuple has another length than the index has columns.
+    /// The length of an extractor's tuple differs from the number of index columns.
     #[error("index `{index}` has {columns} columns, but its extractor returned {found}")]
     Columns {
         /// The index.
@@ -134,7 +134,7 @@ pub enum IndexError {
 }
 
 impl IndexError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotUnique { .. }

@@ -14,7 +14,7 @@ impl<C: Codec> Collection<C> {
     /// Disables an index: writes do not update it and queries do not use it until it is rebuilt.
     ///
     /// # Errors
-    /// [`IndexError::NoSuchIndex`]; those of the transaction.
+    /// [`IndexError::NoSuchIndex`]; transaction errors.
     pub async fn disable(&self, name: &str) -> Result<(), IndexError> {
         self.set_state(name, IndexState::Disabled).await
     }
@@ -24,7 +24,7 @@ impl<C: Codec> Collection<C> {
     /// or leave the rest to [`Collection::build_all`].
     ///
     /// # Errors
-    /// [`IndexError::NoSuchIndex`]; those of the transactions.
+    /// [`IndexError::NoSuchIndex`]; transaction errors.
     pub async fn drop_index(&self, name: &str) -> Result<(), IndexError> {
         self.set_state(name, IndexState::Dropping).await?;
         self.clear_dropped().await

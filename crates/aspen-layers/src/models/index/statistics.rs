@@ -47,7 +47,7 @@ pub struct IndexStatistics {
 }
 
 impl<C: Codec> Collection<C> {
-    /// Collects the statistics of an index again.
+    /// Recomputes the statistics of an index.
     ///
     /// # Errors
     /// [`IndexError::NoSuchIndex`]; errors of the reads and of the write.

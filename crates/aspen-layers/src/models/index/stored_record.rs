@@ -7,8 +7,8 @@ use super::keys::Keys;
 use super::{IndexError, Reader};
 use crate::tuple::PackTuple;
 
-/// The largest record, in bytes. It must fit a transaction together with its entries, and a few of
-/// them must fit one read.
+/// The maximum size of a record, in bytes. A record must fit in a transaction together with its
+/// entries, and several records must fit in one read.
 pub const COLLECTION_RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The most bytes of a record in one value, beside the header.
@@ -57,7 +57,7 @@ impl FirstPart {
             return Ok(self.bytes);
         }
         if self.parts as usize > COLLECTION_RECORD_BYTES_MAX / PART_BYTES + 1 {
-            return Err(IndexError::corrupt("a record", "it has more parts than any may have"));
+            return Err(IndexError::corrupt("a record", "it has too many parts"));
         }
         let part_keys = part_keys(keys, key, self.parts)?;
         let mut bytes = BytesMut::from(&self.bytes[..]);

@@ -56,7 +56,7 @@ impl Cursor {
         }
         let revision = Position::decode(&revision).map_err(|it| damaged(it.to_string()))?;
         let route = Route::decode(kind, indexes);
-        let route = route.ok_or_else(|| damaged("its indexes are none".to_owned()))?;
+        let route = route.ok_or_else(|| damaged("its index list is invalid".to_owned()))?;
         Ok(Self { revision, query, route, position, count })
     }
 }

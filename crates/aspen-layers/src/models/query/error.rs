@@ -12,8 +12,8 @@ pub enum QueryError {
     /// No index provides the order, and the matching records are too large to be sorted in memory.
     /// Set a limit, read in pages, or add an index for the order.
     #[error(
-        "the records found exceed the {SORT_BYTES_MAX} bytes that are sorted in memory \
-         (SORT_BYTES_MAX): no index gives the order"
+        "the matching records exceed the in-memory sort limit of {SORT_BYTES_MAX} bytes \
+         (SORT_BYTES_MAX), and no index provides the order"
     )]
     SortTooLarge,
     /// The cursor belongs to another query, or is damaged.
@@ -52,7 +52,7 @@ pub enum QueryError {
 }
 
 impl QueryError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Compacted { .. } => ErrorKind::Conflict,

@@ -16,7 +16,8 @@ use super::{Order, Predicate, Query, QueryError};
 use crate::index::{Codec, CollectionInner, IndexError, Reader, display_key, field_values, packed};
 use crate::tuple::{self, Element, Tuple};
 
-/// The most bytes of records that one query sorts in memory. Many such queries may run at once.
+/// The maximum size, in bytes, of the records that one query sorts in memory. Many such queries may
+/// run at once.
 pub const SORT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The most records that one request looks up, and the number in the first request. The number is
@@ -348,7 +349,7 @@ fn dangling_entry<K: tuple::PackTuple>(key: &K, access: &PlannedAccess) -> Index
     let name = access.path().identity();
     IndexError::corrupt(
         name,
-        format!("it has an entry of {}, which is not there", display_key(key)),
+        format!("it has an entry for the missing record {}", display_key(key)),
     )
 }
 

@@ -13,7 +13,7 @@ use super::{Cursor, Explanation, Query, QueryError};
 use crate::index::{Codec, Collection, Reader};
 use crate::tuple::Element;
 
-/// The most records in a page.
+/// The maximum number of records in a page.
 pub const QUERY_PAGE_MAX: usize = 10_000;
 
 /// A stream of results, read on demand: only a few pages of them are in memory.
@@ -48,8 +48,8 @@ impl<C: Codec> Collection<C> {
         Ok(rows.try_filter_map(|row| std::future::ready(Ok(record(row)))).boxed())
     }
 
-    /// The values of some fields of the records that match, in the order of the fields named: null
-    /// for a missing field, a tuple for several values. If an index contains all fields that the
+    /// Returns selected fields of the matching records, in the order given. A missing field is
+    /// null, and a field with several values is a tuple. If an index contains all fields that the
     /// query names, no records are read.
     ///
     /// # Errors
@@ -154,7 +154,7 @@ impl<C: Codec> Collection<C> {
         let revision = snapshot.position().clone();
         if let Some(cursor) = cursor.filter(|cursor| cursor.revision != revision) {
             let (one, other) = (cursor.revision.revision(), revision.revision());
-            let detail = format!("it is of revision {one}, not {other}, or of other shards");
+            let detail = format!("it is for revision {one}, not {other}, or for different shards");
             return Err(QueryError::Cursor { detail });
         }
         let (query, before) = (query.into(), cursor.map_or(0, |cursor| cursor.count));
@@ -167,7 +167,7 @@ impl<C: Codec> Collection<C> {
         let Plan { query, choice, .. } = plan(self, &reader, hinted, None, route).await?;
         let (route, hash) = (choice.access.route(), hash_of(&query));
         if cursor.is_some_and(|cursor| cursor.query != hash) {
-            let detail = "it is of another filter or order".to_owned();
+            let detail = "it is for a different filter or order".to_owned();
             return Err(QueryError::Cursor { detail });
         }
         let after = cursor.map(|cursor| cursor.position.clone());

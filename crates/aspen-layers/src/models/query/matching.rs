@@ -8,8 +8,8 @@ use super::{Order, Predicate, Test};
 use crate::index::{Codec, Column, IndexDefinition, IndexError};
 use crate::tuple::Element;
 
-/// The most ranges of one index that a query reads. Conditions that would need more are tested
-/// record by record.
+/// The maximum number of ranges that a query reads from one index. Conditions that would need more
+/// are tested record by record.
 pub const QUERY_RANGES_MAX: usize = 1_000;
 
 /// The part of an index that contains every record that can match a query.

@@ -115,7 +115,7 @@ impl<C: Codec> Planner<'_, C> {
             one.cost.total_cmp(&other.cost).then(conditions(one).cmp(&conditions(other)))
         });
         if choices.is_empty() {
-            let detail = "it is of another filter, order or set of indexes".to_owned();
+            let detail = "it is for a different filter, order or set of indexes".to_owned();
             return Err(QueryError::Cursor { detail });
         }
         let choice = choices.remove(0);

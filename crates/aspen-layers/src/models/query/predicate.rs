@@ -69,10 +69,10 @@ impl Test {
 }
 
 impl Predicate {
-    /// Whether it holds for a record, given a function that looks up its fields.
+    /// Evaluates the predicate for a record, given a function that looks up its fields.
     ///
     /// # Errors
-    /// Those of the function.
+    /// Any error that the lookup function returns.
     pub fn holds<E>(
         &self,
         values: &mut impl FnMut(&str) -> Result<Vec<Element>, E>,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::Predicate;
 
-/// The most fields that a query can be ordered by.
+/// The maximum number of fields that a query can be ordered by.
 pub const ORDER_FIELDS_MAX: usize = 8;
 
 /// A query: which records it selects, in which order, and how many.
@@ -22,7 +22,7 @@ pub struct Query {
     /// The fields to order by, the most significant first. Records with equal values are in any
     /// order.
     pub order: Vec<Order>,
-    /// The most records to return.
+    /// The maximum number of records to return.
     pub limit: Option<u64>,
 }
 

@@ -8,7 +8,7 @@ use super::summary::Summary;
 /// A value that is computed from the points of a window.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Aggregate {
-    /// How many there are.
+    /// The number of points.
     Count,
     /// Their sum.
     Sum,
@@ -22,12 +22,12 @@ pub enum Aggregate {
     First,
     /// The latest.
     Last,
-    /// By how much a counter increases per second, from the first point of the window to the last.
-    /// One that falls was reset and counts from zero. Of several series, the sum of their rates. A
-    /// series with a single point in the window has none.
+    /// The per-second increase of a counter, from the window's first point to its last. A decrease
+    /// is treated as a reset to zero. For several series, it is the sum of their rates. A series
+    /// with a single point in the window has no rate.
     Rate,
-    /// The percentile from 0 to 100: the value that this share of the points does not exceed,
-    /// within [`super::SKETCH_ACCURACY`] of it.
+    /// A percentile, from 0 to 100: the value that this percentage of the points does not exceed,
+    /// with a relative error of at most [`super::SKETCH_ACCURACY`].
     Percentile(f64),
 }
 
@@ -35,7 +35,7 @@ impl Aggregate {
     pub(crate) fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
             Self::Percentile(percent) if !(0.0..=100.0).contains(percent) => {
-                Err(InvalidRequest::new(format!("percentile {percent} is not from 0 to 100")))
+                Err(InvalidRequest::new(format!("percentile {percent} is not between 0 and 100")))
             }
             _ => Ok(()),
         }

@@ -6,10 +6,11 @@ use aspen_core::InvalidRequest;
 
 use super::{Point, Series};
 
-/// How many points a batch holds at most: 16 MB of them.
+/// The maximum number of points in a batch, which amounts to 16 MB.
 pub const BATCH_POINTS_MAX: usize = 1_000_000;
 
-/// Points of any series in any order. Of points of one series at the same time the last one counts.
+/// A batch of points for any series, in any order. If a series has several points with the same
+/// timestamp, the last one wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PointBatch {
     pub(crate) series: BTreeMap<Series, Vec<Point>>,
@@ -17,7 +18,7 @@ pub struct PointBatch {
 }
 
 impl PointBatch {
-    /// A batch of no points.
+    /// Creates an empty batch.
     pub fn new() -> Self {
         Self::default()
     }
@@ -25,8 +26,8 @@ impl PointBatch {
     /// Adds a point.
     ///
     /// # Errors
-    /// When the point is invalid ([`Point::validate`]), or the batch is full, which names
-    /// [`BATCH_POINTS_MAX`]. Nothing is added then.
+    /// If the point is invalid ([`Point::validate`]), or the batch would exceed
+    /// [`BATCH_POINTS_MAX`]. The batch is left unchanged.
     pub fn push(&mut self, series: &Series, point: Point) -> Result<(), InvalidRequest> {
         self.extend(series, &[point])
     }
@@ -34,7 +35,7 @@ impl PointBatch {
     /// Adds points of a series.
     ///
     /// # Errors
-    /// As [`PointBatch::push`]; all of them are left out then.
+    /// As [`PointBatch::push`]. On error, none of the points is added.
     pub fn extend(&mut self, series: &Series, points: &[Point]) -> Result<(), InvalidRequest> {
         points.iter().try_for_each(Point::validate)?;
         let len = self.len + points.len();
@@ -47,12 +48,12 @@ impl PointBatch {
         Ok(())
     }
 
-    /// How many points it holds.
+    /// Returns the number of points.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether it holds none.
+    /// Returns whether the batch is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }

@@ -9,8 +9,8 @@
 use super::bits::{BitReader, BitWriter};
 use super::point::Point;
 
-/// How many points a block holds at most. Larger blocks are fewer keys and reads; each late or
-/// single point writes a whole one again.
+/// The maximum number of points in a block. Larger blocks mean fewer keys and reads, but each late
+/// or individually written point rewrites a whole block.
 pub const BLOCK_POINTS_MAX: usize = 1_024;
 
 /// The longest encoded block: its head and first point, then at most 69 bits of time and 77 of
@@ -53,13 +53,13 @@ pub(crate) fn encode(points: &[Point]) -> Vec<u8> {
 
 /// Decodes what [`encode`] has made; anything else is an error that says what is wrong.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Point>, &'static str> {
-    let (head, bits) = bytes.split_at_checked(HEAD_BYTES).ok_or("a block is cut off")?;
+    let (head, bits) = bytes.split_at_checked(HEAD_BYTES).ok_or("a block is truncated")?;
     let count = usize::from(u16::from_be_bytes([head[1], head[2]]));
     if head[0] != FORMAT || head[3] > UNIT_EXPONENT_MAX {
-        return Err("a block of an unknown format");
+        return Err("a block has an unknown format");
     }
     if count == 0 || count > BLOCK_POINTS_MAX {
-        return Err("a block with no points, or with more than BLOCK_POINTS_MAX");
+        return Err("a block has no points, or more than BLOCK_POINTS_MAX");
     }
     let number = |at: usize| head[at..at + 8].iter().fold(0, |n, b| (n << 8) | u64::from(*b));
     let first = checked(Point::new(number(4).cast_signed(), f64::from_bits(number(12))))?;
@@ -70,21 +70,21 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Point>, &'static str> {
     points.push(first);
     for _ in 1..count {
         let before = times.last;
-        let at_ns = times.read(unit, &mut reader).ok_or("a block is cut off")?;
-        let value = values.read(&mut reader).ok_or("a block is cut off")?;
+        let at_ns = times.read(unit, &mut reader).ok_or("a block is truncated")?;
+        let value = values.read(&mut reader).ok_or("a block is truncated")?;
         if at_ns <= before {
-            return Err("a block whose times do not grow");
+            return Err("a block's timestamps are not increasing");
         }
         points.push(checked(Point::new(at_ns, value))?);
     }
     match reader.is_at_end() {
         true => Ok(points),
-        false => Err("a block with more bytes than its points"),
+        false => Err("a block has trailing bytes"),
     }
 }
 
 fn checked(point: Point) -> Result<Point, &'static str> {
-    point.validate().map(|()| point).map_err(|_| "a block with a point that cannot be")
+    point.validate().map(|()| point).map_err(|_| "a block contains an invalid point")
 }
 
 /// The exponent of the largest power of ten that divides the distance of every point to the first.

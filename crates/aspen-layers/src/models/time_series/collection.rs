@@ -48,15 +48,15 @@ impl TimeSeries {
         self.layer.options_of(self.name(), self.id).await
     }
 
-    /// The series that a selector matches, in their order.
+    /// Returns the series that match a selector, in sorted order.
     ///
     /// # Errors
-    /// Names [`super::SELECTED_SERIES_MAX`] when there are more.
+    /// If more than [`super::SELECTED_SERIES_MAX`] series match.
     pub async fn series(&self, selector: &Selector) -> Result<Vec<Series>, TimeSeriesError> {
         Ok(self.registry.select(selector).await?.into_keys().collect())
     }
 
-    /// All series of all metrics, in their order.
+    /// Returns all series of all metrics, in sorted order.
     ///
     /// # Errors
     /// As [`TimeSeries::series`].

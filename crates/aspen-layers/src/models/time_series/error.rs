@@ -14,13 +14,13 @@ pub enum TimeSeriesError {
         /// The name asked for.
         name: String,
     },
-    /// There is such a collection already.
-    #[error("the collection of time series {name:?} already exists")]
+    /// The collection already exists.
+    #[error("time series collection {name:?} already exists")]
     Exists {
         /// The name asked for.
         name: String,
     },
-    /// The request is wrong.
+    /// The request is invalid.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
     /// Stored data is damaged.
@@ -29,16 +29,16 @@ pub enum TimeSeriesError {
         /// What is wrong.
         detail: String,
     },
-    /// A key cannot be made.
+    /// A key cannot be encoded.
     #[error(transparent)]
     Pack(#[from] PackError),
-    /// A transaction failed. Of a batch of points, others may have committed before.
+    /// A transaction failed. Earlier transactions for the same batch of points may have committed.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
 }
 
 impl TimeSeriesError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to handle it.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Missing { .. } | Self::Exists { .. } => ErrorKind::Conflict,
@@ -49,8 +49,8 @@ impl TimeSeriesError {
         }
     }
 
-    /// Whether the transaction that failed may have happened, or may still happen. Points
-    /// can be written again in any case.
+    /// Returns whether the failed transaction may have committed, or may still commit. It is safe
+    /// to write the points again either way.
     pub fn may_have_committed(&self) -> bool {
         matches!(self, Self::Transaction(error) if error.may_have_committed())
     }

@@ -27,9 +27,9 @@ const DROPPED_ATTEMPTS_MAX: usize = 3;
 /// The outcome of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ingested {
-    /// Points that are stored now; of those at the same time, one.
+    /// The number of points now stored. Points of a series with the same timestamp count once.
     pub points: u64,
-    /// Points that were left out, since points of that time have expired.
+    /// The number of points skipped because their time range has already expired.
     pub too_old: u64,
     /// How many transactions were committed.
     pub transactions: u64,
@@ -60,16 +60,15 @@ impl<E: Into<TimeSeriesError>> From<E> for IngestFailure {
 }
 
 impl TimeSeries {
-    /// Stores points, several series at once. A point at a time that the series has a point of
-    /// replaces it.
+    /// Stores a batch of points, writing several series concurrently. A point replaces any existing
+    /// point of its series with the same timestamp.
     ///
-    /// Each series is written by transactions of its own, in the order of time, each with the
-    /// roll-ups of its points. A batch is not one transaction: after an error some of it may be
-    /// stored. Ingest the same again then; what is stored already stays as it is.
+    /// Each series is written in its own transactions, in time order, and each transaction also
+    /// updates the roll-ups. A batch is not atomic: after an error, part of it may be stored. In
+    /// that case ingest the same batch again; points that are already stored stay unchanged.
     ///
     /// # Errors
-    /// [`TimeSeriesError::Missing`] when the collection was removed; otherwise those of
-    /// transactions.
+    /// [`TimeSeriesError::Missing`] if the collection was removed; otherwise transaction errors.
     pub async fn ingest(&self, batch: PointBatch) -> Result<Ingested, TimeSeriesError> {
         let (series, points): (Vec<Series>, Vec<Vec<Point>>) = batch.series.into_iter().unzip();
         let ids = self.ids_of(&series).await?;
@@ -102,7 +101,7 @@ impl TimeSeries {
             let found = self.ids_of(std::slice::from_ref(&series)).await?;
             id = found.first().copied().unwrap_or(id);
         }
-        let detail = format!("series {series} is dropped again and again while it is written to");
+        let detail = format!("series {series} was dropped repeatedly while being written");
         Err(InvalidRequest::new(detail).into())
     }
 

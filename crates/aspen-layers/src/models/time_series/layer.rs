@@ -55,8 +55,8 @@ pub struct TimeSeriesLayer {
 }
 
 impl TimeSeriesLayer {
-    /// Collections over a store, with the database's options. All writes are idempotent, so they
-    /// are retried after unknown outcomes.
+    /// Creates a layer that uses the database's store and options. All writes are idempotent, so
+    /// they are retried after unknown outcomes.
     pub fn new(database: &Database) -> Self {
         let options = RunOptions {
             idempotent: true,
@@ -73,11 +73,11 @@ impl TimeSeriesLayer {
         Self { prefix: namespace.join(PREFIX_DEFAULT), ..self }
     }
 
-    /// The same with keys under another prefix than `timeseries/`. One that holds a zero byte keeps
-    /// all series in one partition; otherwise each has its own.
+    /// Sets the key prefix, which is `timeseries/` by default. If the prefix contains a zero byte,
+    /// all series share one partition; otherwise each has its own.
     ///
     /// # Errors
-    /// Names [`TIME_SERIES_PREFIX_BYTES_MAX`].
+    /// If the prefix exceeds [`TIME_SERIES_PREFIX_BYTES_MAX`].
     pub fn with_prefix(self, prefix: impl Into<Bytes>) -> Result<Self, InvalidRequest> {
         let (prefix, limit) = (prefix.into(), TIME_SERIES_PREFIX_BYTES_MAX);
         InvalidRequest::check_limit("TIME_SERIES_PREFIX_BYTES_MAX", limit, prefix.len())?;
@@ -87,8 +87,8 @@ impl TimeSeriesLayer {
     /// Creates a collection.
     ///
     /// # Errors
-    /// [`TimeSeriesError::Exists`] when there is one of that name; names an option that is out of
-    /// bounds. After an unknown outcome it may exist.
+    /// [`TimeSeriesError::Exists`] if the name is taken, or an error naming an option that is out
+    /// of range. After an unknown outcome, the collection may have been created.
     pub async fn create(
         &self,
         name: &str,
@@ -110,7 +110,7 @@ impl TimeSeriesLayer {
     /// Opens a collection.
     ///
     /// # Errors
-    /// [`TimeSeriesError::Missing`] when there is none of that name.
+    /// [`TimeSeriesError::Missing`] if no collection has that name.
     pub async fn open(&self, name: &str) -> Result<TimeSeries, TimeSeriesError> {
         validate_name(name)?;
         let entry = self.database.run(async |tx| self.entry(&tx, name).await).await?;
@@ -132,12 +132,12 @@ impl TimeSeriesLayer {
         Ok(entries.iter().filter_map(|(key, _)| catalog.name(key)).collect())
     }
 
-    /// Changes how long a collection keeps points and roll-ups; `rollups` has a time for each, from
-    /// narrow to wide. Nothing is deleted before [`TimeSeries::expire`], and deleted points do not
-    /// come back.
+    /// Changes how long a collection retains points and roll-ups. `rollups` has one retention
+    /// period per roll-up, from narrowest to widest. Nothing is deleted until
+    /// [`TimeSeries::expire`] runs, and deleted points are not restored.
     ///
     /// # Errors
-    /// As [`TimeSeriesLayer::open`]; says what of the times is wrong.
+    /// As [`TimeSeriesLayer::open`], or if the retention periods are invalid. The error says why.
     pub async fn set_retention(
         &self,
         name: &str,
@@ -147,7 +147,7 @@ impl TimeSeriesLayer {
         let body = async |tx: Transaction| {
             let mut entry = self.entry(&tx, name).await?.ok_or_else(|| missing(name))?;
             if rollups.len() != entry.options.rollups.len() {
-                return Err(InvalidRequest::new("a time for each roll-up is needed").into());
+                return Err(InvalidRequest::new("expected one retention per roll-up").into());
             }
             entry.options.retention_ns = points;
             for (rollup, kept) in entry.options.rollups.iter_mut().zip(rollups) {
@@ -161,12 +161,12 @@ impl TimeSeriesLayer {
         Ok(self.handle(name, &entry))
     }
 
-    /// Removes a collection with all its series, in bounded batches. From the beginning on its name
-    /// is free and it cannot be opened; handles that are open can write no new series. When it
-    /// fails half-way, the next call removes the rest, whatever name that is given.
+    /// Removes a collection and all its series, in bounded batches. As soon as removal starts, the
+    /// name is free, the collection cannot be opened, and open handles cannot write new series. If
+    /// a call fails partway, the next call finishes the removal, whichever name it is given.
     ///
     /// # Errors
-    /// [`TimeSeriesError::Missing`] when there is none of that name.
+    /// [`TimeSeriesError::Missing`] if no collection has that name.
     pub async fn remove(&self, name: &str) -> Result<(), TimeSeriesError> {
         let body = async |tx: Transaction| {
             let Some(entry) = self.entry(&tx, name).await? else { return Ok(false) };

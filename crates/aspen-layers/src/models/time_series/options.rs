@@ -12,11 +12,11 @@ const DAY_NS: i64 = 24 * HOUR_NS;
 /// The widest bucket, in nanoseconds: 31 days.
 pub const BUCKET_NS_MAX: i64 = 31 * DAY_NS;
 
-/// How many roll-ups a collection has at most. Each is written with every point.
+/// The maximum number of roll-ups in a collection. Every point updates all of them.
 pub const ROLLUPS_MAX: usize = 8;
 
-/// How many windows of a roll-up make one of the next at most, since a window is recomputed from
-/// these whenever one of them changes: a day of minutes.
+/// The maximum ratio between the widths of consecutive roll-ups: the number of minutes in a day. A
+/// window is recomputed from the narrower windows whenever one of them changes.
 pub const ROLLUP_RATIO_MAX: i64 = 1_440;
 
 /// A roll-up: aggregates of every window of one width.
@@ -24,18 +24,18 @@ pub const ROLLUP_RATIO_MAX: i64 = 1_440;
 pub struct RollupOptions {
     /// How wide a window is, in nanoseconds.
     pub width_ns: i64,
-    /// How long windows are kept, in nanoseconds; `None` is for ever.
+    /// How long windows are retained, in nanoseconds; `None` means forever.
     pub retention_ns: Option<i64>,
 }
 
 impl RollupOptions {
-    /// Windows of a width, kept for ever.
+    /// Creates a roll-up with windows of this width, retained forever.
     pub const fn of_width(width_ns: i64) -> Self {
         Self { width_ns, retention_ns: None }
     }
 }
 
-/// How a collection of series keeps its points. All but how long they are kept is decided when the
+/// The storage options of a time series collection. Only retention can be changed after the
 /// collection is created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeSeriesOptions {
@@ -43,14 +43,15 @@ pub struct TimeSeriesOptions {
     /// nanoseconds, up to [`BUCKET_NS_MAX`]. The default is a day. With narrower ones, old points
     /// are deleted sooner; with wider ones, points that are far apart share larger blocks.
     pub bucket_ns: i64,
-    /// How long points are kept, in nanoseconds; `None` is for ever.
+    /// How long points are retained, in nanoseconds; `None` means forever.
     pub retention_ns: Option<i64>,
-    /// Roll-ups from narrow to wide; each width divides the next, and the last the bucket. The
-    /// default is a minute and an hour. Each is kept at least as long as the one before, and the
-    /// first as long as the points.
+    /// The roll-ups, from narrowest to widest; by default one minute and one hour. Each width must
+    /// divide the next, and the last must divide the bucket width. Each roll-up must be retained at
+    /// least as long as the previous one, and the first at least as long as the points.
     pub rollups: Vec<RollupOptions>,
-    /// Whether roll-ups keep sketches for percentiles: about two bytes for each distinct value of a
-    /// window, distinct by more than 2 %. Without them, percentiles are computed from points.
+    /// Whether roll-ups store sketches for percentiles. A sketch takes about two bytes per distinct
+    /// value in a window, where values are distinct if they differ by more than 2 %. Without
+    /// sketches, percentiles are computed from raw points.
     pub percentiles: bool,
 }
 
@@ -66,10 +67,10 @@ impl Default for TimeSeriesOptions {
 }
 
 impl TimeSeriesOptions {
-    /// Checks the bounds.
+    /// Validates the options.
     ///
     /// # Errors
-    /// Names the option that is out of bounds, or does not go with another.
+    /// If an option is out of range or conflicts with another. The error names the option.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         if !(1..=BUCKET_NS_MAX).contains(&self.bucket_ns) {
             let detail = format!("bucket_ns must be 1 to {BUCKET_NS_MAX} (BUCKET_NS_MAX)");
@@ -85,7 +86,7 @@ impl TimeSeriesOptions {
         let mut narrower = None;
         for width in widths.clone().chain([self.bucket_ns]) {
             if width <= 0 || narrower.is_some_and(|narrower| width % narrower != 0) {
-                let detail = "each roll-up's width must divide the next, and the last the bucket";
+                let detail = "each roll-up's width must divide the next width and the bucket width";
                 return Err(InvalidRequest::new(detail));
             }
             narrower = Some(width);
@@ -112,7 +113,7 @@ impl TimeSeriesOptions {
             };
             if !is_longer {
                 let detail =
-                    "roll-ups must be kept as long as points, and wide ones as narrow ones";
+                    "roll-ups must be kept at least as long as points and narrower roll-ups";
                 return Err(InvalidRequest::new(detail));
             }
             shorter = kept;

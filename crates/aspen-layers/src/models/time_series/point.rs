@@ -2,8 +2,8 @@
 
 use aspen_core::InvalidRequest;
 
-/// The latest time of a point, in nanoseconds since the Unix epoch; the earliest is as long before
-/// it: the years 1684 to 2255. What windows and buckets add at either end then still fits 64 bits.
+/// The largest timestamp, in nanoseconds since the Unix epoch. Its negation is the smallest, which
+/// gives the years 1684 to 2255. Windows and buckets at either end still fit in 64 bits.
 pub const TIMESTAMP_NS_MAX: i64 = 9_000_000_000_000_000_000;
 
 /// One measured value.
@@ -24,7 +24,7 @@ impl Point {
     /// Checks that the value is finite and the time within [`TIMESTAMP_NS_MAX`].
     ///
     /// # Errors
-    /// Says what is wrong.
+    /// If either check fails. The error says which.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         if !self.value.is_finite() {
             let detail = format!("value {} is not a finite number", self.value);

@@ -8,10 +8,10 @@ use aspen_core::InvalidRequest;
 use super::point::validate_time;
 use super::{Aggregate, Selector};
 
-/// How many windows a result holds at most, those of all groups together.
+/// The maximum number of windows in a result, across all groups.
 pub const QUERY_WINDOWS_MAX: usize = 100_000;
 
-/// How many aggregates one query computes at most.
+/// The maximum number of aggregates in a query.
 pub const QUERY_AGGREGATES_MAX: usize = 16;
 
 /// The widest window, in nanoseconds: 366 days.
@@ -52,7 +52,8 @@ pub struct Query {
 }
 
 impl Query {
-    /// The average of all points of all series that match, from one time to before another.
+    /// Creates a query for the average of all points in the matching series, from `from_ns`
+    /// (inclusive) to `to_ns` (exclusive).
     pub fn new(selector: Selector, from_ns: i64, to_ns: i64) -> Self {
         Self {
             selector,
@@ -65,8 +66,9 @@ impl Query {
         }
     }
 
-    /// One result for each window of this width, in nanoseconds. Windows begin at multiples of it
-    /// since the Unix epoch; the first and the last are cut by the query's times.
+    /// Computes one result per window of this width, in nanoseconds. Windows are aligned to
+    /// multiples of the width since the Unix epoch; the first and last are clipped to the query's
+    /// time range.
     pub fn windows(self, width_ns: i64) -> Self {
         Self { window_ns: Some(width_ns), ..self }
     }
@@ -76,8 +78,8 @@ impl Query {
         Self { aggregates: aggregates.into_iter().collect(), ..self }
     }
 
-    /// One result for all series that have the same values of these tags. A tag that a series does
-    /// not have counts as an empty one.
+    /// Groups the series by their values for these tags, with one result per group. A missing tag
+    /// counts as empty.
     pub fn group_by<T: Into<String>>(self, tags: impl IntoIterator<Item = T>) -> Self {
         let tags = tags.into_iter().map(Into::into).collect();
         Self { grouping: Grouping::Tags(tags), ..self }
@@ -88,16 +90,16 @@ impl Query {
         Self { grouping: Grouping::Series, ..self }
     }
 
-    /// Reads points only. By default, roll-ups are used wherever their windows fit into those of
-    /// the query; the result is the same, but for the rounding of sums.
+    /// Reads only raw points. By default, roll-ups are used wherever their windows fit into those
+    /// of the query. The result is the same either way, except for rounding in sums.
     pub fn from_points(self) -> Self {
         Self { rollups: false, ..self }
     }
 
-    /// Checks the bounds.
+    /// Checks the query against the limits.
     ///
     /// # Errors
-    /// Names the bound that is exceeded.
+    /// If a limit is exceeded. The error names the limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         validate_time(self.from_ns)?;
         validate_time(self.to_ns)?;
@@ -121,8 +123,8 @@ impl Query {
 /// A window of a result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Window {
-    /// When it begins, in nanoseconds since the Unix epoch; the start of the query for the first
-    /// when that cuts it.
+    /// The start of the window, in nanoseconds since the Unix epoch. If the first window is
+    /// clipped, this is the start of the query.
     pub start_ns: i64,
     /// A value for each of the query's aggregates; `None` where it is undefined, as for the rate
     /// of a single point.

@@ -12,16 +12,16 @@ use super::state::SeriesState;
 use super::{Point, Selector, Series, TimeSeries, TimeSeriesError};
 use crate::boxed::boxed;
 
-/// How many points one call returns at most; more must be read in parts.
+/// The maximum number of points that one call returns. Use several calls to read more.
 pub const READ_POINTS_MAX: usize = 1_000_000;
 
 impl TimeSeries {
-    /// The first `limit` points of each series that matches, from one time to before another, in
-    /// order. Series without points in that time are left out. Every series is read at one
-    /// revision.
+    /// Returns the first `limit` points of each matching series, in order, from the start time
+    /// (inclusive) to the end time (exclusive). Series with no points in that range are omitted.
+    /// Each series is read at a single revision.
     ///
     /// # Errors
-    /// Names [`READ_POINTS_MAX`] when there are more of all series together.
+    /// If the total number of points exceeds [`READ_POINTS_MAX`].
     pub async fn points(
         &self,
         selector: &Selector,

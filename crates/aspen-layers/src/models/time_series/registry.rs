@@ -15,7 +15,7 @@ use crate::boxed::boxed;
 use crate::models::removal_mark::set_removal_mark;
 use crate::tuple::{Element, Tuple};
 
-/// How many series one selection may have. More must be selected in parts.
+/// The maximum number of series that one selector may match. Use several selectors for more.
 pub const SELECTED_SERIES_MAX: usize = 100_000;
 
 /// How many series one transaction registers or drops, so that with all their tags they stay
@@ -163,7 +163,7 @@ impl SeriesRegistry {
         for range in ranges {
             let mut entries = tx.snapshot().stream(RangeQuery::new(range).page(10_000));
             while let Some((key, _)) = entries.try_next().await? {
-                let id = id_in(&key).ok_or_else(|| corrupt("the tag index", "a short key"))?;
+                let id = id_in(&key).ok_or_else(|| corrupt("the tag index", "truncated key"))?;
                 ids.insert(SeriesId(id));
                 within_selection(ids.len())?;
             }
@@ -181,7 +181,7 @@ impl SeriesRegistry {
             let keys = ids.iter().map(|id| self.keys.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
             let found = tx.snapshot().get_many(&keys).await?;
             for (id, value) in ids.iter().zip(found) {
-                let value = value.ok_or_else(|| corrupt("the tag index", "an id of no series"))?;
+                let value = value.ok_or_else(|| corrupt("the tag index", "unknown series id"))?;
                 named.insert(series_of(&value)?, *id);
             }
         }
@@ -219,7 +219,7 @@ impl SeriesRegistry {
         };
         let entries = self.database.run(body).await?;
         let series = entries.iter().map(|(key, value)| {
-            let id = id_in(key).ok_or_else(|| corrupt("the registry", "a short key"))?;
+            let id = id_in(key).ok_or_else(|| corrupt("the registry", "truncated key"))?;
             Ok((SeriesId(id), series_of(value)?))
         });
         series.collect()
@@ -280,7 +280,7 @@ impl SeriesRegistry {
         };
         let entries = self.database.run(body).await?;
         let ids = entries.iter().map(|(key, _)| id_in(key).map(SeriesId));
-        ids.collect::<Option<_>>().ok_or_else(|| corrupt("the registry", "a short key"))
+        ids.collect::<Option<_>>().ok_or_else(|| corrupt("the registry", "truncated key"))
     }
 
     /// Records that the points of a dropped series are deleted.

@@ -25,23 +25,23 @@ const SERIES_IN_FLIGHT: usize = 8;
 /// How much [`TimeSeries::expire`] has deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expired {
-    /// Series of which something was deleted.
+    /// The number of series from which data was deleted.
     pub series: u64,
-    /// Blocks of points and chunks of roll-ups.
+    /// The number of point blocks and roll-up chunks deleted.
     pub keys: u64,
 }
 
 impl TimeSeries {
     /// Deletes points and roll-ups past their retention, in bounded batches; `now_ns` is the
-    /// present time. The retention is the collection's present one, not that of the time when this
-    /// handle was opened. Points are deleted by whole buckets; from then on points of a bucket's
-    /// time are refused ([`super::Ingested::too_old`]), since the roll-ups that stay could not be
-    /// updated. It may run at any time, also several times at once; the next run deletes what an
-    /// interrupted one has left.
+    /// current time. It uses the collection's current retention, even if that changed after this
+    /// handle was opened. Points are deleted a whole bucket at a time. New points for a deleted
+    /// bucket are then rejected ([`super::Ingested::too_old`]), because the remaining roll-ups
+    /// could not be updated. It is safe to run at any time, even concurrently, and the next run
+    /// finishes an interrupted one.
     ///
     /// # Errors
-    /// [`TimeSeriesError::Missing`] when the collection was removed; otherwise those of
-    /// transactions. What was deleted before stays deleted.
+    /// [`TimeSeriesError::Missing`] if the collection was removed; otherwise transaction errors.
+    /// Deletions made before the error are not rolled back.
     pub async fn expire(&self, now_ns: i64) -> Result<Expired, TimeSeriesError> {
         self.registry.purge_dropped().await?;
         let floors = RetentionFloors::of(&self.current_options().await?, now_ns);
@@ -108,13 +108,13 @@ impl TimeSeries {
         Ok(ranges)
     }
 
-    /// Drops the series that match, with all their points, in bounded batches; returns how many.
-    /// Queries do not find them from the beginning on. Points that are ingested into one of them
-    /// meanwhile begin a new series. [`TimeSeries::expire`] or the next drop deletes what an
-    /// interrupted run has left.
+    /// Drops the matching series and all their points, in bounded batches, and returns the number
+    /// of series. Queries stop finding them as soon as the drop starts. Points ingested into one of
+    /// them in the meantime start a new series. [`TimeSeries::expire`] or the next drop finishes an
+    /// interrupted run.
     ///
     /// # Errors
-    /// Names [`super::SELECTED_SERIES_MAX`] when more match; otherwise those of transactions.
+    /// If more than [`super::SELECTED_SERIES_MAX`] series match; otherwise transaction errors.
     pub async fn drop_series(&self, selector: &Selector) -> Result<u64, TimeSeriesError> {
         let series = self.registry.select(selector).await?;
         let series: Vec<_> = series.into_iter().map(|(series, id)| (id, series)).collect();

@@ -92,7 +92,7 @@ pub(crate) fn decode_chunk<T: RollupValue>(
             return Err(corrupt("a roll-up", "a window outside its chunk"));
         }
         let restored = T::restore(stored);
-        let restored = restored.ok_or_else(|| corrupt("a roll-up", "a window that cannot be"))?;
+        let restored = restored.ok_or_else(|| corrupt("a roll-up", "invalid window"))?;
         windows.insert(chunk + i64::from(place) * width, restored);
     }
     Ok(())

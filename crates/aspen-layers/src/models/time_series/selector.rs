@@ -7,7 +7,7 @@ use super::Series;
 /// A condition on one tag of a series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Matcher {
-    /// The tag has one of these values; of none, no series matches.
+    /// The tag has one of these values. If the set is empty, no series matches.
     In {
         /// The tag's name.
         tag: String,
@@ -51,23 +51,23 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// All series of a metric.
+    /// Selects all series of a metric.
     pub fn metric(metric: impl Into<String>) -> Self {
         Self { metric: metric.into(), matchers: Vec::new() }
     }
 
-    /// This series, and those that have more tags.
+    /// Selects this series, and any series that has the same metric and tags plus additional tags.
     pub fn of_series(series: &Series) -> Self {
         let tags = series.tags().iter();
         tags.fold(Self::metric(series.metric()), |selector, (tag, value)| selector.with(tag, value))
     }
 
-    /// Those of them with a tag of this value.
+    /// Restricts the selection to series whose tag has this value.
     pub fn with(self, tag: impl Into<String>, value: impl Into<String>) -> Self {
         self.with_any(tag, [value])
     }
 
-    /// Those of them with a tag of one of these values.
+    /// Restricts the selection to series whose tag has one of these values.
     pub fn with_any<V: Into<String>>(
         self,
         tag: impl Into<String>,
@@ -77,17 +77,17 @@ impl Selector {
         self.matching(Matcher::In { tag: tag.into(), values })
     }
 
-    /// Those of them that have a tag.
+    /// Restricts the selection to series that have the tag.
     pub fn with_tag(self, tag: impl Into<String>) -> Self {
         self.matching(Matcher::Exists { tag: tag.into() })
     }
 
-    /// Those of them that do not have a tag.
+    /// Restricts the selection to series that do not have the tag.
     pub fn without(self, tag: impl Into<String>) -> Self {
         self.matching(Matcher::Not(Box::new(Matcher::Exists { tag: tag.into() })))
     }
 
-    /// Those of them for which a matcher holds.
+    /// Restricts the selection to series that satisfy a matcher.
     pub fn matching(mut self, matcher: Matcher) -> Self {
         self.matchers.push(matcher);
         self

@@ -6,21 +6,21 @@ use std::fmt;
 use aspen_core::InvalidRequest;
 use serde::{Deserialize, Serialize};
 
-/// The longest metric, tag or value of a tag, in bytes.
+/// The maximum length of a metric name, tag name or tag value, in bytes.
 pub const TAG_BYTES_MAX: usize = 256;
 
-/// How many tags a series has at most.
+/// The maximum number of tags in a series.
 pub const TAGS_MAX: usize = 32;
 
-/// How long metric, tags and values of a series are together at most, in bytes: they are part of a
-/// key.
+/// The maximum combined length of a series' metric, tag names and tag values, in bytes. They are
+/// all part of one key.
 pub const SERIES_BYTES_MAX: usize = 2_048;
 
 // Packing doubles what are zero bytes, and adds two bytes for each text.
 const _: () =
     assert!(2 * SERIES_BYTES_MAX + 2 * (1 + 2 * TAGS_MAX) + 2_048 <= aspen_core::KEY_BYTES_MAX);
 
-/// A series: a metric, and the tags that say of what. The order of tags does not matter.
+/// A series: a metric, and tags that identify what is measured. The order of tags does not matter.
 ///
 /// ```
 /// use aspen_layers::time_series::Series;
@@ -40,8 +40,8 @@ impl Series {
     /// A series of a metric.
     ///
     /// # Errors
-    /// When the metric or a tag is empty, a tag stands twice, or a limit is passed, which the
-    /// message names. A value may be empty.
+    /// If the metric or a tag name is empty, a tag is repeated, or a limit is exceeded, which the
+    /// message names. A tag value may be empty.
     pub fn new<K: Into<String>, V: Into<String>>(
         metric: impl Into<String>,
         tags: impl IntoIterator<Item = (K, V)>,
@@ -50,7 +50,7 @@ impl Series {
         for (tag, value) in tags {
             let (tag, value) = (tag.into(), value.into());
             if let Some(before) = series.tags.insert(tag.clone(), value) {
-                let detail = format!("tag {tag:?} stands twice, once with {before:?}");
+                let detail = format!("duplicate tag {tag:?} (already set to {before:?})");
                 return Err(InvalidRequest::new(detail));
             }
         }
@@ -61,7 +61,7 @@ impl Series {
     fn validate(&self) -> Result<(), InvalidRequest> {
         let Self { metric, tags } = self;
         if metric.is_empty() || tags.keys().any(String::is_empty) {
-            return Err(InvalidRequest::new("a metric and the name of a tag must not be empty"));
+            return Err(InvalidRequest::new("metric and tag names must not be empty"));
         }
         InvalidRequest::check_limit("TAGS_MAX", TAGS_MAX, tags.len())?;
         let texts = std::iter::once(metric).chain(tags.keys()).chain(tags.values());
@@ -112,7 +112,7 @@ mod tests {
         for (series, name) in [
             (Series::new("", [("a", "b")]), "empty"),
             (Series::new("m", [("", "b")]), "empty"),
-            (Series::new("m", [("a", "b"), ("a", "c")]), "twice"),
+            (Series::new("m", [("a", "b"), ("a", "c")]), "duplicate tag"),
             (Series::new(long.as_str(), [("a", "b")]), "TAG_BYTES_MAX"),
             (Series::new("m", [("a", long.as_str())]), "TAG_BYTES_MAX"),
             (Series::new("m", many(TAGS_MAX + 1)), "TAGS_MAX"),

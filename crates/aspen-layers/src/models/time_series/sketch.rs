@@ -5,11 +5,11 @@ use std::sync::LazyLock;
 use serde::{Deserialize, Serialize};
 use sketches_ddsketch::Config;
 
-/// How far a percentile may be from the value it stands for, as a part of it.
+/// The maximum relative error of a percentile.
 pub const SKETCH_ACCURACY: f64 = 0.01;
 
-/// How many bins of one sign a sketch has at most. They span 17 decades; beyond that the values
-/// nearest to zero share one.
+/// The maximum number of bins per sign in a sketch. They span 17 orders of magnitude; beyond that,
+/// the values nearest to zero share one bin.
 pub const SKETCH_BINS_MAX: usize = 2_048;
 
 /// Values nearer to zero than this count as zero.

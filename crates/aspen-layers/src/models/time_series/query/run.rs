@@ -30,15 +30,15 @@ type GroupWindows = BTreeMap<i64, GroupWindow>;
 type Tags = Vec<(String, String)>;
 
 impl TimeSeries {
-    /// Runs a query: a group for each combination of the tags that it groups by, in their order.
-    /// Without series that match there is no group.
+    /// Runs a query. Returns one group per combination of values of the grouping tags, in sorted
+    /// order, or no groups if no series match.
     ///
-    /// Every series is read at one revision, with what every batch before has stored; different
-    /// series are read at different ones.
+    /// Each series is read at a single revision, which includes all earlier batches. Different
+    /// series are read at different revisions.
     ///
     /// # Errors
-    /// Names [`QUERY_WINDOWS_MAX`] or [`crate::time_series::SELECTED_SERIES_MAX`] when the
-    /// answer is larger; otherwise those of transactions.
+    /// If the result exceeds [`QUERY_WINDOWS_MAX`] or [`crate::time_series::SELECTED_SERIES_MAX`];
+    /// otherwise transaction errors.
     pub async fn query(&self, query: &Query) -> Result<Vec<Group>, TimeSeriesError> {
         query.validate()?;
         let series = self.registry.select(&query.selector).await?;
@@ -154,7 +154,7 @@ async fn for_each_window<T: RollupValue>(
     while let Some(query) = next {
         let page = tx.get_range(query).await?;
         for (key, value) in &page.entries {
-            let chunk = time_in(key).ok_or_else(|| corrupt("a roll-up", "a short key"))?;
+            let chunk = time_in(key).ok_or_else(|| corrupt("a roll-up", "truncated key"))?;
             let mut windows = BTreeMap::new();
             decode_chunk(value.as_bytes(), chunk, width, &mut windows)?;
             let wanted = windows.into_iter().filter(|(at, _)| times.contains(at));
