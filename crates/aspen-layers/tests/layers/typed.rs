@@ -38,15 +38,15 @@ fn an_unexpected_type_is_reported_with_its_offset() {
     let cases = [
         (error_of::<(i64,)>(&packed), "at offset 0, an integer expected, text found"),
         (error_of::<(String, u8)>(&packed), "at offset 4, the integer does not fit u8"),
-        (error_of::<(String, i32)>(&packed), "at offset 7, the end of the tuple expected"),
+        (error_of::<(String, i32)>(&packed), "at offset 7, the tuple has more elements"),
         (error_of::<(String, i32, (i32, i32))>(&packed), "at offset 10, an integer expected, null"),
-        (error_of::<(String, i32, (i32,))>(&packed), "at offset 10, the end of the tuple expected"),
+        (error_of::<(String, i32, (i32,))>(&packed), "at offset 10, the tuple has more elements"),
         (error_of::<(String, i32, i32)>(&packed), "at offset 7, an integer expected, a nested"),
         (error_of::<(String, i32, Tuple, f64)>(&packed), "at offset 13, a 64-bit float expected"),
         (error_of::<(Tuple,)>(&packed), "at offset 0, a nested tuple expected, text found"),
         (
             error_of::<((i8, i8),)>(b"\x05\x15\x01\x00"),
-            "at offset 3, an integer expected, the tuple",
+            "at offset 3, an integer expected, but the tuple",
         ),
         (
             error_of::<((i8,),)>(b"\x05\x15\x01"),
