@@ -23,7 +23,7 @@ const TAGGED: &[u8; 3] = b"\xa5t\xe7";
 const OWNED: u32 = 0x74;
 
 impl TicketId {
-    /// Draws the id of a new named ticket.
+    /// Generates a random id for a new named ticket.
     pub fn new_named() -> Self {
         let mut bytes: [u8; 16] = runtime::random_bytes();
         bytes[..NAMED.len()].copy_from_slice(NAMED);
@@ -106,7 +106,7 @@ impl LeaseOwner {
         LeaseId::new((self.0 as u64) << 32 | (number as u32 as u64))
     }
 
-    /// Returns all of its ids.
+    /// Returns the range of lease ids that belong to this owner.
     pub const fn leases(self) -> RangeInclusive<LeaseId> {
         self.lease(0)..=self.lease(u64::MAX)
     }

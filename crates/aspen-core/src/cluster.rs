@@ -10,8 +10,8 @@ use crate::{
     Term,
 };
 
-/// The most addresses of one node: more than any machine has interfaces, few enough that the
-/// records of many nodes stay small.
+/// The maximum number of addresses per node. It exceeds any machine's number of interfaces, yet
+/// keeps the records of many nodes small.
 pub const NODE_ADDRESSES_MAX: usize = 1024;
 
 bounded_by!(addresses_bound, NODE_ADDRESSES_MAX);
@@ -30,12 +30,12 @@ pub struct NodeRecord {
     pub addresses: Vec<String>,
 }
 
-/// Whether a node answers.
+/// Whether a node is responding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
-    /// It answered the reporting node recently.
+    /// It responded to the reporting node recently.
     Online,
-    /// It did not.
+    /// It has not responded recently.
     Offline,
 }
 
@@ -103,9 +103,9 @@ pub struct NodeStatus {
     pub record: NodeRecord,
     /// Whether it answers.
     pub state: NodeState,
-    /// Its program's version, when it answered.
+    /// The version of its binary, if it responded.
     pub version: Option<String>,
-    /// Use of the disk under its data directory in percent, when it answered.
+    /// The usage of the disk that holds its data directory, in percent, if it responded.
     pub disk_used_percent: Option<u8>,
     /// Its zone, as placement knows it: nodes of one zone are likely to fail together.
     pub zone: Option<String>,
@@ -127,7 +127,7 @@ pub struct ShardStatus {
     pub group: GroupId,
     /// The nodes that are to hold a replica, ascending.
     pub replicas: Vec<NodeId>,
-    /// Whether it owns keys already.
+    /// Whether it already owns keys.
     pub is_active: bool,
 }
 
@@ -140,8 +140,8 @@ pub struct ShardMap {
     pub shards: Vec<ShardStatus>,
 }
 
-/// The most lines in each part of a [`PlacementStatus`]; the last one says how many were left out.
-/// Enough for every shard of a usual cluster, small enough for one answer.
+/// The maximum number of lines in each list of a [`PlacementStatus`]; the last line says how many
+/// were omitted. It is enough for every shard of a typical cluster, and fits in one response.
 pub const PLACEMENT_LINES_MAX: usize = 64;
 
 /// The state of replica placement as the meta group's leader sees it, one sentence per line.
@@ -184,7 +184,7 @@ pub enum ControlError {
     /// The node does not hold the group.
     #[error("this node holds no replica of {0}")]
     NoSuchGroup(GroupId),
-    /// The request makes no sense for the group as it is; nothing was changed.
+    /// The request is invalid in the group's current state. Nothing was changed.
     #[error("invalid request: {0}")]
     Invalid(String),
     /// It did not finish in time; it may still take effect.
@@ -193,7 +193,7 @@ pub enum ControlError {
     /// No quorum, or the node is stopping.
     #[error("unavailable: {0}")]
     Unavailable(String),
-    /// The caller lacks the right.
+    /// The caller lacks permission.
     #[error("denied: {0}")]
     Denied(String),
     /// A broken invariant.
@@ -202,7 +202,7 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotLeader(_) | Self::NoSuchGroup(_) => ErrorKind::Refresh,

@@ -15,9 +15,9 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use borrowing::Borrowing;
 
-/// The largest value that [`decode`] accepts, in bytes. It is above the largest message, so that
-/// only the message limit is ever reached. Strings take no more memory than the input has bytes for
-/// them.
+/// The largest value that [`decode`] accepts, in bytes. It exceeds the maximum message size, so the
+/// message limit is always reached first. Decoding a string never allocates more than the input
+/// contains.
 pub const DECODE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const _: () = assert!(DECODE_BYTES_MAX > crate::MESSAGE_BYTES_MAX);
@@ -36,7 +36,7 @@ fn config() -> impl bincode::config::Config {
 /// Encodes a value.
 ///
 /// # Errors
-/// When the value's `Serialize` fails; ours never do.
+/// Fails if the value's `Serialize` implementation fails. Those of Aspen's types never do.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, CodecError> {
     bincode::serde::encode_to_vec(value, config())
         .map(Bytes::from)
@@ -46,7 +46,7 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, CodecError> {
 /// Decodes exactly one value from all of `bytes`.
 ///
 /// # Errors
-/// When the bytes are malformed, too many, or followed by more bytes.
+/// Fails if the input is malformed, is too long, or has trailing bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let (value, rest) = decode_prefix(bytes)?;
     match rest.len() {
@@ -58,7 +58,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 /// Decodes one value from the start of `bytes`, and returns it with the remaining bytes.
 ///
 /// # Errors
-/// When the bytes are malformed or too many.
+/// Fails if the input is malformed or too long.
 pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), CodecError> {
     let value = Borrowing(PhantomData::<T>);
     let (value, read) = bincode::serde::seed_decode_from_slice(value, bytes, config())

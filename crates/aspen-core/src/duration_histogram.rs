@@ -36,7 +36,8 @@ impl DurationHistogram {
         self.sum_us.fetch_add(duration_us.saturating_mul(count), Relaxed);
     }
 
-    /// What was counted so far. A duration that is recorded meanwhile may be in a part of it only.
+    /// Returns the counts so far. A duration that is recorded concurrently may be only partly
+    /// included.
     pub fn snapshot(&self) -> DurationCounts {
         let bounds = BOUNDS_US.iter().map(|bound_us| *bound_us as f64 / 1e6);
         let counts = self.buckets.iter().map(|count| count.load(Relaxed));
@@ -50,10 +51,10 @@ impl DurationHistogram {
 /// The content of a [`DurationHistogram`] at one moment.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DurationCounts {
-    /// The inclusive upper bound of each bucket in seconds, ascending, the last one infinite; and
-    /// how many durations are in it that are in no bucket before.
+    /// The inclusive upper bound of each bucket in seconds, with its non-cumulative count. The
+    /// bounds are ascending, and the last is infinite.
     pub buckets: Vec<(f64, u64)>,
-    /// All durations together, in seconds.
+    /// The sum of all durations, in seconds.
     pub sum_seconds: f64,
 }
 

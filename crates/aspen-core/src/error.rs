@@ -11,19 +11,21 @@ use crate::{
 pub enum ErrorKind {
     /// Transient: the same request may succeed now.
     Retry,
-    /// Sent to the wrong place: follow the hint inside, or look the place up again.
+    /// The request was sent to the wrong place: follow the hint in the error, or look up the
+    /// destination again.
     Refresh,
     /// What was read has changed: read again and decide again.
     Conflict,
     /// The request is wrong: fix it; the message names the limit or field.
     Invalid,
-    /// The caller lacks the right.
+    /// The caller lacks permission.
     Denied,
-    /// No quorum, or a resource such as the disk is exhausted: wait for operators or time.
+    /// There is no quorum, or a resource such as the disk is exhausted: wait for it to recover or
+    /// for an operator to act.
     Unavailable,
-    /// Stored bytes are not what they should be: restore the replica from its peers.
+    /// Stored data is corrupt: restore the replica from its peers.
     Corrupt,
-    /// A broken invariant of ours: report it.
+    /// An internal invariant was violated: report it as a bug.
     Bug,
 }
 
@@ -35,12 +37,12 @@ pub struct InvalidRequest {
 }
 
 impl InvalidRequest {
-    /// An error with this message; name the field in it.
+    /// Creates an error with this message, which should name the invalid field.
     pub fn new(detail: impl Into<String>) -> Self {
         Self { detail: detail.into() }
     }
 
-    /// A limit that was exceeded.
+    /// Creates an error for an exceeded limit.
     pub fn limit(name: &str, limit: usize, actual: usize) -> Self {
         Self { detail: format!("{actual} exceeds the limit of {limit} ({name})") }
     }
@@ -89,8 +91,8 @@ fn name_of(leader: Option<NodeId>) -> String {
     leader.map_or_else(|| "unknown".to_owned(), |id| id.to_string())
 }
 
-/// A key belongs to another shard than the one asked: the request followed an older topology. Fetch
-/// the topology again and ask the owner.
+/// The request was routed by an outdated topology, and the key belongs to a different shard. Fetch
+/// the topology again and send the request to the owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("the key belongs to shard {shard} as of epoch {epoch}")]
 pub struct Moved {
@@ -101,8 +103,8 @@ pub struct Moved {
 }
 
 impl Moved {
-    /// In place of the owner, in the answer to a write: the group that was asked is gone with its
-    /// sessions, so nobody knows whether it has applied an earlier attempt.
+    /// Replaces the owner in the reply to a write when the addressed group is gone along with its
+    /// sessions, so it is unknown whether an earlier attempt was applied.
     pub const GROUP_FORGOTTEN: ShardId = ShardId::new(u16::MAX);
 }
 
@@ -131,7 +133,7 @@ pub enum ReadError {
     /// The node does not hold the group.
     #[error("this node holds no replica of {0}")]
     NoSuchGroup(GroupId),
-    /// Too many requests wait.
+    /// Too many requests are waiting.
     #[error("overloaded: {0}")]
     Overloaded(String),
     /// The deadline passed first.
@@ -143,7 +145,7 @@ pub enum ReadError {
     /// The request is wrong.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
-    /// The caller lacks the right.
+    /// The caller lacks permission.
     #[error("denied: {0}")]
     Denied(String),
     /// Stored bytes failed a check.
@@ -161,21 +163,21 @@ pub enum ReadError {
         detail: String,
     },
     /// The read names one revision for several shards, whose revisions are not comparable.
-    #[error("a revision names a state of one shard, and the read touches {shards}")]
+    #[error("a revision applies to one shard, but the read touches {shards} shards")]
     TooManyShards {
         /// How many it touches.
         shards: u16,
     },
-    /// What is read is about to be written by a transaction over several shards.
+    /// A cross-shard transaction is about to write the data being read.
     #[error(transparent)]
     LockHeld(#[from] LockHeld),
-    /// A key is another shard's.
+    /// A key belongs to another shard.
     #[error(transparent)]
     Moved(#[from] Moved),
 }
 
 impl ReadError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotLeader(_) | Self::NoSuchGroup(_) | Self::Moved(_) => ErrorKind::Refresh,
@@ -210,7 +212,7 @@ impl Applied {
     }
 }
 
-/// A write that failed: why, and whether it may have happened all the same.
+/// A failed write: the cause, and whether the write may have been applied anyway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{failure}{}", applied.remark())]
 pub struct WriteError {
@@ -231,7 +233,7 @@ impl WriteError {
         Self { failure: failure.into(), applied: Applied::Maybe }
     }
 
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         self.failure.kind()
     }
@@ -261,14 +263,14 @@ pub enum WriteFailure {
     /// The request is wrong.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
-    /// The caller lacks the right.
+    /// The caller lacks permission.
     #[error("denied: {0}")]
     Denied(String),
     /// A broken invariant.
     #[error("bug: {0}")]
     Bug(String),
-    /// The disk of the node asked has no room. Unlike other reasons to be unavailable it passes
-    /// only when someone frees space, so waiting for it is of little use.
+    /// The node's disk is full. Unlike other causes of unavailability, this lasts until someone
+    /// frees space, so waiting rarely helps.
     #[error("disk is full: {0}")]
     DiskFull(String),
     /// One shard of the store is unavailable; others may be available.
@@ -287,13 +289,13 @@ pub enum WriteFailure {
         /// The limit.
         limit: u16,
     },
-    /// A key is another shard's.
+    /// A key belongs to another shard.
     #[error(transparent)]
     Moved(#[from] Moved),
 }
 
 impl WriteFailure {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotLeader(_) | Self::NoSuchGroup(_) | Self::Moved(_) => ErrorKind::Refresh,
@@ -316,7 +318,7 @@ impl From<InvalidRequest> for Rejection {
 }
 
 impl Rejection {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Conflict(_)

@@ -20,10 +20,10 @@ use crate::{
 /// The largest value in the etcd keyspace, in bytes.
 pub const ETCD_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The text of the rejection of a put that keeps the value or the lease of a missing key.
+/// The rejection message for a put that keeps the value or the lease of a missing key.
 pub const KEY_NOT_FOUND: &str = "key not found";
 
-/// The text of the rejection of [`EtcdCommand::RevokeWithin`].
+/// The rejection message for [`EtcdCommand::RevokeWithin`].
 pub const PERMISSION_DENIED: &str = "permission denied";
 
 bounded_by!(steps_bound, TRANSACTION_OPERATIONS_MAX);
@@ -121,7 +121,8 @@ impl Keys {
     }
 }
 
-/// A comparison that must hold for every existing key. Without any, it must hold for an absent key.
+/// A comparison that must hold for every existing key. If none of the keys exists, it must hold for
+/// an absent key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Condition {
     /// The keys.

@@ -82,7 +82,7 @@ impl GroupId {
     /// The system group: node registry, topology, grants.
     pub const META: Self = Self(0);
 
-    /// The keyspace that etcd's clients use. It is no shard, so resizes leave it alone.
+    /// The keyspace that etcd's clients use. It is not a shard, so resizes do not affect it.
     pub const ETCD: Self = Self((1 << SHARD_BITS) - 1);
 
     /// The highest generation of a shard's group.
@@ -93,8 +93,8 @@ impl GroupId {
         Self(shard.get() as u32 + 1)
     }
 
-    /// The group of a shard of a generation: each change of the number of shards makes one. `None`
-    /// above [`GroupId::GENERATION_MAX`].
+    /// Returns the group of a shard in the given generation, or `None` above
+    /// [`GroupId::GENERATION_MAX`]. Each resize starts a new generation.
     pub const fn of_generation(generation: u16, shard: ShardId) -> Option<Self> {
         match generation <= Self::GENERATION_MAX {
             true => Some(Self((generation as u32) << SHARD_BITS | (shard.get() as u32 + 1))),
@@ -102,13 +102,13 @@ impl GroupId {
         }
     }
 
-    /// How often the number of shards had changed when the group was made; 0 for the meta group.
+    /// Returns the number of resizes before the group was created, or 0 for the meta group.
     pub const fn generation(self) -> u16 {
         (self.0 >> SHARD_BITS) as u16
     }
 
-    /// The number that disk and wire formats hold: 0 for meta, otherwise shard + 1, and the
-    /// generation times 2^17.
+    /// Returns the number used in disk and wire formats: 0 for the meta group, otherwise
+    /// `shard + 1 + generation * 2^17`.
     pub const fn get(self) -> u32 {
         self.0
     }
@@ -232,7 +232,7 @@ bytes_id!(
     16
 );
 bytes_id!(
-    /// Tells one ticket from all others. It is not a secret.
+    /// Uniquely identifies a ticket. It is not a secret.
     TicketId,
     16
 );

@@ -156,7 +156,8 @@ impl Value {
         Ok(Self(bytes))
     }
 
-    /// Checks that the value may be written to a shard. One from the etcd keyspace may be too long.
+    /// Checks that the value may be written to a shard. A value from the etcd keyspace may be too
+    /// large.
     pub fn check_native(&self) -> Result<(), ValueTooLarge> {
         if self.len() > VALUE_BYTES_MAX { Err(ValueTooLarge { len: self.len() }) } else { Ok(()) }
     }

@@ -12,18 +12,20 @@ pub struct KeyValue {
     /// The value; empty in a keys-only scan.
     #[serde(with = "crate::key::stored_value")]
     pub value: Value,
-    /// 1 on creation, +1 per change, from 1 again after a delete.
+    /// Starts at 1 when the key is created and increases with each change. It restarts at 1 after a
+    /// delete.
     pub version: u64,
     /// The revision at which the key was last created.
     pub create_revision: Revision,
     /// The revision of the last change. Optimistic checks compare this, never `version`.
     pub mod_revision: Revision,
-    /// The lease with which the key is deleted.
+    /// The lease that the key is attached to. The key is deleted when the lease ends.
     pub lease: Option<LeaseId>,
 }
 
 impl KeyValue {
-    /// The bytes of key and value together: what page and transaction limits count.
+    /// Returns the combined size of the key and value, which counts against page and transaction
+    /// limits.
     pub fn len_bytes(&self) -> usize {
         self.key.as_bytes().len() + self.value.len()
     }

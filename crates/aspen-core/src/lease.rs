@@ -27,26 +27,26 @@ pub use request::{
 };
 pub use store::{LeaseGrant, LeaseRevocation, Leases};
 
-/// The shortest TTL, in milliseconds. A shorter one would end leases during every change of leader
-/// and ask for more keep-alives than a group has writes; a longer minimum would make short-lived
-/// presence keys impossible.
+/// The minimum TTL, in milliseconds. With a shorter TTL, leases would expire during every leader
+/// change, and a group would get more keep-alives than writes. A higher minimum would rule out
+/// short-lived presence keys.
 pub const LEASE_TTL_MS_MIN: u64 = 1_000;
 
-/// The longest TTL, in milliseconds: ten years. What is to live longer needs no lease, and
-/// deadlines never overflow a clock.
+/// The maximum TTL, in milliseconds: ten years. Longer-lived keys need no lease, and the limit
+/// keeps deadlines from overflowing a clock.
 pub const LEASE_TTL_MS_MAX: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 
-/// How many leases a group has at most, private ones included. Every replica holds each in memory,
-/// in some 100 bytes, and the leader needs as much again for its deadline. A higher limit allows
-/// more keys with a TTL of their own at that cost.
+/// The maximum number of leases per group, including private ones. Each takes about 100 bytes of
+/// memory on every replica, and as much again on the leader for its deadline. A higher limit allows
+/// more keys with their own TTL, at that cost.
 pub const LEASE_COUNT_MAX: usize = 1_000_000;
 
-/// How many keys one lease may have. All of them are deleted in one go, for which all other writes
-/// wait; an owner of more keys needs a second lease.
+/// The maximum number of keys per lease. They are all deleted in one step, which blocks other
+/// writes. Use a second lease for more keys.
 pub const LEASE_KEYS_MAX: usize = 50_000;
 
-/// How many leases one command may end. What they may delete together is bounded by
-/// [`DELETE_RANGE_KEYS_MAX`]; those beyond it end with the next command.
+/// The maximum number of leases that one command may end. The total number of keys deleted is
+/// bounded by [`DELETE_RANGE_KEYS_MAX`]; leases beyond that end with the next command.
 pub const EXPIRE_LEASES_MAX: usize = 1_000;
 
 /// How many ids are drawn to find one whose home is a given shard. With 256 shards, fewer than one
@@ -64,7 +64,7 @@ const PLACE_BITS: u32 = 14;
 const PRIVATE_BIT: u64 = 1 << 63;
 
 impl LeaseId {
-    /// Asks the group's leader to draw an id. No lease has it.
+    /// Asks the group's leader to pick a random id. No lease has this id.
     pub const UNCHOSEN: Self = Self::new(0);
 
     /// The lowest id of a private lease; clients choose ids below it.
@@ -74,12 +74,13 @@ impl LeaseId {
     /// reads too.
     pub const WHOLE_RESTORE: Self = Self::new(u64::from_be_bytes(*b"aspen/wr"));
 
-    /// The lease of the key that the step at `place` of the transaction at `revision` sets.
+    /// Returns the private lease of the key that is set by step `place` of the transaction at
+    /// `revision`.
     pub const fn private(revision: Revision, place: usize) -> Self {
         Self::new(PRIVATE_BIT | (revision.get() << PLACE_BITS) | place as u64)
     }
 
-    /// Whether it is the lease of one key that has a TTL of its own.
+    /// Returns whether this is the lease of a single key that has its own TTL.
     pub const fn is_private(self) -> bool {
         self.get() & PRIVATE_BIT != 0
     }
@@ -89,14 +90,14 @@ impl LeaseId {
         self.is_private().then(|| Revision::new((self.get() & !PRIVATE_BIT) >> PLACE_BITS))
     }
 
-    /// The id for a random number: never [`LeaseId::UNCHOSEN`], never a private one.
+    /// Converts a random number to an id that is neither [`LeaseId::UNCHOSEN`] nor private.
     pub const fn drawn(random: u64) -> Self {
         let id = random & !PRIVATE_BIT;
         Self::new(if id == 0 { 1 } else { id })
     }
 
-    /// Draws ids without an owner until one is accepted, at most some thousand times; then returns
-    /// the last.
+    /// Generates random ids without an owner until `accepts` accepts one. After a few thousand
+    /// attempts at most, returns the last id regardless.
     pub fn draw_until(accepts: impl Fn(Self) -> bool) -> Self {
         Self::draw_for(None, accepts)
     }
@@ -114,7 +115,7 @@ impl LeaseId {
     /// Checks that a client may name this id in a put or choose it.
     ///
     /// # Errors
-    /// When the id is of a private lease.
+    /// Fails if the id belongs to a private lease.
     pub fn validate(self) -> Result<(), InvalidRequest> {
         match self.is_private() {
             true => Err(InvalidRequest::new(format!(

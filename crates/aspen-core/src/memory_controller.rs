@@ -11,8 +11,8 @@ use crate::{
     NodeRecord, NotLeader, ReplicationProgress, Revision, Term,
 };
 
-/// The membership of groups as one node controls it, without a disk or a network. Changes take
-/// effect at once, and are refused as a real node refuses them: only the leader makes them.
+/// An in-memory model of one node's control over group membership, without a disk or a network.
+/// Changes take effect immediately. As on a real node, only the leader accepts them.
 ///
 /// ```
 /// use aspen_core::{ClusterController, GroupId, MemoryController, NodeId};

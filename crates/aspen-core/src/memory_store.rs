@@ -28,17 +28,17 @@ use crate::{
     TransactionOutcome, WriteCommand, WriteError, WriteFailure,
 };
 
-/// A whole store in memory, with every revision it ever had.
+/// A complete in-memory store that keeps every revision.
 ///
-/// It is the reference that other implementations are compared with, so it is written to be
-/// obviously right, not fast: it keeps a list of all changes and works out past states from its
-/// beginning, and every write copies the newest state. Use it as a test double; limits and errors
-/// are those of a cluster. Clones share one store.
+/// This is the reference model that other implementations are compared with, so it favours obvious
+/// correctness over speed: it keeps a list of all changes, replays it from the start to compute
+/// past states, and copies the latest state on every write. Use it as a test double; its limits and
+/// errors match those of a cluster. Clones share one store.
 ///
-/// Leases that are granted, and keys that are given a TTL, through the store's traits expire by the
-/// clock of [`crate::runtime`], at the next use of the store. Through [`MemoryStore::execute`] and
-/// [`MemoryStore::grant_lease`] it is a group without a leader: it knows no clock, and leases end
-/// when they are told to.
+/// Leases and key TTLs created through the store's traits expire by the clock of
+/// [`crate::runtime`], the next time the store is used. Through [`MemoryStore::execute`] and
+/// [`MemoryStore::grant_lease`], the store acts as a group without a leader: it has no clock, and
+/// leases end only on command.
 ///
 /// [`MemoryStore::with_sql`] adds SQL.
 ///
@@ -109,14 +109,14 @@ impl MemoryStore {
     /// The keys that existed at a revision, in order.
     ///
     /// # Errors
-    /// When the revision cannot be read.
+    /// Fails if the revision cannot be read.
     pub fn entries_at(&self, revision: Revision) -> Result<Vec<KeyValue>, ReadError> {
         let history = &self.contents.lock().history;
         let state = history.state_at(history.readable(Some(revision))?);
         Ok(state.values().cloned().collect())
     }
 
-    /// The oldest revision from which on all can be read.
+    /// Returns the compaction revision: it and all later revisions are readable.
     #[doc(alias = "compaction_revision")]
     pub fn horizon(&self) -> Revision {
         self.contents.lock().history.horizon()
@@ -144,7 +144,7 @@ impl MemoryStore {
         reply
     }
 
-    /// Ends leases as a group would, on the word of its leader that their time is over.
+    /// Ends leases as a group would when its leader declares them expired.
     pub fn expire_leases(&self, expiring: &[ExpiringLease]) -> Reply {
         let reply = {
             let Contents { history, leases, transactions, .. } = &mut *self.contents.lock();
@@ -175,7 +175,7 @@ impl MemoryStore {
         all.map(named).collect()
     }
 
-    /// Forgets history below `horizon`, as a group would; returns the horizon in force.
+    /// Discards the history below `horizon`, as a group would, and returns the resulting horizon.
     ///
     /// # Errors
     /// [`Rejection::FutureRevision`] when the store has not reached the horizon.
@@ -258,7 +258,7 @@ impl KeyValueStore for MemoryStore {
 fn refused(reply: Reply) -> WriteError {
     WriteError::not_applied(match reply {
         Reply::Rejected(rejection) => WriteFailure::Rejected(rejection),
-        other => WriteFailure::Bug(format!("a command answered {other:?}")),
+        other => WriteFailure::Bug(format!("unexpected reply to a command: {other:?}")),
     })
 }
 

@@ -16,10 +16,10 @@ pub struct NodeReport {
     pub uptime_ms: u64,
     /// Its clock, in Unix milliseconds.
     pub time_ms: u64,
-    /// By how many milliseconds at least its clock is ahead of that of the node which collected the
-    /// reports; negative when it is behind.
+    /// A lower bound on how far its clock is ahead of the clock of the node that collected the
+    /// reports, in milliseconds. Negative if it is behind.
     pub clock_offset_ms: i64,
-    /// The requests for data that it has answered, without the polls of watches.
+    /// The latencies of the data requests that it has served, excluding watch polls.
     pub requests: LatencyCounts,
     /// The syncs of its log.
     pub syncs: LatencyCounts,
@@ -36,9 +36,9 @@ pub struct NodeReport {
 pub struct GroupLoad {
     /// The group.
     pub group: GroupId,
-    /// What its state takes on the disk, in bytes; 0 when that is unknown.
+    /// The size of its state on disk in bytes, or 0 if unknown.
     pub state_bytes: u64,
-    /// The writes that it has received in a second, on average over the last 10 to 20 s.
+    /// The writes received per second, averaged over the last 10 to 20 s.
     pub writes_per_s: u64,
 }
 
@@ -52,13 +52,14 @@ impl LatencyCounts {
         self.0.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// What was counted after `earlier`, a state of the same histogram.
+    /// Returns the counts added since `earlier`, a previous state of the same histogram.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self(std::array::from_fn(|at| self.0[at].saturating_sub(earlier.0[at])))
     }
 
-    /// The upper bound of the bucket that has a percentile, 30 s at most; `None` without durations.
+    /// Returns the upper bound of the bucket that contains a percentile, capped at 30 s, or `None`
+    /// if no durations were counted.
     pub fn percentile(&self, percent: u8) -> Option<Duration> {
         let rank = self.count().saturating_mul(percent.min(100).into()).div_ceil(100).max(1);
         let mut seen = 0_u64;

@@ -11,25 +11,26 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// One shard as a participant in transactions over several, in the sense of two-phase commit.
+/// A shard that participates in the two-phase commit of cross-shard transactions.
 #[async_trait]
 pub trait Participant: KeyValueStore {
-    /// Proposes a step to the shard's group, exactly once, however often it has to be sent.
+    /// Proposes a step to the shard's group. It is applied exactly once, even if it has to be
+    /// resent.
     ///
     /// # Errors
-    /// Those of every write. A step that the shard refuses is an error with
-    /// [`crate::WriteFailure::Rejected`], which was not applied.
+    /// Fails like any write. If the shard rejects the step, the error is
+    /// [`crate::WriteFailure::Rejected`] and the step was not applied.
     async fn commit_step(&self, step: CommitStep) -> Result<CommitReply, WriteError>;
 
-    /// Checks, linearizably and without writing anything, that what was read has not changed since,
-    /// and that nobody is about to change it.
+    /// Checks that the data read has not changed since and is not about to be changed. The check is
+    /// linearizable and writes nothing.
     ///
     /// # Errors
-    /// When it cannot be checked; see [`ReadError`].
+    /// Fails if the check cannot be performed; see [`ReadError`].
     async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError>;
 
-    /// Lists what the shard has applied of transactions over several shards, linearizably. A shard
-    /// that keeps no list answers that there was nothing.
+    /// Lists the parts of cross-shard transactions that the shard has applied, linearizably. A
+    /// shard that keeps no such list reports none.
     ///
     /// # Errors
     /// [`ReadError::Compacted`] when the list does not reach back far enough; see [`ReadError`].
@@ -43,28 +44,28 @@ pub trait Participant: KeyValueStore {
     }
 
     /// Returns whether the shard must choose the ids of new leases, as it does for a scoped ticket.
-    /// It then chooses ids whose home it is.
+    /// It then chooses ids for which it is the home shard.
     fn chooses_lease_ids(&self) -> bool {
         false
     }
 
-    /// Carries out a step of a load. Answers whether an earlier attempt had done it already, all of
-    /// it or a part.
+    /// Applies a step of a load. Returns whether an earlier attempt had already applied all or part
+    /// of it.
     ///
     /// # Errors
-    /// Those of every write. A step that the shard refuses is an error with
-    /// [`crate::WriteFailure::Rejected`], which says what is in the way; `Invalid` for a store that
-    /// cannot be loaded.
+    /// Fails like any write. If the shard rejects the step, the error is
+    /// [`crate::WriteFailure::Rejected`] and gives the reason. A store that does not support loads
+    /// returns `Invalid`.
     async fn load(&self, step: LoadStep) -> Result<bool, WriteError> {
         let _ = step;
-        Err(InvalidRequest::new("this store cannot be loaded: write its keys").into())
+        Err(InvalidRequest::new("this store does not support loads; write the keys instead").into())
     }
 
-    /// Has the store behind this shard take [`Shards::snapshot`] for a caller that may not lock.
-    /// Returns `None` if it cannot, as by default.
+    /// Asks the store behind this shard to take a [`Shards::snapshot`] for a caller that is not
+    /// allowed to lock. Returns `None` if it cannot, which is the default.
     ///
     /// # Errors
-    /// As every read.
+    /// Fails like any read.
     async fn snapshot_of_store(
         &self,
         _range: &KeyRange,
@@ -73,7 +74,7 @@ pub trait Participant: KeyValueStore {
     }
 }
 
-/// The result of a check of reads.
+/// The result of validating reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Validation {
     /// Nothing has changed.
@@ -88,41 +89,42 @@ pub trait Shards: Send + Sync {
     /// Every shard that may own a key of a range, in ascending order; at least one.
     fn owners(&self, range: &KeyRange) -> Vec<ShardId>;
 
-    /// Reads keys: of each shard at its revision in `at`, or, where there is none, linearizably.
+    /// Reads keys from each shard at its revision in `at`, or linearizably if `at` has none for it.
     ///
     /// # Errors
-    /// As every read.
+    /// Fails like any read.
     async fn read_at(
         &self,
         keys: Vec<Key>,
         at: &BTreeMap<ShardId, Revision>,
     ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError>;
 
-    /// Reads the first page of a range in the same way. The request's consistency and cursor are
-    /// ignored. The answer has no revision for an owner of the range that it did not need.
+    /// Reads the first page of a range, choosing revisions like [`Shards::read_at`]. The request's
+    /// consistency and cursor are ignored. The result has no revision for a shard that did not have
+    /// to be read.
     ///
     /// # Errors
-    /// As every read.
+    /// Fails like any read.
     async fn scan_at(
         &self,
         request: ScanRequest,
         at: &BTreeMap<ShardId, Revision>,
     ) -> Result<ReadAt<ScanPage>, ReadError>;
 
-    /// A revision of every shard that may own a key of a range. Together they are one consistent
-    /// state, as of one moment of the call, so that no transaction is visible in part.
+    /// Returns a revision for every shard that may own a key in the range. Together they form one
+    /// consistent state as of some point during the call, so no transaction is partly visible.
     ///
     /// # Errors
-    /// As every write: a store that is written constantly is locked for a moment.
+    /// Fails like any write, because a store under constant writes is locked briefly.
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, WriteError>;
 
-    /// Commits a transaction's parts, in all shards or in none, if nothing that they read has
-    /// changed: their read conflicts and, in `success`, their operations. `coordinator` is the
-    /// shard of the first key that is written. Answers the revision, which is
-    /// [`Revision::OF_SEVERAL_SHARDS`] when there are several parts.
+    /// Commits a transaction's parts in all shards or in none, provided that nothing they read has
+    /// changed. Each part holds its read conflicts and, in `success`, its operations. `coordinator`
+    /// is the shard of the first key written. Returns the revision, which is
+    /// [`Revision::OF_SEVERAL_SHARDS`] if there are several parts.
     ///
     /// # Errors
-    /// As every write.
+    /// Fails like any write.
     async fn commit(
         &self,
         coordinator: ShardId,
@@ -133,7 +135,7 @@ pub trait Shards: Send + Sync {
     /// To be called after the last read.
     ///
     /// # Errors
-    /// As every write: [`crate::Rejection::Conflict`] names what has changed.
+    /// Fails like any write. [`crate::Rejection::Conflict`] identifies the change.
     async fn validate(&self, reads: BTreeMap<ShardId, Vec<ReadConflict>>)
     -> Result<(), WriteError>;
 }

@@ -6,9 +6,9 @@ use std::str::FromStr;
 
 use crate::{EndpointKey, NodeId, NodeRecord};
 
-/// A text that is not `ID@KEY@ADDRESS`.
+/// The error for a string that is not of the form `ID@KEY@ADDRESS`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected ID@KEY@ADDRESS, as a node logs it when it is up: {0}")]
+#[error("expected ID@KEY@ADDRESS, as logged by a node at startup: {0}")]
 pub struct InvalidPeer(&'static str);
 
 /// Parses `ID@KEY@ADDRESS`. More addresses, or the URL of a relay, may follow, each after an `@`.
@@ -18,13 +18,13 @@ impl FromStr for NodeRecord {
     fn from_str(text: &str) -> Result<Self, InvalidPeer> {
         let mut fields = text.trim().split('@');
         let id = fields.next().and_then(|id| id.parse().ok()).filter(|id| *id > 0);
-        let id = id.map(NodeId::new).ok_or(InvalidPeer("the id is a number from 1"))?;
+        let id = id.map(NodeId::new).ok_or(InvalidPeer("the id must be a positive integer"))?;
         let key = fields.next().and_then(|key| EndpointKey::from_hex(&key.to_ascii_lowercase()));
-        let endpoint = key.ok_or(InvalidPeer("the key has 64 hexadecimal digits"))?;
+        let endpoint = key.ok_or(InvalidPeer("the key must be 64 hexadecimal digits"))?;
         let addresses: Vec<String> = fields.map(str::to_owned).collect();
         if addresses.is_empty() || !addresses.iter().all(|address| can_be_called(address)) {
             return Err(InvalidPeer(
-                "the address is a host name or IP address and a port, as 10.0.0.1:4700",
+                "the address must be a host name or IP address and a port, such as 10.0.0.1:4700",
             ));
         }
         Ok(Self { id, endpoint, addresses })

@@ -14,18 +14,18 @@ use async_trait::async_trait;
 
 use crate::{InvalidRequest, LeaseId, Leases, Revision, ShardId, WriteError};
 
-/// How many pins a group has at most; one lease may have several. Each can keep a version of every
-/// key that compaction would drop, and each flush and compaction checks all of them; a lower limit
-/// would refuse long reads that run at the same time.
+/// The maximum number of pins per group; one lease may hold several. Each pin can retain a version
+/// of every key that compaction would otherwise drop, and every flush and compaction checks all
+/// pins. A lower limit would reject concurrent long-running reads.
 pub const PIN_COUNT_MAX: usize = 256;
 
 /// A store that keeps revisions readable. In memory, embedded in a node or behind a remote cluster,
 /// the semantics and limits are the same.
 #[async_trait]
 pub trait Pins: Leases {
-    /// Keeps a revision readable while a lease is in force: the one named, or the newest, which
-    /// then includes every write acknowledged before the call. Answers the revision. Pinning it
-    /// again to the same lease changes nothing.
+    /// Keeps a revision readable while a lease is valid, and returns that revision. If none is
+    /// given, pins the latest, which includes every write acknowledged before the call. Pinning a
+    /// revision to the same lease again has no effect.
     ///
     /// # Errors
     /// [`crate::Rejection::NoSuchLease`]; [`crate::Rejection::Compacted`] below the horizon, unless
@@ -37,13 +37,14 @@ pub trait Pins: Leases {
     /// Keeps a revision of each of several shards readable, as [`Pins::pin`] does in one.
     ///
     /// # Errors
-    /// As [`Pins::pin`], then some may be pinned; `Invalid` for a store of one shard.
+    /// Fails like [`Pins::pin`], in which case some shards may have been pinned. A single-shard
+    /// store returns `Invalid`.
     async fn pin_shards(
         &self,
         lease: LeaseId,
         revisions: BTreeMap<ShardId, Revision>,
     ) -> Result<(), WriteError> {
         let _ = (lease, revisions);
-        Err(InvalidRequest::new("the store has one shard: pin its revision").into())
+        Err(InvalidRequest::new("the store has one shard; pin a single revision instead").into())
     }
 }

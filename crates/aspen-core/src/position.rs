@@ -12,11 +12,11 @@ use crate::{InvalidRequest, Revision, SHARD_COUNT_MAX, ShardId, ShardRevisions};
 /// which begin with another byte.
 const SOLE: u8 = 0;
 
-/// A state of a store, as a revision names the state of one shard.
+/// Identifies a state of a store, as a revision identifies a state of one shard.
 ///
-/// It can be kept as bytes ([`Position::encode`]) or as text: `17` for one shard, `0:17,3:42` for
-/// several. One position is before another when no shard has come further and the shards are the
-/// same; otherwise they have no order.
+/// It can be stored as bytes ([`Position::encode`]) or as text: `17` for one shard, `0:17,3:42` for
+/// several. Positions are partially ordered: one precedes another if both have the same shards and
+/// none of its revisions is higher.
 ///
 /// ```
 /// use aspen_core::Position;
@@ -48,7 +48,7 @@ impl Position {
         }
     }
 
-    /// Encodes it for storage, as `docs/format.md` defines.
+    /// Encodes the position for storage, in the format defined in `docs/format.md`.
     ///
     /// # Errors
     /// No error is known to occur.
@@ -72,7 +72,7 @@ impl Position {
             return ShardRevisions::decode(bytes).map(Self::OfShards);
         };
         let revision = revision.try_into().map(u64::from_be_bytes);
-        let revision = revision.map_err(|_| InvalidRequest::new("a revision has 8 bytes"))?;
+        let revision = revision.map_err(|_| InvalidRequest::new("a revision must be 8 bytes"))?;
         Ok(Self::Sole(Revision::new(revision)))
     }
 }
@@ -132,7 +132,7 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self, InvalidRequest> {
         let malformed = || {
-            let forms = "a revision such as 17, or one of each shard such as 0:17,3:42";
+            let forms = "a revision such as 17, or one per shard such as 0:17,3:42";
             InvalidRequest::new(format!("{text:?} is not a position; expected {forms}"))
         };
         if let Ok(revision) = text.parse() {

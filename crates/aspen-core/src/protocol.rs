@@ -44,14 +44,15 @@ pub enum ClientRequest {
     Propose {
         /// The group.
         group: GroupId,
-        /// What makes a retry recognisable.
+        /// The stamp that lets the group recognise a retry.
         session: Option<SessionStamp>,
         /// What to do.
         command: Command,
     },
     /// Reads or changes the state of the cluster itself.
     Control(ControlRequest),
-    /// Waits for changes of keys. Answered when there are some, so it must be alone in its batch.
+    /// Waits for changes to keys. The response is delayed until there are some, so this request
+    /// must be alone in its batch.
     Watch {
         /// The group that holds them.
         group: GroupId,
@@ -73,7 +74,7 @@ pub enum ClientRequest {
         /// The query.
         request: SqlRequest,
     },
-    /// Checks that nothing of what was read has changed, or is locked to be changed.
+    /// Checks that the data read has not changed and is not locked for writing.
     Validate {
         /// The group that holds it.
         group: GroupId,
@@ -81,15 +82,16 @@ pub enum ClientRequest {
         #[serde(with = "reads_bound")]
         reads: Vec<ReadConflict>,
     },
-    /// Lists the parts that a shard has applied of transactions over several shards.
+    /// Lists the parts of cross-shard transactions that a shard has applied.
     Parts {
         /// The shard's group.
         group: GroupId,
         /// Which parts.
         request: PartsRequest,
     },
-    /// Runs a read-only SQL query over all shards; any node does. It may take long, so it must be
-    /// alone in its batch. A node that does not know this request ends its stream.
+    /// Runs a read-only SQL query over all shards; any node can serve it. It may take a long time,
+    /// so it must be alone in its batch. A node that does not support this request closes its
+    /// stream.
     SqlAllShards {
         /// The query.
         request: SqlRequest,
@@ -97,7 +99,7 @@ pub enum ClientRequest {
 }
 
 impl ClientRequest {
-    /// The answer that refuses this request, with the one of the errors that fits its kind.
+    /// Returns the response that rejects this request, using whichever error matches its kind.
     pub fn refusal(
         &self,
         read: ReadError,
@@ -121,23 +123,23 @@ impl ClientRequest {
 /// The answer to a [`ClientRequest`], of the matching variant; `SqlAllShards` is answered as `Sql`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClientResponse {
-    /// To `Read`.
+    /// Response to `Read`.
     Read(Result<ReadReply, ReadError>),
-    /// To `Scan`.
+    /// Response to `Scan`.
     Scan(Result<ScanPage, ReadError>),
-    /// To `Propose`.
+    /// Response to `Propose`.
     Propose(Result<Reply, WriteError>),
-    /// To `Control`.
+    /// Response to `Control`.
     Control(Result<ControlResponse, ControlError>),
-    /// To `Watch`.
+    /// Response to `Watch`.
     Watch(Result<WatchReply, WatchPollError>),
-    /// To `Lease`.
+    /// Response to `Lease`.
     Lease(Result<LeaseResponse, ReadError>),
-    /// To `Sql` and `SqlAllShards`.
+    /// Response to `Sql` and `SqlAllShards`.
     Sql(Result<SqlReply, SqlError>),
-    /// To `Validate`.
+    /// Response to `Validate`.
     Validate(Result<Validation, ReadError>),
-    /// To `Parts`.
+    /// Response to `Parts`.
     Parts(Result<PartsReply, ReadError>),
 }
 
@@ -168,7 +170,7 @@ pub enum ControlRequest {
     },
     /// Adds a learner to every group and waits until it has caught up.
     AddLearner {
-        /// The node, registered before.
+        /// The node, which must already be registered.
         node: NodeId,
     },
     /// Makes exactly these nodes the voters of every group.
@@ -214,16 +216,15 @@ pub enum ControlRequest {
         /// Whether to mark it.
         drain: bool,
     },
-    /// Changes the number of shards, or asks how far that is.
+    /// Controls a resize, or asks for its progress.
     Resize(ResizeRequest),
-    /// The shards, and those that there were before their number changed, as long as their history
-    /// can be read.
+    /// The current shards, and those from before earlier resizes whose history is still readable.
     ShardEras,
-    /// The load and latencies of every node that answers. A node that does not know this request
-    /// ends its stream, so it must be alone in its batch.
+    /// The load and latencies of every node that responds. A node that does not support this
+    /// request closes its stream, so it must be alone in its batch.
     NodeReports,
-    /// Tells every node that answers to look for a member at these addresses too. It needs no
-    /// majority, and lasts until the nodes stop.
+    /// Tells every node that responds to also try these addresses for a member. It needs no quorum,
+    /// and lasts until the nodes stop.
     ConnectPeer {
         /// The member.
         peer: NodeRecord,
@@ -235,19 +236,19 @@ pub enum ControlRequest {
 pub enum ControlResponse {
     /// It is done.
     Done,
-    /// To `Status`.
+    /// Response to `Status`.
     Status(Box<ClusterStatus>),
-    /// To `Metrics`.
+    /// Response to `Metrics`.
     Metrics(Box<GroupMetrics>),
-    /// To `Ticket`: the ticket in its text form.
+    /// Response to `Ticket`: the ticket in its text form.
     Ticket(String),
-    /// To `Shards`.
+    /// Response to `Shards`.
     Shards(Box<ShardMap>),
-    /// To `Resize`; `None` when the number of shards has never changed.
+    /// Response to `Resize`; `None` if the cluster has never been resized.
     Resize(Option<Box<ResizeStatus>>),
-    /// To `ShardEras`: the earliest first, the present one last.
+    /// Response to `ShardEras`, from the earliest era to the current one.
     ShardEras(#[serde(with = "eras_bound")] Vec<ShardEra>),
-    /// To `NodeReports`, by node.
+    /// Response to `NodeReports`, by node.
     NodeReports(Vec<NodeReport>),
 }
 
@@ -294,7 +295,7 @@ pub enum JoinReply {
     },
     /// Ask this node instead.
     Redirect(NodeRecord),
-    /// The request is refused for good; the text says why and what to do.
+    /// The request is rejected permanently. The message says why and what to do.
     Refused(String),
     /// Not now (no leader yet); try again.
     Retry(String),
@@ -303,7 +304,7 @@ pub enum JoinReply {
 /// Answers clients and joining nodes.
 #[async_trait]
 pub trait RequestHandler: Send + Sync + 'static {
-    /// Handles a batch of requests of one client; answers one response per request, in order.
+    /// Handles a batch of requests from one client. Returns one response per request, in order.
     async fn handle(&self, caller: Caller, requests: Vec<ClientRequest>) -> Vec<ClientResponse>;
 
     /// Handles a process that asks to become a node.

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Key;
 
-/// The keys in `[start, end)`, ordered as bytes; no `end` means "to the last key". Ranges
-/// themselves are ordered by their starts; among the same starts one without an end comes first.
+/// The keys in `[start, end)`, in byte order. Without an `end`, the range has no upper bound.
+/// Ranges are ordered by their start; among ranges with the same start, an unbounded one comes
+/// first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyRange {
     /// The first key, inclusive; empty means from the first key of all.

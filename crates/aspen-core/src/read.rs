@@ -16,8 +16,8 @@ pub const SCAN_RESULTS_DEFAULT: u32 = 1_000;
 /// How many results a scan page may hold at most.
 pub const SCAN_RESULTS_MAX: u32 = 10_000;
 
-/// How many bytes of keys and values the answer to one read may hold. A read is answered whole or
-/// not at all, so one that finds more fails; read fewer keys at a time.
+/// The maximum size of the keys and values in the reply to one read, in bytes. A read never returns
+/// a partial result, so it fails if it finds more; read fewer keys at a time.
 pub const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// An upper bound of what a result adds to a message beside its key and value: their lengths, its
@@ -48,7 +48,7 @@ pub enum Consistency {
     /// As [`Consistency::Linearizable`] while clocks run within 10 % of each other; saves the
     /// round trip by trusting the leader's lease.
     Lease,
-    /// What this replica has applied, however old.
+    /// Reads this replica's applied state, which may be arbitrarily old.
     Stale,
     /// The state at a revision, from history; waits for nothing. Reading at a revision that the
     /// caller learnt from a reply gives the state of that reply.
@@ -80,9 +80,8 @@ impl ReadRequest {
     }
 }
 
-/// Counts the results of a read against [`READ_BYTES_MAX`]. Whoever collects results charges each
-/// one before the search for the next, so that memory never holds more than the limit and one
-/// result.
+/// Counts the results of a read against [`READ_BYTES_MAX`]. Charge each result before looking up
+/// the next, so that memory use never exceeds the limit by more than one result.
 #[derive(Clone, Debug, Default)]
 pub struct ReadBytes {
     bytes: usize,
@@ -92,7 +91,7 @@ impl ReadBytes {
     /// Counts one result.
     ///
     /// # Errors
-    /// Names the limit when the result is one too many.
+    /// Fails, naming the limit, if this result exceeds it.
     pub fn charge(&mut self, found: &KeyValue) -> Result<(), InvalidRequest> {
         self.bytes += found.len_bytes();
         InvalidRequest::check_limit("READ_BYTES_MAX", READ_BYTES_MAX, self.bytes)
@@ -140,15 +139,15 @@ pub struct ScanRequest {
     pub order: ScanOrder,
     /// At most this many results, `1..=SCAN_RESULTS_MAX`.
     pub limit: u32,
-    /// Stop after the result with which keys and values reach this many bytes, at most
-    /// [`SCAN_BYTES_MAX`].
+    /// The page ends with the result that brings the total size of its keys and values to this many
+    /// bytes. At most [`SCAN_BYTES_MAX`].
     pub bytes_max: usize,
     /// What to return of each key.
     pub projection: Projection,
     /// The consistency. Ignored with a cursor, which carries its own revision.
     pub consistency: Consistency,
-    /// The end of the previous page. The page is read at the revision of the first page, so that
-    /// pages lose and repeat nothing under concurrent writes.
+    /// The end of the previous page. Every page is read at the first page's revision, so concurrent
+    /// writes cannot cause keys to be skipped or repeated.
     pub cursor: Option<Cursor>,
 }
 
@@ -179,7 +178,7 @@ impl ScanRequest {
         Ok(())
     }
 
-    /// The part of the range that the cursor leaves.
+    /// Returns the part of the range that remains after the cursor.
     pub fn remaining_range(&self) -> KeyRange {
         let mut range = self.range.clone();
         match (&self.cursor, self.order) {
@@ -212,8 +211,8 @@ pub struct Cursor {
     pub revision: Revision,
     /// The last key of the page.
     pub last_key: Key,
-    /// For a scan over several shards, the revision that every page reads of each; otherwise empty.
-    /// No message carries it, since a node is asked for one shard at a time.
+    /// For a cross-shard scan, the revision at which every page reads each shard; otherwise empty.
+    /// It is never sent, because each request to a node addresses one shard.
     #[serde(skip)]
     pub shards: BTreeMap<ShardId, Revision>,
 }

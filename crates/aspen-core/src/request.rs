@@ -45,7 +45,7 @@ pub struct RequestSpec {
     pub id: RequestId,
     /// The `kind` label in metrics, and the name in error messages.
     pub label: &'static str,
-    /// The least right that allows the request.
+    /// The minimum rights that the request needs.
     pub rights: Rights,
     /// Which other requests may share its batch.
     pub batch: BatchClass,

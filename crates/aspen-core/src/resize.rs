@@ -7,64 +7,64 @@ use serde::{Deserialize, Serialize};
 use crate::codec::bounded::bounded_by;
 use crate::{Revision, SHARD_COUNT_MAX, ShardId, ShardMap};
 
-/// How many sets of shards a cluster keeps readable at most, the present one included.
+/// The maximum number of shard sets that a cluster keeps readable, including the current one.
 pub const SHARD_ERAS_MAX: usize = 16;
 
 const SHARDS_MAX: usize = SHARD_COUNT_MAX as usize;
 
 bounded_by!(shards_bound, SHARDS_MAX);
 
-/// What an operator wants of the number of shards.
+/// An operator's request about a resize, which changes the number of shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(alias = "resharding")]
 pub enum ResizeRequest {
-    /// Begins to change it, and answers at once. While the same is under way, only its rate
-    /// changes.
+    /// Starts a resize and returns immediately. If the same resize is already running, only its
+    /// rate limit changes.
     Start {
         /// The new number, 1 to [`SHARD_COUNT_MAX`].
         shards: u16,
-        /// How many millions of bytes of keys and values are copied in a second at most; 0 for no
-        /// limit. `None` keeps the limit of a change that is under way; a new one has none.
+        /// The limit on the copy rate of keys and values, in millions of bytes per second; 0 means
+        /// unlimited. `None` keeps the limit of a running resize, and leaves a new one unlimited.
         mb_per_s: Option<u32>,
     },
-    /// Stops to copy keys until [`ResizeRequest::Resume`].
+    /// Pauses copying until [`ResizeRequest::Resume`].
     Pause,
-    /// Goes on with copying.
+    /// Resumes copying.
     Resume,
-    /// Gives up; the shards stay as they are. Refused once the new ones have taken over.
+    /// Cancels the resize and keeps the current shards. Rejected after the cutover.
     Cancel,
-    /// Changes nothing.
+    /// Only reports the status.
     Status,
 }
 
-/// How far a change of the number of shards has come.
+/// The phase of a resize.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ResizePhase {
     /// The new shards get their replicas.
     Preparing,
     /// Keys are copied into them.
     Copying,
-    /// The changes since then are copied, until few are missing.
+    /// Changes made in the meantime are copied, until the new shards have nearly caught up.
     Following,
     /// The old shards are closed and hand over their last changes.
     #[doc(alias = "cutover")]
     Switching,
     /// The new shards have taken over.
     Done,
-    /// It was given up.
+    /// The resize was cancelled.
     Cancelled,
 }
 
-/// The state of a change of the number of shards, the last one if none is under way.
+/// The status of the running resize, or of the last one if none is running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResizeStatus {
     /// The number of shards before.
     pub from: u16,
     /// The number of shards after.
     pub to: u16,
-    /// How far it has come.
+    /// The current phase.
     pub phase: ResizePhase,
-    /// Whether an operator has stopped it.
+    /// Whether an operator has paused it.
     pub is_paused: bool,
     /// The limit on the copy, in millions of bytes a second.
     pub mb_per_s_max: Option<NonZeroU32>,
@@ -72,35 +72,36 @@ pub struct ResizeStatus {
     pub begun_ms: u64,
     /// When it ended, in Unix milliseconds.
     pub ended_ms: Option<u64>,
-    /// How many keys were copied since this node's copier has begun.
+    /// The number of keys copied since this node's copier started.
     pub keys: u64,
     /// How many bytes of keys and values those were.
     pub bytes: u64,
-    /// Each of the old shards; empty when the answering node does not copy.
+    /// The progress of each old shard; empty if the responding node is not the one copying.
     #[serde(with = "shards_bound")]
     pub sources: Vec<ResizeSource>,
-    /// What is in the way, or why the resize cancelled itself, in a sentence.
+    /// A sentence that says what is blocking the resize, or why it cancelled itself.
     pub problem: Option<String>,
 }
 
-/// How far the keys of one of the old shards are copied.
+/// The copy progress of one of the old shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResizeSource {
     /// The shard.
     pub shard: ShardId,
-    /// The part of its keys that is copied, in thousandths, as far as can be told.
+    /// The estimated fraction of its keys that has been copied, in thousandths.
     pub copied_permille: u16,
     /// How many of its revisions are not copied yet.
     pub lag_revisions: u64,
 }
 
-/// The shards that a cluster has, or had until their number changed. Keys keep their revisions when
-/// the number changes, and every later revision of any shard is above all earlier ones of all: so a
-/// revision tells to which era it belongs.
+/// The shards that a cluster has now, or had until a resize. Keys keep their revisions across a
+/// resize, and every later revision of any shard is higher than all earlier revisions of all
+/// shards. A revision therefore identifies its era.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardEra {
     /// The shards, with the groups that have their history.
     pub map: ShardMap,
-    /// The revision from which on all of them count. What was written there is above it.
+    /// The revision at which all of these shards start. Everything written to them has a higher
+    /// revision.
     pub since: Revision,
 }

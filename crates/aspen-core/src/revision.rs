@@ -17,8 +17,8 @@ impl Revision {
     /// Before any change.
     pub const ZERO: Self = Self(0);
 
-    /// What a reply over several shards carries in place of a revision, since they have none in
-    /// common. No group ever reaches it, so that reading at it is refused as in the future.
+    /// The placeholder for the revision in a cross-shard reply, since shards have no revision in
+    /// common. No group ever reaches it, so a read at it is rejected as a future revision.
     pub const OF_SEVERAL_SHARDS: Self = Self(1 << 62);
 
     /// Wraps the raw number.

@@ -33,8 +33,8 @@ use sim::backend;
 #[cfg(all(feature = "replay", not(madsim)))]
 pub use real::replay::replay;
 
-/// A channel that holds the latest value. Under simulation its waiters wake in the order in which
-/// they came; tokio's own wakes them in an order that differs between runs of one seed.
+/// A channel that holds the latest value. Under simulation, waiters wake in arrival order; with
+/// tokio's own channel, the order differs between runs of the same seed.
 #[cfg(not(madsim))]
 pub use tokio::sync::watch;
 #[cfg(madsim)]
@@ -58,7 +58,7 @@ where
     backend::spawn(future)
 }
 
-/// Waits.
+/// Waits for `duration`.
 pub async fn sleep(duration: Duration) {
     backend::sleep(duration).await;
 }
@@ -73,7 +73,7 @@ pub async fn timeout<F: Future>(duration: Duration, future: F) -> Result<F::Outp
     backend::timeout(duration, future).await
 }
 
-/// Lets other tasks run now and then. For work that may never have to wait, called in a loop.
+/// Occasionally yields to other tasks. Call it in loops that might otherwise never wait.
 pub async fn cooperate() {
     #[cfg(not(madsim))]
     tokio::task::coop::consume_budget().await;
@@ -91,8 +91,8 @@ pub fn unix_time_ms() -> u64 {
     backend::unix_time_ms()
 }
 
-/// Fills `N` bytes from the process's random source: fit for identities, under simulation drawn
-/// from the seed.
+/// Returns `N` bytes from the process's random source, suitable for identities. Under simulation
+/// they are derived from the seed.
 pub fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     backend::fill_random(&mut bytes);
@@ -116,15 +116,15 @@ where
     backend::spawn_blocking(work).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Starts a worker that owns blocking state: `step` receives every batch of requests that waited,
-/// in order. A thread of its own in production, a task under simulation. It ends when every sender
-/// is gone.
+/// Starts a worker that owns blocking state. `step` receives each batch of queued requests, in
+/// order. The worker is a dedicated thread in production and a task under simulation. It exits when
+/// every sender has been dropped.
 ///
-/// `queue_max` bounds what may wait, `batch_max` what one step sees. A longer batch shares one sync
-/// between more waiters; a shorter one answers the first of them sooner.
+/// `queue_max` limits the length of the queue, and `batch_max` the size of a batch. A larger batch
+/// shares one sync among more waiters; a smaller one responds to the first of them sooner.
 ///
 /// # Errors
-/// When the operating system refuses the thread.
+/// Fails if the operating system cannot create the thread.
 pub fn spawn_worker<T, F>(
     name: &str,
     queue_max: usize,
@@ -140,11 +140,11 @@ where
     Ok(sender)
 }
 
-/// As [`spawn_worker`], for background work: on Linux its thread has a lower priority, so that on
-/// busy cores requests go first. It must not hold for long what other threads need.
+/// Like [`spawn_worker`], for background work. On Linux the thread has a lower priority, so that
+/// requests go first on busy cores. It must release anything that other threads need quickly.
 ///
 /// # Errors
-/// When the operating system refuses the thread.
+/// Fails if the operating system cannot create the thread.
 pub fn spawn_background_worker<T, F>(
     name: &str,
     queue_max: usize,
@@ -165,13 +165,14 @@ where
     })
 }
 
-/// Runs blocking work and meanwhile, on a thread of its own, repeats a chore at an interval until
-/// the work is done. Under simulation only the work runs.
+/// Runs blocking `work` while a separate thread repeats `chore` at an interval, until the work is
+/// done. Under simulation only the work runs.
 pub fn beside<T>(every: Duration, chore: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {
     backend::beside(every, chore, work)
 }
 
-/// Whether a simulation wants something rare but legal to happen at this point. Never outside one.
+/// Returns whether the simulation injects a rare but legal event at this point. Always false
+/// outside a simulation.
 #[cfg(not(madsim))]
 #[inline(always)]
 pub const fn buggify(_point: &'static str) -> bool {
@@ -180,7 +181,8 @@ pub const fn buggify(_point: &'static str) -> bool {
 #[cfg(madsim)]
 pub use sim::buggify;
 
-/// Whether a simulation has planted this bug, to see that its checks find it. Never outside one.
+/// Returns whether the simulation has planted this bug to verify that its checks detect it. Always
+/// false outside a simulation.
 #[cfg(not(madsim))]
 #[inline(always)]
 pub const fn planted(_bug: &'static str) -> bool {

@@ -8,22 +8,23 @@ use crate::ClientId;
 /// flight; it bounds what a session can cost every replica.
 pub const SESSION_WINDOW_MAX: u64 = 1024;
 
-/// How many sessions a group keeps. Opening one more first drops the expired ones, then ends the
-/// one that was idle the longest, if it was for [`SESSION_IDLE_MS_MIN`]; otherwise it fails.
+/// The maximum number of sessions per group. At the limit, opening a session first drops the
+/// expired ones, then evicts the longest-idle one if it has been idle for [`SESSION_IDLE_MS_MIN`];
+/// otherwise it fails.
 pub const SESSION_COUNT_MAX: usize = 10_000;
 
-/// A session unused for this long, in milliseconds of the group's replicated clock, is dropped.
-/// Longer survives longer client outages; shorter frees memory sooner.
+/// The idle time after which a session is dropped, in milliseconds of the group's replicated clock.
+/// A longer time tolerates longer client outages; a shorter one frees memory sooner.
 pub const SESSION_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// How long a session must have been unused before it may be ended to make room for others, in
 /// milliseconds of the group's replicated clock.
 ///
-/// It is above a client's default deadline of 10 s for a request, so that the retries of a write
-/// that is still under way find its session. Should one come later all the same (a longer deadline,
-/// a clock that jumped at a change of leader), its client is told that the session has expired and
-/// reports that the write may have happened; it is never applied twice, since the session's id is
-/// never opened again.
+/// It exceeds a client's default request deadline of 10 s, so the retries of a write in progress
+/// still find their session. If a retry arrives later anyway (because of a longer deadline, or a
+/// clock jump at a leader change), the client is told that the session has expired and reports that
+/// the write may have happened. The write is never applied twice, because a session's id is never
+/// reopened.
 ///
 /// A higher value spares slow clients that error; a lower one serves more short-lived clients, each
 /// of which leaves a session behind.
@@ -31,9 +32,10 @@ pub const SESSION_IDLE_MS_MIN: u64 = 15 * 1000;
 
 const _: () = assert!(SESSION_IDLE_MS_MIN < SESSION_TTL_MS);
 
-/// How many results the sessions of a group keep together; every replica holds them in memory. A
-/// write above the limit first ends the session that was idle the longest, if it was for
-/// [`SESSION_IDLE_MS_MIN`]; otherwise it is refused, unapplied, and may be retried.
+/// The maximum total number of results in a group's sessions; every replica holds them in memory.
+/// At the limit, a write first evicts the longest-idle session if it has been idle for
+/// [`SESSION_IDLE_MS_MIN`]. Otherwise the write is rejected without being applied, and may be
+/// retried.
 pub const SESSION_RESULTS_MAX: usize = 200_000;
 
 const _: () = assert!(SESSION_RESULTS_MAX as u64 > 100 * SESSION_WINDOW_MAX);

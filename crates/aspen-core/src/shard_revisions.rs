@@ -8,18 +8,18 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{self, CodecError};
 use crate::{InvalidRequest, Revision, ShardId};
 
-/// The most shards. More would spread a store further, and cost every scan of the whole key space
-/// one request each, every node a Raft group each.
+/// The maximum number of shards. More shards would spread a store further, but each adds a request
+/// to every full scan and a Raft group to every node.
 pub const SHARD_COUNT_MAX: u16 = 256;
 
 /// The version of the encoding.
 const FORMAT: u8 = 1;
 
-/// One revision for each of several shards: a state that was read of them, or how far a watch has
-/// come. It is what a [`Revision`] is for one shard.
+/// One revision for each of several shards: the state that was read, or the progress of a watch. It
+/// is the cross-shard counterpart of a [`Revision`].
 ///
-/// Where it comes from says whether the revisions are of one moment: those of
-/// [`crate::Shards::snapshot`] are, those of a read that asks the shards one by one are not.
+/// Whether the revisions represent a single point in time depends on their source. Those from
+/// [`crate::Shards::snapshot`] do; those from a read that visits the shards one by one do not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ShardRevisions(BTreeMap<ShardId, Revision>);
 
@@ -39,12 +39,12 @@ fn bounded<'de, D: serde::Deserializer<'de>>(
 }
 
 impl ShardRevisions {
-    /// No shard.
+    /// Creates an empty set of revisions.
     pub const fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    /// The revision of a shard, if it is one of them.
+    /// Returns the revision of a shard, if present.
     pub fn get(&self, shard: ShardId) -> Option<Revision> {
         self.0.get(&shard).copied()
     }
@@ -59,10 +59,10 @@ impl ShardRevisions {
         self.0.iter().map(|(shard, revision)| (*shard, *revision))
     }
 
-    /// The bytes to keep it by. Their form is fixed in `docs/format.md`.
+    /// Encodes the revisions for storage, in the format defined in `docs/format.md`.
     ///
     /// # Errors
-    /// Never, as far as we know.
+    /// No error is known to occur.
     pub fn encode(&self) -> Result<Bytes, CodecError> {
         codec::encode(&EncodedRevisions { format: FORMAT, revisions: self.iter().collect() })
     }
@@ -82,7 +82,7 @@ impl ShardRevisions {
             return Err(malformed("the shards are not in ascending order"));
         }
         if encoded.revisions.iter().any(|(shard, _)| shard.get() >= SHARD_COUNT_MAX) {
-            return Err(malformed("a shard is not below SHARD_COUNT_MAX"));
+            return Err(malformed("shard ids must be below SHARD_COUNT_MAX"));
         }
         Ok(Self(encoded.revisions.into_iter().collect()))
     }

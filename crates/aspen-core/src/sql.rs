@@ -34,7 +34,7 @@ pub use value::SqlValue;
 /// memory for each.
 pub const SQL_QUERY_BYTES_MAX: usize = 64 * 1024;
 
-/// How many rows an answer holds at most. Nobody reads more: aggregate them, or ask for them in
+/// The maximum number of rows in a reply. For larger results, aggregate the rows or query them in
 /// parts.
 pub const SQL_ROWS_MAX: u32 = 10_000;
 
@@ -44,8 +44,8 @@ pub const SQL_ROWS_DEFAULT: u32 = 1_000;
 /// How many columns a query may have.
 pub const SQL_COLUMNS_MAX: usize = 100;
 
-/// The longest time limit, in milliseconds. While a query runs, the database keeps every page that
-/// is changed meanwhile; a longer limit lets that grow, a shorter one ends aggregates over large
+/// The maximum timeout, in milliseconds. While a query runs, the database retains every page that
+/// changes. A higher limit lets those pages accumulate; a lower one cuts off aggregates over large
 /// stores.
 pub const SQL_TIMEOUT_MS_MAX: u64 = 30_000;
 
@@ -68,8 +68,8 @@ pub struct SqlRequest {
     pub rows_max: u32,
     /// How long the query may run, in milliseconds, `1..=SQL_TIMEOUT_MS_MAX`.
     pub timeout_ms: u64,
-    /// The consistency. `Stale` reads what the node has in its database, some seconds old while
-    /// writes go on; `AtRevision` is refused, since `kv_history` has the past.
+    /// The consistency. `Stale` reads the node's database as it is, which lags by a few seconds
+    /// during writes. `AtRevision` is rejected; query `kv_history` for past states.
     pub consistency: Consistency,
 }
 

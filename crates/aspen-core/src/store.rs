@@ -19,7 +19,7 @@ pub trait KeyValueStore: Send + Sync {
     /// Reads keys at one revision.
     ///
     /// # Errors
-    /// See [`ReadError`]; nothing is ever half-read.
+    /// See [`ReadError`]. A read never returns a partial result.
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError>;
 
     /// Reads a page of a range.
@@ -30,15 +30,15 @@ pub trait KeyValueStore: Send + Sync {
 
     /// Runs a write, atomically, exactly once.
     ///
-    /// A failed compare is no error: `succeeded` is false and the failure branch ran. A failed read
-    /// conflict is one.
+    /// A failed compare is not an error: `succeeded` is false and the failure branch ran. A failed
+    /// read conflict is an error.
     ///
     /// # Errors
     /// See [`WriteError`], which says whether the write may have happened.
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError>;
 
-    /// Fetches the number of shards, if it is not known yet: until then
-    /// [`KeyValueStore::sole_shard`] answers `None`. Every request does so automatically.
+    /// Fetches the number of shards if it is not yet known. Until then,
+    /// [`KeyValueStore::sole_shard`] returns `None`. Every request does this automatically.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -46,28 +46,28 @@ pub trait KeyValueStore: Send + Sync {
         Ok(())
     }
 
-    /// The one shard that holds every key of a range; `None` when several may.
+    /// Returns the shard that holds every key in a range, or `None` if the range may span several.
     ///
-    /// Revisions are comparable only within a shard: before a read at a revision that an earlier
-    /// read returned, check here that both read the same shard. A store of one group is one shard,
-    /// and answers shard 0. A store that wraps another must forward this method,
-    /// [`KeyValueStore::learn_shards`] and [`KeyValueStore::shards`] to it: transactions that take
-    /// several shards for one are not isolated.
+    /// Revisions are comparable only within a shard. Before reading at a revision that an earlier
+    /// read returned, use this method to check that both reads address the same shard. A store with
+    /// one group is a single shard, and returns shard 0. A store that wraps another must forward
+    /// this method, [`KeyValueStore::learn_shards`] and [`KeyValueStore::shards`]: transactions
+    /// that mistake several shards for one are not isolated.
     fn sole_shard(&self, range: &KeyRange) -> Option<ShardId>;
 
-    /// The shards of a store that can commit transactions over several of them; `None` when it has
-    /// one shard, or cannot.
+    /// Returns the store's shards if it can commit cross-shard transactions, or `None` if it cannot
+    /// or has only one shard.
     fn shards(&self) -> Option<&dyn Shards> {
         None
     }
 
-    /// This store with a fixed set of shards: those that it has, or those that it had at a
-    /// position. Requests that belong together, such as those of a transaction, need it when the
-    /// number of shards changes meanwhile: reads at a revision are answered as before, and others
-    /// are refused as moved. `None` when the number of shards never changes.
+    /// Returns a view of this store with a fixed set of shards: the current ones, or those at a
+    /// position. Related requests, such as those of a transaction, need it in case of a concurrent
+    /// resize: reads at a revision are still served, and other requests are rejected as moved.
+    /// Returns `None` if the store is never resized.
     ///
-    /// A store that wraps another should wrap what this returns. Otherwise transactions run again
-    /// when the number of shards changes, and snapshots of several shards end.
+    /// A store that wraps another should wrap the returned store too. Otherwise a resize makes
+    /// transactions retry and cross-shard snapshots fail.
     ///
     /// # Errors
     /// [`ReadError::Compacted`] when the shards of the position are gone; see [`ReadError`].
@@ -105,7 +105,7 @@ pub trait KeyValueStore: Send + Sync {
     }
 }
 
-/// The control of a cluster by its operators, one group at a time.
+/// The administrative interface of a cluster, which operates on one group at a time.
 #[async_trait]
 pub trait ClusterController: Send + Sync {
     /// Makes `members` the first voters of a group that has none. Idempotent for the same members.

@@ -8,21 +8,21 @@ use serde::{Deserialize, Serialize};
 use crate::codec::bounded::bounded_by;
 use crate::{InvalidRequest, KeyRange, PARTICIPANTS_MAX, Revision, ShardId, TransactionId};
 
-/// How many parts a shard keeps on its list. A watch that resumes from before the oldest of them is
-/// told that the history is compacted. More let it be away for longer under many transactions over
-/// several shards; each takes memory on every replica.
+/// The maximum number of parts in a shard's list. A watch that resumes from before the oldest part
+/// is told that the history is compacted. A higher limit lets a watch stay disconnected longer when
+/// there are many cross-shard transactions, but each part takes memory on every replica.
 pub const PARTS_KEPT_MAX: usize = 100_000;
 
-/// How many parts an answer lists at most, and how many transactions a request may ask for.
+/// The maximum number of parts in a reply, and of transactions in a request.
 pub const PARTS_LISTED_MAX: usize = 10_000;
 
 bounded_by!(participants_bound, PARTICIPANTS_MAX);
 bounded_by!(parts_bound, PARTS_LISTED_MAX);
 
-/// What one shard did for a committed transaction over several shards.
+/// One shard's part of a committed cross-shard transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionPart {
-    /// The revision that it made; the one before it when it changed nothing.
+    /// The revision that the part created, or the preceding revision if it changed nothing.
     pub revision: Revision,
     /// The transaction.
     pub transaction: TransactionId,
@@ -35,7 +35,7 @@ pub struct TransactionPart {
     pub has_changes: bool,
 }
 
-/// A question about the parts that one shard has applied.
+/// A request for the parts that one shard has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartsRequest {
     /// Parts with changes above this revision are listed …
@@ -50,7 +50,7 @@ pub struct PartsRequest {
 }
 
 impl PartsRequest {
-    /// Asks for the state of transactions alone.
+    /// Creates a request for only the states of the given transactions.
     pub fn of_transactions(transactions: Vec<TransactionId>, range: KeyRange) -> Self {
         // No shard reaches this revision, so that no part is listed and none is compacted.
         let newest = Revision::OF_SEVERAL_SHARDS;
@@ -73,8 +73,8 @@ pub struct PartsReply {
     /// Parts with changes, in the order of revisions.
     #[serde(with = "parts_bound")]
     pub parts: Vec<TransactionPart>,
-    /// Up to which revision the list is complete: below the one that was asked for when it would be
-    /// too long.
+    /// The revision up to which the list is complete. It is lower than requested if the list would
+    /// be too long.
     pub through: Revision,
     /// The state of each transaction that was asked for, in the same order.
     #[serde(with = "parts_bound")]
@@ -89,7 +89,7 @@ impl PartsReply {
     }
 }
 
-/// How far a shard has come with a transaction that was committed.
+/// A shard's progress with a committed transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PartState {
     /// It is prepared here, and its changes are still to come.
@@ -102,6 +102,6 @@ pub enum PartState {
         #[serde(with = "participants_bound")]
         participants: Vec<ShardId>,
     },
-    /// Nothing is known of it: it changed nothing here, or its part is too old to be on the list.
+    /// The shard has no record of it: it changed nothing here, or its part is too old to be listed.
     Unlisted,
 }

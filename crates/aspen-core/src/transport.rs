@@ -40,7 +40,7 @@ pub enum TransportError {
     Unreachable {
         /// The peer.
         node: NodeId,
-        /// Why, in words.
+        /// A description of the cause.
         detail: String,
     },
     /// No answer in time; the peer may have got the message.
@@ -78,7 +78,7 @@ pub enum PeerRejection {
     /// The payload does not decode, or its kind is unknown.
     #[error("malformed message: {0}")]
     Malformed(String),
-    /// The sender is no member.
+    /// The sender is not a member.
     #[error("not a member: {0}")]
     NotMember(String),
     /// The replica cannot answer: it is starting, stopping or has failed.

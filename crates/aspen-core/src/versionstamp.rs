@@ -9,8 +9,8 @@ use crate::{InvalidRequest, Key, Revision, Value};
 /// How long a versionstamp is, in bytes.
 pub const VERSIONSTAMP_BYTES: usize = 10;
 
-/// The revision of a transaction as 10 bytes that sort as revisions do: 8 bytes big-endian, then 2
-/// that are zero (the place within a batch, of which each revision has one).
+/// A transaction's revision, encoded as 10 bytes that sort in revision order: 8 big-endian bytes,
+/// then 2 zero bytes (the index within a batch; each revision has only one).
 ///
 /// ```
 /// use aspen_core::{Revision, Versionstamp};
@@ -23,8 +23,9 @@ pub const VERSIONSTAMP_BYTES: usize = 10;
 pub struct Versionstamp([u8; VERSIONSTAMP_BYTES]);
 
 impl Versionstamp {
-    /// The placeholder for a stamp: zeros, so that the bytes before the first zero, which place a
-    /// key, are the same before and after (a revision begins with a zero byte as well).
+    /// The placeholder for a stamp. It is all zeros, so the bytes before the first zero, which
+    /// determine a key's placement, stay the same when the stamp is filled in (a revision also
+    /// starts with a zero byte).
     pub const PLACEHOLDER: [u8; VERSIONSTAMP_BYTES] = [0; VERSIONSTAMP_BYTES];
 
     /// The stamp of a revision.
@@ -63,20 +64,20 @@ impl fmt::Debug for Versionstamp {
     }
 }
 
-/// The position of the versionstamp in a put: over 10 zero bytes at an offset.
+/// The position of the versionstamp in a put. It overwrites 10 zero bytes at the given offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StampPosition {
-    /// In the key, from this byte on.
+    /// At this byte offset in the key.
     Key(u32),
-    /// In the value, from this byte on.
+    /// At this byte offset in the value.
     Value(u32),
 }
 
 impl StampPosition {
-    /// Checks that the placeholder is there.
+    /// Checks that the placeholder is present.
     ///
     /// # Errors
-    /// Names the offset when it is not.
+    /// Fails, naming the offset, if it is missing.
     pub fn validate(self, key: &Key, value: &Value) -> Result<(), InvalidRequest> {
         let (what, bytes, offset) = match self {
             Self::Key(offset) => ("key", key.as_bytes(), offset),
@@ -90,7 +91,8 @@ impl StampPosition {
         }
     }
 
-    /// The put with the stamp in place. Without a placeholder nothing changes.
+    /// Returns the key and value with the stamp filled in. They are unchanged if there is no
+    /// placeholder.
     pub fn fill(self, key: Key, value: Value, stamp: Versionstamp) -> (Key, Value) {
         match self {
             Self::Key(offset) => {

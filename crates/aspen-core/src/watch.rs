@@ -60,35 +60,35 @@ impl WatchFilter {
 pub struct WatchRequest {
     /// The keys.
     pub range: KeyRange,
-    /// The first revision whose changes are wanted, which may lie in the future; `None`: whatever
-    /// changes after the call.
+    /// The first revision to deliver changes from, which may be in the future. `None` delivers the
+    /// changes made after the call.
     pub from: Option<Revision>,
     /// Which kinds of changes.
     pub filter: WatchFilter,
-    /// Whether events carry the state before the change. Costs a read of the past for each.
+    /// Whether events include the previous state. This costs one historical read per event.
     pub previous: bool,
     /// Whether to send progress when nothing in the range changes, about once a second.
     pub progress: bool,
 }
 
 impl WatchRequest {
-    /// Changes of a range after the call.
+    /// Creates a request for the changes in a range that are made after the call.
     pub fn new(range: KeyRange) -> Self {
         let filter = WatchFilter::All;
         Self { range, from: None, filter, previous: false, progress: false }
     }
 
-    /// The same from a revision on, that one included.
+    /// Starts the watch at `revision`, inclusive.
     pub fn from(self, revision: Revision) -> Self {
         Self { from: Some(revision), ..self }
     }
 
-    /// The same with the state before each change.
+    /// Includes the previous state in each event.
     pub fn with_previous(self) -> Self {
         Self { previous: true, ..self }
     }
 
-    /// The same with progress updates.
+    /// Enables progress updates.
     pub fn with_progress(self) -> Self {
         Self { progress: true, ..self }
     }
@@ -96,10 +96,10 @@ impl WatchRequest {
     /// Checks the request.
     ///
     /// # Errors
-    /// The range can hold no key, or the first revision is 0, which no change has.
+    /// Fails if the range is empty, or if the start revision is 0, since revisions start at 1.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         if self.range.is_empty() {
-            return Err(InvalidRequest::new("range: its end is not above its start"));
+            return Err(InvalidRequest::new("range: the end must be greater than the start"));
         }
         if self.from == Some(Revision::ZERO) {
             return Err(InvalidRequest::new("from: revisions begin at 1"));
@@ -111,8 +111,8 @@ impl WatchRequest {
 /// Why a watch ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WatchError {
-    /// Changes that the watch had yet to deliver are gone. Read the state again and watch from
-    /// there.
+    /// Changes that the watch had not yet delivered have been compacted. Read the state again and
+    /// watch from there.
     #[error("revision {requested} is compacted; the oldest revision to watch from is {oldest}")]
     Compacted {
         /// The first revision that was yet to be delivered.
@@ -123,17 +123,17 @@ pub enum WatchError {
     /// The request is wrong.
     #[error("invalid request: {0}")]
     Invalid(#[from] InvalidRequest),
-    /// The caller lacks the right.
+    /// The caller lacks permission.
     #[error("denied: {0}")]
     Denied(String),
     /// The store is closed.
     #[error("closed: {0}")]
     Closed(String),
-    /// No node named the current revision in time; the watch has not begun.
+    /// No node reported the current revision in time, so the watch was not started.
     #[error("unavailable: {0}")]
     Unavailable(String),
     /// Too many watches are open.
-    #[error("{limit} watches are open ({name})")]
+    #[error("too many watches: the limit is {limit} ({name})")]
     TooMany {
         /// The limit's name.
         name: String,
@@ -146,15 +146,15 @@ pub enum WatchError {
     /// Stored bytes failed a check.
     #[error("corrupt: {0}")]
     Corrupt(String),
-    /// The number of shards has changed, and the watch was of one of the earlier shards. All of its
-    /// changes were delivered; later ones are in the shards that own the keys since. Watches of a
-    /// whole store go on there by themselves.
+    /// The watched shard was replaced in a resize. All of its changes were delivered; later changes
+    /// are in the shards that now own the keys. Watches of a whole store continue there
+    /// automatically.
     #[error("the keys have moved to other shards as of epoch {}", .0.epoch)]
     Moved(Moved),
 }
 
 impl WatchError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Compacted { .. } => ErrorKind::Conflict,
@@ -172,12 +172,12 @@ impl WatchError {
 /// A store whose changes can be watched.
 #[async_trait]
 pub trait Watch: Send + Sync {
-    /// Begins to watch. Once it returns, every change made after it returned will be delivered
-    /// (with `from`: every change from there).
+    /// Starts a watch. It delivers every change made after this call returns or, if `from` is set,
+    /// every change from that revision on.
     ///
     /// # Errors
-    /// See [`WatchError`]. Without `from` a node has to say where to begin; after that, or with it,
-    /// an unreachable cluster is no error: the stream waits for it.
+    /// See [`WatchError`]. Without `from`, a node must be reachable to provide the start revision.
+    /// Once that is known, an unreachable cluster is not an error: the stream waits for it.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream, WatchError>;
 
     /// Begins to watch after a position: that of an earlier stream of the same range
@@ -194,7 +194,7 @@ pub trait Watch: Send + Sync {
             Position::Sole(revision) => self.watch(request.from(revision.next())).await,
             Position::OfShards(_) => {
                 let detail =
-                    format!("position {position}: the store has one shard, which it does not name");
+                    format!("position {position}: the store has one shard; use a plain revision");
                 Err(InvalidRequest::new(detail).into())
             }
         }

@@ -15,7 +15,7 @@ pub enum LockMode {
 }
 
 impl LockMode {
-    /// Whether the two exclude each other.
+    /// Returns whether the two modes conflict.
     pub fn excludes(self, other: Self) -> bool {
         self == Self::Exclusive || other == Self::Exclusive
     }
@@ -26,12 +26,12 @@ impl LockMode {
 pub enum Span {
     /// One key.
     Key(Key),
-    /// Every key of a range, those included that do not exist.
+    /// Every key in a range, including keys that do not exist.
     Range(KeyRange),
 }
 
 impl Span {
-    /// Whether a key lies in both.
+    /// Returns whether the two spans have a key in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Key(a), Self::Key(b)) => a == b,
@@ -80,7 +80,7 @@ impl Access {
         }
     }
 
-    /// The access of an operation, whatever it finds.
+    /// Returns the access that an operation needs, regardless of the stored data.
     pub fn of_operation(operation: &Operation) -> Self {
         match operation {
             Operation::Put { key, .. }

@@ -6,38 +6,42 @@ use serde::{Deserialize, Serialize};
 
 use crate::{VALUE_BYTES_MAX, Value};
 
-/// How many bytes of existing values the [`crate::Operation::Atomic`] steps of a transaction may
-/// read, together. A step may read, and write, much more than it carries; every replica applies a
-/// transaction in one go, so this bounds its memory and how long all other writes wait.
+/// The maximum total size of the existing values that a transaction's [`crate::Operation::Atomic`]
+/// steps may read, in bytes. A step can read and write much more than its own size. Every replica
+/// applies a transaction without interruption, so this limit bounds both its memory use and how
+/// long other writes wait.
 pub const ATOMIC_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 const _: () = assert!(VALUE_BYTES_MAX < ATOMIC_BYTES_MAX);
 
-/// What an atomic operation does to the value of a key, after FoundationDB's mutation types.
+/// An atomic operation on a key's value, modelled on FoundationDB's mutation types.
 ///
-/// The operand decides the width of a number and of a bit string: the value found is cut to the
-/// operand's length, or extended to it with zero bytes. Numbers are little-endian and unsigned;
-/// [`AtomicOperation::Add`] serves two's complement as well. A key that does not exist counts as
-/// zero bytes where nothing else is said.
+/// The operand determines the width of a number or bit string: the existing value is truncated or
+/// zero-padded to the operand's length. Numbers are little-endian and unsigned;
+/// [`AtomicOperation::Add`] also works for two's complement. Unless stated otherwise, a missing key
+/// is treated as zero bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AtomicOperation {
-    /// Adds; what exceeds the width is lost.
+    /// Adds the operand, wrapping on overflow.
     Add(Value),
-    /// Ands bit by bit. A missing key is set to the operand.
+    /// Bitwise AND. A missing key is set to the operand.
     BitAnd(Value),
-    /// Ors bit by bit.
+    /// Bitwise OR.
     BitOr(Value),
-    /// Xors bit by bit.
+    /// Bitwise XOR.
     BitXor(Value),
     /// Keeps the larger number.
     Max(Value),
     /// Keeps the smaller number. A missing key is set to the operand.
     Min(Value),
-    /// Keeps what sorts last as bytes, at its own length. A missing key is set to the operand.
+    /// Keeps the lexicographically larger value, without truncating or padding it. A missing key is
+    /// set to the operand.
     ByteMax(Value),
-    /// Keeps what sorts first as bytes, at its own length. A missing key is set to the operand.
+    /// Keeps the lexicographically smaller value, without truncating or padding it. A missing key
+    /// is set to the operand.
     ByteMin(Value),
-    /// Appends, unless the value would exceed [`VALUE_BYTES_MAX`]: then it stays as it is.
+    /// Appends the operand. The value is left unchanged if the result would exceed
+    /// [`VALUE_BYTES_MAX`].
     AppendIfFits(Value),
     /// Removes the key if its value is exactly the operand; otherwise changes nothing.
     CompareAndClear(Value),
@@ -46,7 +50,7 @@ pub enum AtomicOperation {
 /// The effect of an [`AtomicOperation`] on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AtomicEffect {
-    /// It is set; its lease stays.
+    /// The key is set to this value and keeps its lease.
     Put(Value),
     /// It is removed.
     Delete,
@@ -97,7 +101,7 @@ impl AtomicOperation {
         AtomicEffect::Put(next)
     }
 
-    /// The value afterwards; `None` when the key does not exist then.
+    /// Returns the resulting value, or `None` if the key does not exist afterwards.
     pub fn apply(&self, current: Option<Value>) -> Option<Value> {
         match self.effect(current.as_ref()) {
             AtomicEffect::Put(value) => Some(value),

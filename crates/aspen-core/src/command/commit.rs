@@ -10,43 +10,46 @@ use crate::{
     TransactionOutcome,
 };
 
-/// How many shards one transaction may touch beside its coordinator's: all that a store can have.
+/// The maximum number of shards in a transaction besides its coordinator shard. This covers all the
+/// shards that a store can have.
 pub const PARTICIPANTS_MAX: usize = 255;
 
-/// The longest lock time of a transaction, in milliseconds: after it, whoever waits for the locks
-/// may have the transaction aborted. A longer time makes others wait for coordinators that are
-/// gone.
+/// The maximum lock time of a transaction, in milliseconds. After the lock time, anyone waiting for
+/// the locks may have the transaction aborted. A longer time makes others wait longer for a failed
+/// coordinator.
 pub const LOCK_MS_MAX: u64 = 60 * 1000;
 
-/// How far a transaction's begin may be ahead of a group's clock, in milliseconds. Transactions
-/// that began before a floor are never committed, and the floor follows the ids of transactions: an
-/// id from the far future would leave no room for others. The limit is far above the difference
-/// between clocks that are set at all.
+/// How far a transaction's start time may be ahead of a group's clock, in milliseconds.
+/// Transactions that started before a floor are never committed, and the floor advances with
+/// transaction ids, so an id from the far future would lock out all others. The limit is far above
+/// the skew between any clocks that have been set.
 pub const BEGUN_AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// How many prepared transactions a shard holds. One more is refused with the oldest of them, so
-/// that the refused client resolves that one. Every replica holds them in memory.
+/// The maximum number of prepared transactions per shard. A further one is rejected with an error
+/// that names the oldest, so that the client can resolve it. Every replica holds them in memory.
 pub const PREPARED_COUNT_MAX: usize = 10_000;
 
-/// How many bytes of keys, values and ranges the prepared transactions of a shard may carry,
-/// together; the next is refused as by [`PREPARED_COUNT_MAX`].
+/// The maximum total size of the keys, values and ranges in a shard's prepared transactions, in
+/// bytes. Further transactions are rejected as for [`PREPARED_COUNT_MAX`].
 pub const PREPARED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How many ranges the prepared transactions of a shard may lock, together; the next is refused as
-/// by [`PREPARED_COUNT_MAX`]. While there are any, every write is checked against all of them.
+/// The maximum total number of ranges that a shard's prepared transactions may lock. Further
+/// transactions are rejected as for [`PREPARED_COUNT_MAX`]. Every write is checked against all
+/// locked ranges.
 pub const RANGE_LOCKS_MAX: usize = 1_000;
 
-/// How many commit records a shard keeps. One more is refused with the oldest of them, so that the
-/// refused client finishes that transaction.
+/// The maximum number of commit records per shard. A further one is rejected with an error that
+/// names the oldest, so that the client can finish that transaction.
 pub const COMMIT_RECORDS_MAX: usize = 10_000;
 
-/// How many abort records a shard keeps. One more drops the oldest, and with it every undecided
-/// transaction that began no later. A higher limit drops fewer slow transactions.
+/// The maximum number of abort records per shard. A further one evicts the oldest, which also
+/// aborts every undecided transaction that started no later than it. A higher limit aborts fewer
+/// slow transactions.
 pub const ABORT_RECORDS_MAX: usize = 10_000;
 
-/// How many outcomes of finished, committed transactions a shard keeps for coordinators that have
-/// not received them. One more drops the oldest; a coordinator that asks after that learns only
-/// that the outcome is unknown.
+/// The maximum number of outcomes of finished, committed transactions that a shard keeps for
+/// coordinators that have not received them. A further one evicts the oldest; a coordinator that
+/// asks for an evicted outcome learns only that it is unknown.
 pub const FINISHED_RECORDS_MAX: usize = 10_000;
 
 const _: () = assert!(crate::TRANSACTION_BYTES_MAX <= PREPARED_BYTES_MAX);
@@ -54,8 +57,8 @@ const _: () = assert!(crate::TRANSACTION_BYTES_MAX <= PREPARED_BYTES_MAX);
 bounded_by!(participants_bound, PARTICIPANTS_MAX);
 bounded_by!(results_bound, TRANSACTION_OPERATIONS_MAX);
 
-/// One attempt of a transaction over several shards. Ids are ordered by when their transactions
-/// began, as far as their coordinators' clocks say.
+/// Identifies one attempt of a cross-shard transaction. Ids are ordered by start time, according to
+/// their coordinators' clocks.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -70,7 +73,7 @@ impl TransactionId {
     /// The length of [`TransactionId::to_bytes`].
     pub const BYTES: usize = 24;
 
-    /// Bytes that sort as the ids do: the time big-endian, then the nonce.
+    /// Returns an order-preserving encoding: the big-endian time, followed by the nonce.
     pub fn to_bytes(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         bytes[..8].copy_from_slice(&self.begun_ms.to_be_bytes());
@@ -78,7 +81,7 @@ impl TransactionId {
         bytes
     }
 
-    /// The id of these bytes.
+    /// Decodes an id from its bytes.
     pub fn from_bytes(bytes: [u8; Self::BYTES]) -> Self {
         let [a, b, c, d, e, f, g, h, nonce @ ..] = bytes;
         Self { begun_ms: u64::from_be_bytes([a, b, c, d, e, f, g, h]), nonce }
@@ -91,10 +94,10 @@ impl fmt::Display for TransactionId {
     }
 }
 
-/// One step of a transaction over several shards, proposed to one of them.
+/// One step of a cross-shard transaction, proposed to one of its shards.
 ///
-/// `Prepare` and `Decide` must bear a session stamp, so that a delayed duplicate has no second
-/// effect; the others may be repeated by anyone at any time.
+/// `Prepare` and `Decide` must carry a session stamp, so that a delayed duplicate has no effect.
+/// Anyone may repeat the other steps at any time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommitStep {
     /// Locks what a participant's part of the transaction touches, if nothing that it read has
@@ -102,9 +105,9 @@ pub enum CommitStep {
     Prepare {
         /// The transaction.
         id: TransactionId,
-        /// Which shard decides.
+        /// The shard that decides the outcome.
         coordinator: ShardId,
-        /// After this long whoever waits for the locks may have the transaction aborted, in
+        /// The time after which anyone waiting for the locks may have the transaction aborted, in
         /// milliseconds, at most [`LOCK_MS_MAX`].
         lock_ms: u64,
         /// The part: read conflicts, and the operations of one branch in `success`.
@@ -122,7 +125,7 @@ pub enum CommitStep {
         /// After this long others may finish the transaction, in milliseconds, at most
         /// [`LOCK_MS_MAX`].
         lock_ms: u64,
-        /// The part.
+        /// This shard's part of the transaction.
         transaction: Transaction,
     },
     /// Tells a participant the outcome.
@@ -144,14 +147,15 @@ pub enum CommitStep {
     Forget {
         /// The transaction.
         id: TransactionId,
-        /// Whether its coordinator knows the outcome. Otherwise the shard keeps it, as long as
-        /// there is room.
+        /// Whether the coordinator knows the outcome. If not, the shard keeps the outcome as long
+        /// as there is room.
         told: bool,
     },
 }
 
 impl CommitStep {
-    /// Checks the step's limits as a group does, at this time of its clock in Unix milliseconds.
+    /// Checks the step's limits as a group does when its clock reads `clock_ms`, in Unix
+    /// milliseconds.
     ///
     /// # Errors
     /// Names the limit that is exceeded.
@@ -171,7 +175,7 @@ impl CommitStep {
         self.validate()
     }
 
-    /// Checks the step's limits, but for the clock.
+    /// Checks the step's limits, except the one that depends on the clock.
     ///
     /// # Errors
     /// Names the limit that is exceeded.
@@ -198,9 +202,9 @@ impl CommitStep {
         }
     }
 
-    /// Whether no caller waits for it: it finishes a committed transaction, whose caller was
-    /// answered at the commit. A leader may delay it for a moment, to batch it with other
-    /// proposals.
+    /// Returns whether no caller is waiting for this step: it finishes a committed transaction,
+    /// whose caller got its reply at the commit. A leader may delay such a step briefly to batch it
+    /// with other proposals.
     pub fn is_patient(&self) -> bool {
         matches!(self, Self::Finish { commit: true, .. })
     }
@@ -227,26 +231,26 @@ fn validate_part(lock_ms: u64, transaction: &Transaction) -> Result<(), InvalidR
     }
 }
 
-/// The answer to a [`CommitStep`] that was carried out.
+/// The reply to a successful [`CommitStep`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommitReply {
-    /// To `Prepare`: it is locked.
+    /// Reply to `Prepare`: the locks are held.
     Prepared {
-        /// The results that the operations will have, one each. What the transaction itself creates
+        /// The result that each operation will have. Anything that the transaction itself creates
         /// has [`Revision::OF_SEVERAL_SHARDS`] in place of a revision.
         #[serde(with = "results_bound")]
         results: Vec<OperationResult>,
     },
-    /// To `Decide`: it is committed.
+    /// Reply to `Decide`: the transaction is committed.
     Decided(TransactionOutcome),
-    /// To `Finish`: the shard holds nothing for the transaction any more.
+    /// Reply to `Finish`: the shard no longer holds anything for the transaction.
     Finished {
         /// The group's revision after it.
         revision: Revision,
     },
-    /// To `Resolve`, and to a `Decide` of what is committed already.
+    /// Reply to `Resolve`, and to `Decide` for a transaction that is already committed.
     Resolved(Resolution),
-    /// To `Forget`: there is no record any more.
+    /// Reply to `Forget`: the record is gone.
     Forgotten,
 }
 
@@ -263,14 +267,14 @@ pub enum Resolution {
     Aborted,
     /// Neither committed nor aborted yet.
     Undecided,
-    /// It began so long ago that its record is gone. It will not be committed any more; if it was,
-    /// every participant has finished it, so that locks held for it may be released.
+    /// The transaction is so old that its record is gone. It can no longer commit. If it did
+    /// commit, every participant has finished it, so any locks held for it may be released.
     Unknown,
 }
 
-/// A refusal because of a lock of an unfinished transaction over several shards. Nothing was
-/// changed. The request can succeed once the holder is finished, which its coordinator shard may
-/// have decided already.
+/// A rejection caused by a lock that an unfinished cross-shard transaction holds. Nothing was
+/// changed. The request can succeed once the holder has finished; its coordinator shard may already
+/// have decided the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("held by transaction {holder}, which shard {coordinator} decides")]
 pub struct LockHeld {
@@ -278,8 +282,8 @@ pub struct LockHeld {
     pub holder: TransactionId,
     /// The shard that decides it.
     pub coordinator: ShardId,
-    /// The holder's lock time, in milliseconds. Whoever has waited for so long, by their own clock,
-    /// may have the transaction aborted if it is undecided.
+    /// The holder's lock time, in milliseconds. A caller that has waited this long by its own clock
+    /// may have the transaction aborted if it is still undecided.
     pub lock_ms: u64,
 }
 

@@ -20,11 +20,11 @@ use crate::{
     validate_ttl,
 };
 
-/// How many keys one step of a load may carry. Every replica applies a step in one go, for which
-/// its readers wait.
+/// The maximum number of keys in one step of a load. Every replica applies a step without
+/// interruption, and its readers wait meanwhile.
 pub const LOAD_ENTRIES_MAX: usize = 10_000;
 
-/// How many leases one step of a load may name beside those of its keys.
+/// The maximum number of leases in one step of a load, not counting the leases of its keys.
 pub const LOAD_LEASES_MAX: usize = 10_000;
 
 /// The highest revision that a load may begin at. It leaves room for more writes than any shard
@@ -41,25 +41,25 @@ const MARK_BITS: u64 = 0b11 << 62;
 /// The bit that the loads of a resize have beside them.
 const RESIZE_BIT: u64 = 1 << 61;
 
-/// One load, however many steps and attempts it takes. Derive it from what is loaded, so that a
-/// load that was interrupted can only be continued with the same.
+/// Identifies a load across all of its steps and attempts. Derive it from the data being loaded, so
+/// that an interrupted load can be resumed only with the same data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct LoadId(u64);
 
 impl LoadId {
-    /// The id of a number, of which 61 bits count.
+    /// Creates an id from a number. Only 61 of its bits are used.
     pub const fn new(raw: u64) -> Self {
         Self(raw & !MARK_BITS & !RESIZE_BIT)
     }
 
-    /// The load by which a resize fills new shards and closes old ones. Of two, the one with the
-    /// higher number takes over.
+    /// Returns the id of the load that a resize uses to fill the new shards and close the old ones.
+    /// A load with a higher number supersedes one with a lower number.
     pub const fn of_resize(number: u64) -> Self {
         Self(RESIZE_BIT | (number & !MARK_BITS))
     }
 
-    /// The number of a resize's load, when the lease is its mark.
+    /// Returns the number of the resize's load that this lease marks, if it marks one.
     pub const fn resize_number(mark: LeaseId) -> Option<u64> {
         match mark.get() & (MARK_BITS | RESIZE_BIT) == MARK_BITS | RESIZE_BIT {
             true => Some(mark.get() & !MARK_BITS & !RESIZE_BIT),
@@ -67,7 +67,7 @@ impl LoadId {
         }
     }
 
-    /// Whether this load may take a shard over that has a mark.
+    /// Returns whether this load may take over a shard that carries `mark`.
     pub const fn supersedes(self, mark: LeaseId) -> bool {
         match (Self::resize_number(self.mark()), Self::resize_number(mark)) {
             (Some(own), Some(other)) => own > other,
@@ -86,15 +86,15 @@ impl LoadId {
     }
 }
 
-/// A key that is loaded: what it was, or that it was deleted since.
+/// An entry of a load: the state of a key, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoadEntry {
     /// It had this state.
     Put {
         /// The state. Its lease is never a private one.
         entry: KeyValue,
-        /// The TTL of its lease, in milliseconds: the lease is granted if it is not in force.
-        /// Without a lease in `entry`, the TTL is the key's own.
+        /// The TTL of its lease, in milliseconds. The lease is granted if it does not exist. If
+        /// `entry` has no lease, this is the key's own TTL.
         ttl_ms: Option<u64>,
     },
     /// It was deleted.
@@ -161,27 +161,27 @@ fn validate_lease(lease: LeaseId) -> Result<(), InvalidRequest> {
     }
 }
 
-/// One step of a load, proposed to the group of a shard. Every node of the cluster must run a
-/// version that knows it.
+/// One step of a load, proposed to a shard's group. Every node in the cluster must run a version
+/// that supports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LoadStep {
-    /// Closes the shard to everybody else. Refused when the shard holds a key of the range, a pin,
-    /// or a lock of a transaction. Without effect when the same load has begun already.
+    /// Closes the shard to all other writers. Rejected if the shard holds a key in the range, a
+    /// pin, or a transaction's lock. Has no effect if the same load has already begun.
     Begin {
         /// The load.
         load: LoadId,
-        /// The keys that are to come are within this range.
+        /// The range that contains all keys to be loaded.
         range: KeyRange,
-        /// The shard's next revision, unless it is there already. At most [`LOAD_REVISION_MAX`],
-        /// and above all revisions that are to come.
+        /// The shard's next revision, unless it has already reached it. It must be at most
+        /// [`LOAD_REVISION_MAX`], and above the revisions of all keys to be loaded.
         revision: Revision,
     },
-    /// Puts keys in place.
+    /// Stores keys.
     Add {
         /// The load.
         load: LoadId,
-        /// Leases to be in force, with or without keys. If they are, a resize gives them these
-        /// TTLs.
+        /// The leases that must exist, with or without keys. A resize sets those that already exist
+        /// to these TTLs.
         #[serde(with = "leases_bound")]
         leases: Vec<LeaseGrant>,
         /// The keys in ascending order, each once; at most [`LOAD_ENTRIES_MAX`], and
@@ -189,31 +189,33 @@ pub enum LoadStep {
         #[serde(with = "entries_bound")]
         entries: Vec<LoadEntry>,
     },
-    /// Opens the shard again, and gives all leases their whole TTL.
+    /// Reopens the shard and resets every lease to its full TTL.
     End {
-        /// The load; `None` for any but that of a resize, which is then given up. What it has put
-        /// in place stays.
+        /// The load. `None` abandons any load except that of a resize; the keys that it has already
+        /// stored remain.
         load: Option<LoadId>,
     },
-    /// Closes a shard whose keys are handed over, whatever it holds: writes and reads of the newest
-    /// state are refused. Transactions that are prepared there may end.
+    /// Closes a shard whose keys are being handed over, regardless of its contents. Writes and
+    /// reads of the latest state are rejected. Transactions that are already prepared there may
+    /// finish.
     Close {
         /// The load that takes the keys to other shards.
         load: LoadId,
     },
-    /// Answers the last revision of a closed shard; refused while a transaction is prepared there.
+    /// Returns the last revision of a closed shard. Rejected while a transaction is prepared there.
     Seal {
         /// The load that has closed it.
         load: LoadId,
     },
-    /// Moves the shard to a revision, unless it is there already, so that later keys can come.
+    /// Advances the shard to a revision, unless it has already reached it, so that newer keys can
+    /// be loaded.
     Advance {
         /// The load.
         load: LoadId,
         /// The revision, at most [`LOAD_REVISION_MAX`].
         revision: Revision,
     },
-    /// Ends leases that have ended elsewhere. Those that have a key here stay.
+    /// Ends leases that have ended at the source. Leases that have a key in this shard remain.
     EndLeases {
         /// The load.
         load: LoadId,
@@ -221,7 +223,7 @@ pub enum LoadStep {
         #[serde(with = "leases_bound")]
         leases: Vec<LeaseId>,
     },
-    /// Opens the shard as [`LoadStep::End`] does, at a revision from which on it counts.
+    /// Reopens the shard like [`LoadStep::End`], and continues its revisions from the given one.
     Open {
         /// The load.
         load: LoadId,

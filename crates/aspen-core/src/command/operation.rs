@@ -36,12 +36,12 @@ pub enum Operation {
         /// The range.
         range: KeyRange,
     },
-    /// Reads a key as the steps before left it.
+    /// Reads a key, including the effects of earlier steps.
     Get {
         /// The key.
         key: Key,
     },
-    /// Reads the first `limit` keys of a range as the steps before left it.
+    /// Reads the first `limit` keys of a range, including the effects of earlier steps.
     Scan {
         /// The range.
         range: KeyRange,
@@ -58,16 +58,16 @@ pub enum Operation {
     },
     /// Sets a key, with the [`crate::Versionstamp`] of this transaction in the key or the value.
     PutVersionstamped {
-        /// The key, perhaps with the placeholder.
+        /// The key, which may contain the placeholder.
         key: Key,
-        /// Its new value, perhaps with the placeholder.
+        /// Its new value, which may contain the placeholder.
         value: Value,
         /// Where the placeholder is.
         position: StampPosition,
         /// The lease to attach it to; `None` detaches.
         lease: Option<LeaseId>,
     },
-    /// Sets a key that expires, unless it is changed before: it gets a private lease, which ends
+    /// Sets a key that expires unless it is changed first. The key gets a private lease, which ends
     /// with the key's next change.
     PutTtl {
         /// The key.
@@ -123,7 +123,7 @@ impl Operation {
         }
     }
 
-    /// The bytes that a transaction's limit counts.
+    /// Returns the number of bytes that count against the transaction size limit.
     pub fn len_bytes(&self) -> usize {
         match self {
             Self::Put { key, value, .. }

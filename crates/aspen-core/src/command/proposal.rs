@@ -26,7 +26,7 @@ pub enum Command {
         /// The client's identity.
         client: ClientId,
     },
-    /// Forgets history below a revision; reads there answer `Compacted`.
+    /// Discards the history below a revision. Reads of that history fail with `Compacted`.
     Compact {
         /// The oldest revision that stays readable.
         horizon: Revision,
@@ -44,10 +44,10 @@ pub enum Command {
         /// The lease.
         lease: LeaseId,
     },
-    /// Ends leases whose time is over, as the leader's clock has decided, and deletes their keys.
+    /// Ends leases that have expired by the leader's clock, and deletes their keys.
     ExpireLeases {
-        /// The leases, at most [`EXPIRE_LEASES_MAX`]. They end in this order, as far as their keys
-        /// fit [`crate::DELETE_RANGE_KEYS_MAX`]; those that have ended already are passed over.
+        /// The leases, at most [`EXPIRE_LEASES_MAX`]. They end in this order, as long as their keys
+        /// fit within [`crate::DELETE_RANGE_KEYS_MAX`]. Leases that have already ended are skipped.
         #[serde(with = "leases_bound")]
         leases: Vec<ExpiringLease>,
     },
@@ -58,9 +58,9 @@ pub enum Command {
         /// The revision; `None` for the newest when the command is applied.
         revision: Option<Revision>,
     },
-    /// A step of a transaction over several shards.
+    /// A step of a cross-shard transaction.
     Commit(CommitStep),
-    /// A step of a load, which puts keys in place as they were elsewhere.
+    /// A step of a load, which stores keys exactly as they were at their source.
     Load(LoadStep),
 }
 
@@ -75,8 +75,8 @@ impl Command {
     }
 }
 
-/// A lease whose time is over. An id may be granted again once its lease has ended, and that lease
-/// must not end in its place.
+/// An expired lease. It identifies the grant too, because the id of an ended lease may be granted
+/// again, and the new lease must not expire in place of the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpiringLease {
     /// The lease.
@@ -85,7 +85,7 @@ pub struct ExpiringLease {
     pub grant: u64,
 }
 
-/// One command with the session that makes it apply once.
+/// A command, with the session stamp that ensures it is applied only once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     /// Who sent it; `None` for the store's own commands.

@@ -33,14 +33,16 @@ pub enum Reply {
     },
     /// The lease has ended and its keys are deleted.
     LeaseRevoked {
-        /// The group's revision after it; that of the deletions when there were any.
+        /// The group's revision afterwards, which is the revision of the deletions if there were
+        /// any.
         revision: Revision,
         /// How many keys were deleted.
         keys: u64,
     },
     /// Leases have ended and their keys are deleted.
     LeasesExpired {
-        /// The group's revision after it; that of the deletions when there were any.
+        /// The group's revision afterwards, which is the revision of the deletions if there were
+        /// any.
         revision: Revision,
         /// How many leases ended.
         leases: u64,
@@ -52,13 +54,13 @@ pub enum Reply {
         /// The revision.
         revision: Revision,
     },
-    /// A step of a transaction over several shards was carried out.
+    /// A step of a cross-shard transaction was applied.
     Commit(CommitReply),
     /// A step of a load was carried out.
     Loaded {
         /// The group's revision after it.
         revision: Revision,
-        /// Whether an earlier attempt had done it already, all of it or a part.
+        /// Whether an earlier attempt had already applied all or part of it.
         is_repeated: bool,
     },
 }
@@ -105,12 +107,12 @@ pub enum Rejection {
         /// The group's revision.
         current: Revision,
     },
-    /// The session is not open: it expired, or never was. An earlier attempt of the same write may
-    /// have happened.
+    /// The session has expired or was never opened. An earlier attempt of the same write may have
+    /// been applied.
     #[error("session has expired")]
     SessionExpired,
-    /// The stamp lies outside the session's window: the client has confirmed its result already, or
-    /// has more than [`crate::SESSION_WINDOW_MAX`] writes open.
+    /// The stamp is outside the session's window: the client has already acknowledged its result,
+    /// or has more than [`crate::SESSION_WINDOW_MAX`] writes in flight.
     #[error("sequence {sequence} is outside the session's window [{floor}, {end})")]
     OutsideWindow {
         /// The stamp's sequence number.
@@ -121,7 +123,7 @@ pub enum Rejection {
         end: u64,
     },
     /// Too many sessions are open.
-    #[error("{limit} sessions are open (SESSION_COUNT_MAX)")]
+    #[error("too many sessions: the limit is {limit} (SESSION_COUNT_MAX)")]
     TooManySessions {
         /// The limit.
         limit: u64,
@@ -135,14 +137,14 @@ pub enum Rejection {
     /// The command breaks a limit or a rule that its sender should have checked.
     #[error("invalid command: {0}")]
     Invalid(String),
-    /// The sessions of all clients keep too many results. This attempt was not applied, nor will it
-    /// be; clients that confirm their results, or whose sessions end, make room.
-    #[error("{limit} results of writes are kept for retries (SESSION_RESULTS_MAX)")]
+    /// The sessions of all clients together hold too many results. This attempt was not applied and
+    /// never will be. Room is freed when clients acknowledge their results or their sessions end.
+    #[error("too many results kept for retries: the limit is {limit} (SESSION_RESULTS_MAX)")]
     TooManyResults {
         /// The limit.
         limit: u64,
     },
-    /// A lease of this id is granted already.
+    /// A lease with this id already exists.
     #[error("lease {lease} already exists")]
     LeaseExists {
         /// The id.
@@ -154,13 +156,13 @@ pub enum Rejection {
         /// The id.
         lease: LeaseId,
     },
-    /// The group has as many leases as it may have.
-    #[error("{limit} leases are granted (LEASE_COUNT_MAX)")]
+    /// The group has reached its limit on leases.
+    #[error("too many leases: the limit is {limit} (LEASE_COUNT_MAX)")]
     TooManyLeases {
         /// The limit.
         limit: u64,
     },
-    /// The lease would have more keys than it may have.
+    /// The lease would exceed its limit on keys.
     #[error("lease {lease} would have more than {limit} keys (LEASE_KEYS_MAX)")]
     TooManyLeaseKeys {
         /// The lease.
@@ -168,26 +170,26 @@ pub enum Rejection {
         /// The limit.
         limit: u64,
     },
-    /// The group has as many pins as it may have.
-    #[error("{limit} revisions are pinned (PIN_COUNT_MAX)")]
+    /// The group has reached its limit on pins.
+    #[error("too many pinned revisions: the limit is {limit} (PIN_COUNT_MAX)")]
     TooManyPins {
         /// The limit.
         limit: u64,
     },
-    /// Something that the command touches is held by a transaction over several shards.
+    /// A cross-shard transaction has locked something that the command accesses.
     #[error(transparent)]
     LockHeld(#[from] LockHeld),
-    /// The transaction over several shards is aborted: by someone who has waited too long for its
-    /// locks, or because too many transactions that began after it were aborted.
+    /// The cross-shard transaction was aborted, either by someone who waited too long for its
+    /// locks, or because too many transactions that started after it were aborted.
     #[error("the transaction is aborted: it took too long, or its coordinator's clock is behind")]
     Aborted {
-        /// Every transaction that began at or before this and was undecided then is aborted, in
-        /// Unix milliseconds.
+        /// A time in Unix milliseconds. Every transaction that started at or before it and was
+        /// still undecided is aborted.
         floor_ms: u64,
     },
-    /// The shard is closed because its keys move to other shards. Nodes answer in its place where
-    /// the keys are once that is certain.
-    #[error("the keys of the shard are moving to others")]
+    /// The shard is closed because its keys are moving to other shards. Once their new location is
+    /// certain, nodes return that instead of this rejection.
+    #[error("the shard's keys are moving to other shards")]
     Moving,
 }
 
@@ -197,7 +199,8 @@ pub enum Rejection {
 pub struct Conflict {
     /// The key that changed.
     pub key: Key,
-    /// Its shard, when several were asked. The client fills it in; a group's own answer has none.
+    /// The key's shard, if the request involved several. The client fills it in; a group's own
+    /// reply leaves it unset.
     #[serde(skip)]
     pub shard: Option<ShardId>,
     /// The range whose read it invalidates; `None` when the key itself was read.
@@ -205,8 +208,8 @@ pub struct Conflict {
     /// For a key: the `mod_revision` when it was read, 0 for absent. For a range: the revision at
     /// which it was read.
     pub expected: Revision,
-    /// The revision of the key's last change (of its deletion, for a range conflict with a
-    /// deleted key); 0 when the key is absent now and was read itself.
+    /// The revision of the key's last change, which is its deletion for a range conflict with a
+    /// deleted key. It is 0 if the key itself was read and is now absent.
     pub actual: Revision,
 }
 

@@ -15,26 +15,27 @@ pub const TRANSACTION_OPERATIONS_MAX: usize = 10_000;
 /// below the message limit, so that every legal transaction fits one message.
 pub const TRANSACTION_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// How many keys a transaction's [`Operation::DeleteRange`] steps may remove, together. Every
-/// replica applies a transaction in one go, so it bounds how long all other writes wait for one;
-/// larger ranges are deleted in several transactions. What a transaction reads is bounded as a scan
-/// page is: [`crate::SCAN_RESULTS_MAX`] results and [`crate::SCAN_BYTES_MAX`] bytes, together.
+/// The maximum total number of keys that a transaction's [`Operation::DeleteRange`] steps may
+/// remove. Every replica applies a transaction without interruption, so this bounds how long other
+/// writes wait; delete larger ranges in several transactions. A transaction's reads have the same
+/// limits as a scan page: [`crate::SCAN_RESULTS_MAX`] results and [`crate::SCAN_BYTES_MAX`] bytes
+/// in total.
 pub const DELETE_RANGE_KEYS_MAX: usize = 100_000;
 
 const _: () = assert!(TRANSACTION_BYTES_MAX + 1024 * 1024 < crate::MESSAGE_BYTES_MAX);
 const _: () = assert!(crate::VALUE_BYTES_MAX + crate::KEY_BYTES_MAX < TRANSACTION_BYTES_MAX);
 
-/// Compares, read conflicts, the operations to run when the compares hold and those to run when
-/// they do not; all of it atomic, at one revision.
+/// A set of compares and read conflicts, with the operations to run if the compares hold and those
+/// to run otherwise. It is applied atomically, at one revision.
 ///
-/// Order: every read conflict is checked first and one that fails rejects the transaction
-/// ([`crate::Rejection::Conflict`]); then the compares choose the branch.
+/// Read conflicts are checked first, and any failure rejects the transaction
+/// ([`crate::Rejection::Conflict`]). The compares then select the branch.
 ///
-/// One with more than [`TRANSACTION_OPERATIONS_MAX`] parts is neither encoded nor decoded.
+/// A transaction with more than [`TRANSACTION_OPERATIONS_MAX`] parts cannot be encoded or decoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "TransactionParts")]
 pub struct Transaction {
-    /// Conditions; all must hold for `success`, none given means they hold.
+    /// The conditions that must all hold for `success` to run. An empty list always holds.
     pub compares: Vec<Compare>,
     /// What was read and must be unchanged.
     pub read_conflicts: Vec<ReadConflict>,
@@ -63,7 +64,7 @@ impl Transaction {
         InvalidRequest::check_limit(name, limit, count)
     }
 
-    /// The bytes of keys, values and ranges: what the limit counts.
+    /// Returns the total size of the keys, values and ranges, which counts against the size limit.
     pub fn len_bytes(&self) -> usize {
         let compares: usize = self.compares.iter().map(compare_len_bytes).sum();
         let conflicts: usize = self.read_conflicts.iter().map(conflict_len_bytes).sum();

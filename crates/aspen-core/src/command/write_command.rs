@@ -10,8 +10,8 @@ use crate::{
 
 bounded_by!(steps_bound, TRANSACTION_OPERATIONS_MAX);
 
-/// A write, by its purpose. [`WriteCommand::into_transaction`] reduces every kind to the one
-/// replicated form.
+/// A write. [`WriteCommand::into_transaction`] converts every variant to the single form that is
+/// replicated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteCommand {
     /// Sets one key.
@@ -43,7 +43,7 @@ pub enum WriteCommand {
         /// The range.
         range: KeyRange,
     },
-    /// Sets a key if it holds what is expected; otherwise reads it.
+    /// Sets a key if it has the expected value; otherwise reads it.
     CompareAndSwap {
         /// The key.
         key: Key,
@@ -52,7 +52,7 @@ pub enum WriteCommand {
         /// Its new value.
         value: Value,
     },
-    /// Removes a key if it holds what is expected; otherwise reads it.
+    /// Removes a key if it has the expected value; otherwise reads it.
     CompareAndDelete {
         /// The key.
         key: Key,

@@ -14,13 +14,13 @@ const ATTEMPTS_PER_TTL: u32 = 12;
 
 /// A lease that is kept alive while the guard exists.
 ///
-/// The lease is held until its TTL has passed since the last successful keep-alive was *sent*: the
-/// group lets it live at least that long. After that, another process may hold what the lease
-/// protects, so a holder acts only while [`LeaseGuard::is_held`], and stops when
-/// [`LeaseGuard::lost`] returns.
+/// The lease is held for its TTL from the moment that the last successful keep-alive was *sent*;
+/// the group keeps it at least that long. After that, another process may acquire the resource that
+/// the lease protects. A holder must therefore act only while [`LeaseGuard::is_held`] is true, and
+/// stop when [`LeaseGuard::lost`] returns.
 ///
-/// A guard that is dropped stops keeping the lease alive; it ends within its TTL. To end it at once
-/// use [`LeaseGuard::release`].
+/// Dropping the guard stops the keep-alives, and the lease expires within its TTL. Use
+/// [`LeaseGuard::release`] to end it immediately.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -65,7 +65,7 @@ impl LeaseGuard {
         Ok(Self::keep(leases, granted, sent))
     }
 
-    /// The same for keys in the partition of `key`; see [`Leases::grant_for`].
+    /// Like [`LeaseGuard::grant`], for keys in the partition of `key`; see [`Leases::grant_for`].
     ///
     /// # Errors
     /// As [`Leases::grant`].
@@ -100,20 +100,20 @@ impl LeaseGuard {
         self.ttl
     }
 
-    /// Whether the lease is surely still in force.
+    /// Returns whether the lease is guaranteed to still be valid.
     pub fn is_held(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// For how long the lease is surely still in force, even if nobody can be reached from now on;
-    /// zero once it is not.
+    /// Returns how long the lease is guaranteed to stay valid, even if the cluster becomes
+    /// unreachable now. Returns zero once that guarantee has ended.
     pub fn remaining(&self) -> Duration {
         let until = *self.held_until.borrow();
         until.map_or(Duration::ZERO, |until| until.saturating_duration_since(runtime::now()))
     }
 
-    /// Waits until the lease is not surely held any more: it has ended, or nobody could be reached
-    /// for so long that it may have.
+    /// Waits until the lease is no longer guaranteed to be held: either it has ended, or the
+    /// cluster has been unreachable for so long that it may have expired.
     pub async fn lost(&self) {
         let mut changes = self.held_until.clone();
         loop {

@@ -18,7 +18,7 @@ bounded_by!(keys_bound, READ_KEYS_MAX);
 /// A request about leases, answered by the group's leader alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseRequest {
-    /// Gives leases their whole TTL again.
+    /// Resets leases to their full TTL.
     KeepAlive {
         /// The leases, at most [`KEEP_ALIVE_LEASES_MAX`].
         #[serde(with = "leases_bound")]
@@ -28,10 +28,10 @@ pub enum LeaseRequest {
     TimeToLive {
         /// The lease.
         lease: LeaseId,
-        /// Whether to name its keys too.
+        /// Whether to list its keys too.
         with_keys: bool,
     },
-    /// Lists leases by id, private ones left out.
+    /// Lists leases by id, excluding private ones.
     List {
         /// Only ids above this.
         after: LeaseId,
@@ -63,12 +63,12 @@ impl LeaseRequest {
 /// The answer to a [`LeaseRequest`], of the matching variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseResponse {
-    /// To `KeepAlive`: for each lease the TTL that it has again, in milliseconds; `None` when there
-    /// is no such lease (any more).
+    /// Response to `KeepAlive`: the renewed TTL of each lease in milliseconds, or `None` if the
+    /// lease does not exist.
     KeptAlive(#[serde(with = "leases_bound")] Vec<Option<u64>>),
-    /// To `TimeToLive`; `None` when there is no such lease.
+    /// Response to `TimeToLive`; `None` if the lease does not exist.
     TimeToLive(Option<LeaseStatus>),
-    /// To `List`.
+    /// Response to `List`.
     List {
         /// In order, at most [`LEASE_LIST_MAX`].
         #[serde(with = "list_bound")]
@@ -76,7 +76,8 @@ pub enum LeaseResponse {
         /// Whether there are more.
         more: bool,
     },
-    /// To `Ttls`: the TTL of each lease, in milliseconds; `None` when there is no such lease.
+    /// Response to `Ttls`: the TTL of each lease in milliseconds, or `None` if the lease does not
+    /// exist.
     Ttls(#[serde(with = "leases_bound")] Vec<Option<u64>>),
 }
 
@@ -87,11 +88,11 @@ pub struct LeaseStatus {
     pub lease: LeaseId,
     /// Its TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// How long it has left unless it is kept alive, in milliseconds. 0: its expiry is being
-    /// committed. After a change of leader it may be above the TTL.
+    /// The time left unless the lease is kept alive, in milliseconds. 0 means that its expiry is
+    /// being committed. It may exceed the TTL after a leader change.
     pub remaining_ms: u64,
-    /// How many keys it has. Unless they were asked for, a transaction over several shards may not
-    /// be counted yet that was acknowledged a moment ago.
+    /// The number of attached keys. Unless the keys were requested too, the count may not yet
+    /// reflect a cross-shard transaction that was just acknowledged.
     pub keys_attached: u64,
     /// Its first keys in order, if they were asked for: at most [`READ_KEYS_MAX`] and
     /// [`crate::SCAN_BYTES_MAX`] bytes.

@@ -8,7 +8,7 @@ use crate::{Key, LeaseId, LeaseStatus, ReadError, Revision, WriteError};
 /// A lease that was granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseGrant {
-    /// Its id: the one that was chosen, or drawn.
+    /// Its id, chosen by the caller or at random.
     pub lease: LeaseId,
     /// Its TTL, in milliseconds.
     pub ttl_ms: u64,
@@ -17,8 +17,8 @@ pub struct LeaseGrant {
 /// A lease that was revoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRevocation {
-    /// The revision after it; that of the deletions when there were any keys, or
-    /// [`Revision::OF_SEVERAL_SHARDS`] when they were in several shards.
+    /// The revision after the revocation. If keys were deleted, it is the revision of the
+    /// deletions, or [`Revision::OF_SEVERAL_SHARDS`] if they were in several shards.
     pub revision: Revision,
     /// How many keys were deleted.
     pub keys: u64,
@@ -28,18 +28,18 @@ pub struct LeaseRevocation {
 /// limits are the same.
 #[async_trait]
 pub trait Leases: Send + Sync {
-    /// Grants a lease, exactly once: with the id given, or with one drawn by the leader.
+    /// Grants a lease exactly once, with the given id or a random one chosen by the leader.
     ///
-    /// The TTL runs from some moment between this call and its answer: a holder counts from the
-    /// call.
+    /// The TTL starts at some point during this call, so a holder should count from the start of
+    /// the call.
     ///
     /// # Errors
     /// [`crate::Rejection::LeaseExists`], [`crate::Rejection::TooManyLeases`], `Invalid` for a TTL
     /// or id out of bounds; see [`WriteError`].
     async fn grant(&self, lease: Option<LeaseId>, ttl_ms: u64) -> Result<LeaseGrant, WriteError>;
 
-    /// Grants a lease with a drawn id for keys in the partition of `key`. In a store of several
-    /// shards it costs least when all of its keys are there.
+    /// Grants a lease with a random id for keys in the partition of `key`. In a sharded store, the
+    /// lease is cheapest if all of its keys are in that partition.
     ///
     /// # Errors
     /// As [`Leases::grant`].
@@ -48,12 +48,11 @@ pub trait Leases: Send + Sync {
         self.grant(None, ttl_ms).await
     }
 
-    /// Gives leases their whole TTL again, counted from some moment between this call and its
-    /// answer. Answers the TTL of each in the same order, in milliseconds; `None` for a lease that
-    /// has ended.
+    /// Resets leases to their full TTL, starting at some point during this call. Returns each
+    /// lease's TTL in milliseconds, in the same order, or `None` for a lease that has ended.
     ///
     /// # Errors
-    /// See [`ReadError`]; on any, some of the leases may have been kept alive.
+    /// See [`ReadError`]. After any error, some of the leases may have been kept alive.
     async fn keep_alive(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError>;
 
     /// Ends a lease and deletes its keys, exactly once and at one revision of each shard.
@@ -62,7 +61,8 @@ pub trait Leases: Send + Sync {
     /// [`crate::Rejection::NoSuchLease`]; see [`WriteError`].
     async fn revoke(&self, lease: LeaseId) -> Result<LeaseRevocation, WriteError>;
 
-    /// How long a lease has left, and its keys if they are wanted; `None` when there is none.
+    /// Returns a lease's remaining time and, if requested, its keys. Returns `None` if the lease
+    /// does not exist.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -72,8 +72,8 @@ pub trait Leases: Send + Sync {
         with_keys: bool,
     ) -> Result<Option<LeaseStatus>, ReadError>;
 
-    /// The TTLs of leases, private ones too, in the same order and in milliseconds; `None` for a
-    /// lease that has ended. They live no longer for it.
+    /// Returns the TTLs of leases, including private ones, in milliseconds and in the same order.
+    /// The TTL of a lease that has ended is `None`. This does not extend the leases.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -99,7 +99,7 @@ pub trait Leases: Send + Sync {
         Ok(None)
     }
 
-    /// All leases by id, but private ones.
+    /// Lists all leases by id, excluding private ones.
     ///
     /// # Errors
     /// See [`ReadError`].

@@ -22,8 +22,8 @@ pub(super) struct LeaseClock {
 }
 
 impl MemoryStore {
-    /// Lets every lease that was granted as a group would grant it expire by the clock; each starts
-    /// with its whole TTL.
+    /// Starts clock-based expiry for every lease that was granted directly, as a group would grant
+    /// it. Each lease starts with its full TTL.
     pub fn start_lease_clocks(&self) {
         self.up_to_date().start_clocks();
     }

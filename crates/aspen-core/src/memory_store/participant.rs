@@ -10,27 +10,26 @@ use crate::{
 };
 
 impl MemoryStore {
-    /// Carries out a step of a transaction over several shards, as a group would at this time of
-    /// its clock, in Unix milliseconds.
+    /// Applies a step of a cross-shard transaction, as a group would when its clock reads
+    /// `time_ms`, in Unix milliseconds.
     pub fn execute_step(&self, step: &CommitStep, time_ms: u64) -> Reply {
         let reply = self.contents.lock().commit_step(step, time_ms);
         self.changed.notify_waiters();
         reply
     }
 
-    /// The transaction over several shards whose lock blocks an access; the oldest, if there are
-    /// several.
+    /// Returns the oldest cross-shard transaction whose lock blocks an access, if any.
     pub fn lock_on(&self, access: &Access) -> Option<LockHeld> {
         self.contents.lock().transactions.lock_on(access)
     }
 
-    /// The transactions over several shards that are prepared here, or committed and not known to
-    /// be finished everywhere; oldest first.
+    /// Returns the cross-shard transactions that are prepared here, or are committed but not known
+    /// to be finished everywhere, oldest first.
     pub fn held_transactions(&self) -> Vec<LockHeld> {
         self.contents.lock().transactions.held(|_| true).collect()
     }
 
-    /// How many transactions over several shards are prepared.
+    /// Returns the number of prepared cross-shard transactions.
     pub fn prepared_transactions(&self) -> usize {
         self.contents.lock().transactions.prepared()
     }

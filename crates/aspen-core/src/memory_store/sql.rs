@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use super::{Contents, MemoryStore};
 use crate::{Access, Consistency, KeyRange, LockHeld, SqlError, SqlQuery, SqlReply, SqlRequest};
 
-/// An engine that answers SQL over a [`MemoryStore`]: `MemorySql` of `aspen-storage`. This crate
-/// has none, so that programs without SQL need not build SQLite.
+/// An engine that runs SQL queries on a [`MemoryStore`], such as `MemorySql` in `aspen-storage`.
+/// This crate has none, so that applications without SQL need not build SQLite.
 #[async_trait]
 pub trait SqlEngine: std::fmt::Debug + Send + Sync {
-    /// Answers a valid query over a store that nobody changes meanwhile.
+    /// Runs a valid query on a store that is not modified during the call.
     ///
     /// # Errors
     /// See [`SqlError`].
@@ -21,7 +21,7 @@ pub trait SqlEngine: std::fmt::Debug + Send + Sync {
 }
 
 impl MemoryStore {
-    /// The same store, which answers SQL by an engine. See [`SqlEngine`].
+    /// Returns the store with an engine that runs its SQL queries. See [`SqlEngine`].
     pub fn with_sql(self, engine: impl SqlEngine + 'static) -> Self {
         Self { sql: Some(Arc::new(engine)), ..self }
     }
@@ -39,7 +39,7 @@ impl MemoryStore {
 impl SqlQuery for MemoryStore {
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
-        let unsupported = "a MemoryStore answers SQL only with an engine: see \
+        let unsupported = "a MemoryStore needs an engine to run SQL: see \
                            MemoryStore::with_sql, and MemorySql of aspen-storage";
         let engine = self.sql.as_ref();
         let engine = engine.ok_or_else(|| SqlError::Unsupported(unsupported.to_owned()))?;

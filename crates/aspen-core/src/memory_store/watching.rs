@@ -17,11 +17,11 @@ use crate::{
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl MemoryStore {
-    /// Every change of a range after a revision, in the order of revisions and keys, with the state
-    /// before each.
+    /// Returns every change in a range after a revision, each with the previous state, ordered by
+    /// revision and key.
     ///
     /// # Errors
-    /// [`WatchError::Compacted`] when some are gone.
+    /// [`WatchError::Compacted`] if some of the changes have been compacted.
     pub fn changes(
         &self,
         range: &KeyRange,

@@ -30,9 +30,9 @@ pub struct IssueTicket {
     pub prefixes: Vec<Bytes>,
     /// The lifetime in milliseconds, which is at most that of the caller's ticket.
     pub ttl_ms: Option<u64>,
-    /// The most requests per second to each node.
+    /// The maximum number of requests per second to each node.
     pub operations_per_s: Option<NonZeroU64>,
-    /// The most bytes per second to and from each node.
+    /// The maximum number of bytes per second to and from each node.
     pub bytes_per_s: Option<NonZeroU64>,
 }
 
@@ -87,7 +87,7 @@ impl Request for ReissueTicket {
     }
 }
 
-/// Revokes a named ticket for good.
+/// Revokes a named ticket permanently.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RevokeTicket {
     /// The ticket's name.

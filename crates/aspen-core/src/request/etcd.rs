@@ -96,7 +96,7 @@ impl Request for GetEtcdAlarms {
 /// stored afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwapEtcdAuth {
-    /// What must be stored; empty in a new cluster.
+    /// The value that must currently be stored; empty in a new cluster.
     pub expected: Bytes,
     /// What to store.
     pub new: Bytes,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::random_u64;
 
-/// Doubling pauses with jitter: each is drawn from `[pause / 2, pause]`, so that callers that
-/// failed together, or got in each other's way, do not retry together.
+/// Exponential backoff with jitter. The pause doubles each time, and the actual delay is drawn from
+/// `[pause / 2, pause]`, so that callers that failed together or conflicted do not retry together.
 #[derive(Debug)]
 pub struct Backoff {
     next_ms: u64,

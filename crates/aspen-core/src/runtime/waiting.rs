@@ -2,7 +2,7 @@
 
 use tokio::sync::Notify;
 
-/// Waits until `look` finds something; whoever changes the state that it reads calls
+/// Waits until `look` returns `Some`. Code that changes the state that `look` reads must call
 /// [`Notify::notify_waiters`] afterwards.
 pub async fn wait_for<T>(changed: &Notify, mut look: impl FnMut() -> Option<T>) -> T {
     loop {
@@ -17,7 +17,7 @@ pub async fn wait_for<T>(changed: &Notify, mut look: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Waits until `holds`; see [`wait_for`].
+/// Waits until `holds` returns true; see [`wait_for`].
 pub async fn wait_until(changed: &Notify, holds: impl Fn() -> bool) {
     wait_for(changed, || holds().then_some(())).await;
 }

@@ -7,10 +7,10 @@ use crate::{ErrorKind, InvalidRequest, ReadError};
 /// A query that failed. It had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SqlError {
-    /// SQLite does not understand the query, or cannot compute it; with SQLite's message.
+    /// SQLite cannot parse or evaluate the query. Contains SQLite's message.
     #[error("invalid SQL: {0}")]
     InvalidSql(String),
-    /// The query does more than read the views; the text says what.
+    /// The query does more than read the views. The message says what was not allowed.
     #[error("not allowed: {0}")]
     NotAllowed(String),
     /// The answer is too large.
@@ -22,13 +22,13 @@ pub enum SqlError {
         /// The limit.
         limit: u64,
     },
-    /// The query's time has passed.
+    /// The query timed out.
     #[error("the query timed out after {limit_ms} ms; narrow it or increase the timeout")]
     TimedOut {
-        /// The time that it had, in milliseconds.
+        /// The timeout, in milliseconds.
         limit_ms: u64,
     },
-    /// This store cannot answer SQL.
+    /// This store does not support SQL.
     #[error("not supported: {0}")]
     Unsupported(String),
     /// An error that any read can have.
@@ -37,7 +37,7 @@ pub enum SqlError {
 }
 
 impl SqlError {
-    /// What the caller should do.
+    /// Returns the error's kind, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::InvalidSql(_)

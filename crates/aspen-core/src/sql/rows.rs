@@ -3,16 +3,16 @@
 use super::{SqlError, SqlReply, SqlRow};
 use crate::Revision;
 
-/// How large an answer may be, in bytes: column names, texts and blobs, and some for every row and
-/// value. An answer is whole or an error: a query that finds more is asked for fewer columns or
-/// rows.
+/// The maximum size of a reply, in bytes. It counts column names, strings and blobs, plus an
+/// overhead for each row and value. A query that exceeds it fails rather than returning a partial
+/// reply; select fewer columns or rows.
 pub const SQL_REPLY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// What a row or value adds to a message beside its bytes, at most.
 const VALUE_OVERHEAD_BYTES: usize = 16;
 
-/// The rows of an answer, counted one by one, so that memory never holds more than the limit and
-/// one row.
+/// Collects the rows of a reply. Each row is counted as it is added, so memory use never exceeds
+/// the limit by more than one row.
 #[derive(Debug)]
 pub struct SqlRows {
     rows_max: usize,
@@ -32,7 +32,7 @@ impl SqlRows {
         rows.check().map(|()| rows)
     }
 
-    /// Whether another row may be added. If the query has one although none may, call
+    /// Returns whether another row may be added. If not, and the query has more rows, call
     /// [`SqlRows::truncate`].
     pub fn has_room(&self) -> bool {
         self.reply.rows.len() < self.rows_max
@@ -41,7 +41,7 @@ impl SqlRows {
     /// Adds a row.
     ///
     /// # Errors
-    /// [`SqlError::TooManyBytes`] when it is one too many.
+    /// [`SqlError::TooManyBytes`] if this row exceeds the size limit.
     pub fn push(&mut self, row: SqlRow) -> Result<(), SqlError> {
         let values = row.0.iter().map(|value| VALUE_OVERHEAD_BYTES + value.len_bytes());
         self.bytes += VALUE_OVERHEAD_BYTES + values.sum::<usize>();

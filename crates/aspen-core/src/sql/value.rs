@@ -10,16 +10,16 @@ pub enum SqlValue {
     Null,
     /// A whole number.
     Integer(i64),
-    /// A floating-point number; never "not a number", which SQLite makes `Null`.
+    /// A floating-point number. Never NaN, which SQLite converts to `Null`.
     Real(f64),
-    /// Text. Keys and values that are not UTF-8 are answered as blobs instead.
+    /// Text. Keys and values that are not UTF-8 are returned as blobs instead.
     Text(String),
     /// Bytes.
     Blob(Bytes),
 }
 
 impl SqlValue {
-    /// Bytes beside the variant's own: what text and blobs hold.
+    /// Returns the length of a text or blob in bytes, not counting the variant itself.
     pub fn len_bytes(&self) -> usize {
         match self {
             Self::Null | Self::Integer(_) | Self::Real(_) => 0,

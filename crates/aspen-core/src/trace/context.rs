@@ -12,7 +12,7 @@ tokio::task_local! {
     static CURRENT: TraceContext;
 }
 
-/// A place in a distributed trace. Its text is that of the header `traceparent`.
+/// A position in a distributed trace. Its string form is the value of the `traceparent` header.
 ///
 /// ```
 /// use aspen_core::trace::TraceContext;
@@ -33,7 +33,7 @@ pub struct TraceContext {
     pub is_sampled: bool,
 }
 
-/// A text that is no `traceparent`.
+/// The error for a string that is not a valid `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a traceparent, such as 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01")]
 pub struct InvalidTraceContext;

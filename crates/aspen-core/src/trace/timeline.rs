@@ -51,7 +51,7 @@ impl Stage {
     }
 }
 
-/// The time spent in each stage. Its text names those that took a millisecond or more.
+/// The time spent in each stage. Its string form lists the stages that took at least a millisecond.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StageTimes([Duration; STAGES.len()]);
 
@@ -70,8 +70,8 @@ impl fmt::Display for StageTimes {
     }
 }
 
-/// Follows a request through the tasks and threads that work on it; clones share it. Requests of a
-/// batch share one, which is in the stage that one of them has entered last.
+/// Follows a request through the tasks and threads that work on it. Clones share one timeline. So
+/// do the requests of a batch, whose timeline is in the stage that any of them entered last.
 #[derive(Clone, Debug)]
 pub struct Timeline(Arc<Mutex<CurrentStage>>);
 
@@ -93,7 +93,8 @@ impl CurrentStage {
 }
 
 impl Timeline {
-    /// Begins in [`Stage::Other`]. Each stage is a span below `parent`, unless that is disabled.
+    /// Starts a timeline in [`Stage::Other`]. Each stage is a child span of `parent`, unless
+    /// `parent` is disabled.
     pub fn begin(parent: Span) -> Self {
         let (stage, since, times) = (Stage::Other, runtime::now(), StageTimes::default());
         Self(Arc::new(Mutex::new(CurrentStage { stage, since, times, span: Span::none(), parent })))
@@ -119,7 +120,7 @@ impl Timeline {
         self.0.lock().enter(stage);
     }
 
-    /// Ends the present stage and its span; later ones have none.
+    /// Ends the current stage and its span, and returns the times. Later stages have no span.
     pub fn finish(&self) -> StageTimes {
         let mut current = self.0.lock();
         current.enter(Stage::Other);

@@ -10,7 +10,7 @@ use crate::{Key, KeyValue, Revision};
 pub enum WatchChange {
     /// It was set to this state.
     Put(KeyValue),
-    /// It was removed, by hand or with its lease.
+    /// It was deleted, explicitly or because its lease ended.
     Delete {
         /// The key.
         key: Key,
@@ -24,8 +24,7 @@ pub enum WatchChange {
 pub struct WatchEvent {
     /// What happened.
     pub change: WatchChange,
-    /// The state before, when it was asked for; `None` for a new key, and for history that is
-    /// compacted.
+    /// The previous state, if requested. `None` for a new key, or if that state has been compacted.
     pub previous: Option<KeyValue>,
 }
 
@@ -59,7 +58,7 @@ impl WatchEvent {
         }
     }
 
-    /// The bytes of keys and values: what limits count.
+    /// Returns the total size of the keys and values, which counts against limits.
     pub fn len_bytes(&self) -> usize {
         let change = match &self.change {
             WatchChange::Put(entry) => entry.len_bytes(),
@@ -69,8 +68,8 @@ impl WatchEvent {
     }
 }
 
-/// What one revision changed. Taken by value, its events are copied, but not their keys and values:
-/// those are shared.
+/// The changes of one revision. Taking the events by value clones them, but their keys and values
+/// stay shared.
 pub type WatchEvents = SharedSlice<WatchEvent>;
 
 /// Updates that came together, in order. Watches of the same keys may share them.
@@ -93,8 +92,8 @@ pub enum WatchUpdate {
         /// [`crate::WatchStream::position`] names the place.
         revision: Revision,
     },
-    /// The watcher took its updates too slowly and some were dropped. They are delivered again,
-    /// from history, beginning with this revision; a watcher that still wants them need do nothing.
+    /// The watcher consumed updates too slowly, and some were dropped. They are redelivered from
+    /// history, starting at this revision, so a watcher that still wants them needs to do nothing.
     Lagging {
         /// The first revision that is delivered again.
         resume: Revision,

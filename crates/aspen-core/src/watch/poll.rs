@@ -15,12 +15,12 @@ use crate::{Key, KeyRange, ReadError, Revision};
 /// How many watches one poll may open. Sessions may hold more; it bounds a message.
 pub const WATCH_SESSION_ADDS_MAX: usize = 10_000;
 
-/// How long a poll may wait for changes, in milliseconds. A longer wait costs idle watches less; a
-/// shorter one notices a lost session sooner.
+/// The maximum time that a poll may wait for changes, in milliseconds. A longer wait makes idle
+/// watches cheaper; a shorter one detects a lost session sooner.
 pub const WATCH_WAIT_MS_MAX: u64 = 60_000;
 
-/// How many watches one session may hold. More lets one client watch more keys one by one; each
-/// costs its replica some 300 bytes.
+/// The maximum number of watches per session. A higher limit lets one client watch more individual
+/// keys; each watch costs its replica about 300 bytes.
 pub const WATCH_SESSION_WATCHES_MAX: usize = 100_000;
 
 /// How many events an answer may hold, and how many positions of single watches.
@@ -39,7 +39,7 @@ pub struct WatchId(pub u64);
 pub struct WatchPosition {
     /// Every change below this revision has been delivered.
     pub revision: Revision,
-    /// How much of this revision has been.
+    /// How much of this revision has been delivered.
     pub told: Told,
 }
 
@@ -85,8 +85,9 @@ impl WatchPosition {
 pub struct WatchPoll {
     /// The session, drawn at random by its client.
     pub session: u64,
-    /// The number of the poll in its session, from 0, which opens it. A poll ends the one before,
-    /// should that still wait, unless [`crate::request::watch::QueuePolls`] was sent.
+    /// The poll's sequence number in its session. Poll 0 opens the session. A poll ends the
+    /// previous one if that is still waiting, unless [`crate::request::watch::QueuePolls`] was
+    /// sent.
     pub sequence: u64,
     /// Watches to begin.
     #[serde(with = "adds_bound")]
@@ -110,7 +111,7 @@ pub struct WatchAdd {
     pub filter: WatchFilter,
     /// Whether events carry the state before.
     pub previous: bool,
-    /// Changes up to this revision are not wanted; `None`: those that were made before the poll.
+    /// Changes up to this revision are skipped. `None` skips those made before the poll.
     pub after: Option<Revision>,
 }
 
@@ -141,7 +142,7 @@ pub struct WatchSet(#[serde(with = "watches_bound")] pub Vec<WatchId>);
 /// An event, with the watches that receive it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchedEvent {
-    /// The place of their set in [`WatchReply::sets`].
+    /// The index of their set in [`WatchReply::sets`].
     pub set: u32,
     /// What happened.
     pub event: WatchEvent,
@@ -158,15 +159,15 @@ pub struct WatchProgress {
     pub joins: bool,
 }
 
-/// A poll that got no changes.
+/// The error of a failed poll.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum WatchPollError {
     /// The replica does not know the session: open another.
     #[error("unknown session")]
     UnknownSession,
-    /// The replica has no room for another session. One without room for a watch ends that watch
-    /// alone, in [`WatchReply::ended`].
-    #[error("{limit} sessions are open ({name})")]
+    /// The replica has no room for another session. If it only lacks room for a watch, it ends just
+    /// that watch and reports it in [`WatchReply::ended`].
+    #[error("too many watch sessions: the limit is {limit} ({name})")]
     TooMany {
         /// The limit's name.
         name: String,

@@ -4,15 +4,15 @@ use std::fmt;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
-/// A part of a list that is shared with the holders of it or of other parts. Copies and parts copy
-/// no element; the whole list is kept as long as anyone holds a part.
+/// A slice of a shared list. Cloning and slicing copy no elements. The whole list stays in memory
+/// as long as any slice of it exists.
 pub struct SharedSlice<T> {
     all: Arc<[T]>,
     part: Range<usize>,
 }
 
 impl<T> SharedSlice<T> {
-    /// A part of this part, by indices in it. Indices beyond its end are cut off.
+    /// Returns a subslice. The indices are relative to this slice, and are clamped to its end.
     pub fn slice(&self, places: Range<usize>) -> Self {
         let end = places.end.min(self.len());
         let start = places.start.min(end);
@@ -74,7 +74,7 @@ impl<'a, T> IntoIterator for &'a SharedSlice<T> {
     }
 }
 
-/// Yields copies, since others may hold the list.
+/// Yields clones, because the list may be shared.
 impl<T: Clone> IntoIterator for SharedSlice<T> {
     type Item = T;
     type IntoIter = IntoIter<T>;

@@ -5,22 +5,22 @@ use async_trait::async_trait;
 use super::{WatchBatch, WatchError, WatchUpdate};
 use crate::{Position, Revision, ShardId};
 
-/// Where the updates of a stream come from.
+/// The source of a stream's updates.
 #[async_trait]
 pub trait WatchSource: Send {
-    /// The next updates, at least one; waits for them. Dropping the future loses nothing.
+    /// Waits for the next updates and returns at least one. This method is cancel safe.
     ///
     /// # Errors
-    /// Why the watch ended; the same again when asked again.
+    /// Returns the reason why the watch ended. Later calls return the same error.
     async fn next_batch(&mut self) -> Result<WatchBatch, WatchError>;
 
-    /// Up to where everything is in the batches so far; `None` when that is not known.
+    /// Returns the position that the batches so far have reached, or `None` if it is unknown.
     fn position(&self) -> Option<Position> {
         None
     }
 
-    /// The shard that the revisions of the last batch are of, when the store has several and only
-    /// one is watched.
+    /// Returns the shard that the last batch's revisions belong to, if the store has several shards
+    /// and only one is watched.
     fn shard(&self) -> Option<ShardId> {
         None
     }
@@ -43,19 +43,20 @@ impl WatchStream {
         Self { source: Box::new(source), rest: WatchBatch::default(), taken: None, shard: None }
     }
 
-    /// The same stream, whose positions name the shard that it watches.
+    /// Makes the stream's positions name the shard that it watches.
     pub fn of_shard(self, shard: ShardId) -> Self {
         Self { shard: Some(shard), ..self }
     }
 
-    /// The shard that the revisions of its last update are of. `None` when the store has one shard,
-    /// and when several are watched.
+    /// Returns the shard that the last update's revisions belong to, or `None` if the store has one
+    /// shard or several shards are watched.
     pub fn shard(&self) -> Option<ShardId> {
         self.shard.or_else(|| self.source.shard())
     }
 
-    /// Up to where everything was taken. Give it to [`super::Watch::watch_after`] to go on from
-    /// there, here or elsewhere. `None` only while a source that does not say has told nothing yet.
+    /// Returns the position up to which all updates have been consumed. Pass it to
+    /// [`super::Watch::watch_after`] to resume from there, in this process or another. Returns
+    /// `None` only before the first update, if the source does not track positions.
     pub fn position(&self) -> Option<Position> {
         let at_source = self.source.position().filter(|_| self.rest.is_empty());
         let position = at_source.or(self.taken.map(Position::Sole))?;
@@ -76,10 +77,10 @@ impl WatchStream {
         }
     }
 
-    /// The next update; waits for one. Dropping the future loses nothing.
+    /// Waits for the next update. This method is cancel safe.
     ///
     /// # Errors
-    /// Why the watch ended.
+    /// Returns the reason why the watch ended.
     pub async fn next(&mut self) -> Result<WatchUpdate, WatchError> {
         loop {
             match self.rest.pop_first() {
@@ -92,12 +93,12 @@ impl WatchStream {
         }
     }
 
-    /// The next updates that came together, at least one; waits for them. Cheaper than
-    /// [`WatchStream::next`] where much changes: watches of the same keys share what they are
-    /// given. Dropping the future loses nothing.
+    /// Waits for the next batch of updates, which is never empty. Cheaper than
+    /// [`WatchStream::next`] under many changes, because watches of the same keys share their
+    /// batches. This method is cancel safe.
     ///
     /// # Errors
-    /// Why the watch ended.
+    /// Returns the reason why the watch ended.
     pub async fn next_batch(&mut self) -> Result<WatchBatch, WatchError> {
         let batch = match std::mem::take(&mut self.rest) {
             rest if rest.is_empty() => self.source.next_batch().await?,

@@ -47,8 +47,9 @@ fn draw(chance: f64) -> bool {
     chance > 0.0 && madsim::rand::thread_rng().gen_bool(chance.min(1.0))
 }
 
-/// Enables every point that no call has named with the first probability, once, when it is first
-/// reached; an enabled point fires each time with the second. So every run has another mix.
+/// Enables each point that has no probability of its own with probability `enabled`, decided once
+/// when the point is first reached. An enabled point then fires with probability `fires` each time,
+/// so every run has a different mix.
 pub fn buggify_everywhere(enabled: f64, fires: f64) {
     FAULTS.with_borrow_mut(|faults| faults.everywhere = Some((enabled, fires)));
 }
@@ -76,12 +77,12 @@ pub fn plant(bug: &str) {
     FAULTS.with_borrow_mut(|faults| faults.planted.insert(bug.to_owned()));
 }
 
-/// Takes a planted bug out.
+/// Removes a planted bug.
 pub fn uproot(bug: &str) {
     FAULTS.with_borrow_mut(|faults| faults.planted.remove(bug));
 }
 
-/// How often each planted bug was reached: one that no code reaches is misspelt.
+/// Returns how often each planted bug was reached. A bug that no code reaches is misspelt.
 pub fn planted_reached() -> BTreeMap<String, u64> {
     FAULTS.with_borrow(|faults| faults.reached.clone())
 }
