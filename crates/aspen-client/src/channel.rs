@@ -9,14 +9,15 @@ use aspen_net::ClientNet;
 use aspen_net::{CallError, PeerAddress};
 use async_trait::async_trait;
 
-/// Carries one request to one node and its answer back.
+/// A transport that sends one request to one node and returns its response.
 ///
-/// `aspen_net::ClientNet` is the real one. An implementation may batch concurrent calls, must not
-/// retry, and must return [`CallError::Unreachable`] only when the request certainly never arrived:
-/// the client derives from it whether a write may have happened.
+/// `aspen_net::ClientNet` is the network implementation. An implementation may batch concurrent
+/// calls and must not retry. It must return [`CallError::Unreachable`] only if the request
+/// definitely never arrived, because the client relies on this to decide whether a write may have
+/// been applied.
 #[async_trait]
 pub trait Channel: Send + Sync + 'static {
-    /// Sends `request` to `peer` and waits for the answer, at most `timeout`.
+    /// Sends `request` to `peer` and waits up to `timeout` for the response.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -27,7 +28,7 @@ pub trait Channel: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<ClientResponse, CallError>;
 
-    /// The same for a request of the open set.
+    /// Like [`Channel::call`], but for an encoded request from [`aspen_core::request`].
     ///
     /// # Errors
     /// See [`CallError`].
@@ -40,7 +41,8 @@ pub trait Channel: Send + Sync + 'static {
         Ok(Err(RequestError::not_carried("Channel::request")))
     }
 
-    /// Answers a read at once, if a node in this process can. With `None` the read is sent.
+    /// Serves a read immediately, if a node in this process can. If this returns `None`, the read
+    /// is sent as usual.
     fn read_now(&self, _group: GroupId, _request: &ReadRequest) -> Option<ReadReply> {
         None
     }

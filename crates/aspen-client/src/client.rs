@@ -25,15 +25,17 @@ use crate::{Channel, ClientOptions};
 /// How long closing waits for transactions to finish. Nodes resolve the rest after a few seconds.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A cluster as a [`KeyValueStore`]. Cloning gives another handle of the same client; use one
-/// client from many tasks, so that their concurrent requests are batched.
+/// A client that accesses a cluster as a [`KeyValueStore`]. Clones are handles to the same client.
+/// Share one client between tasks, so that their concurrent requests are batched.
 ///
-/// With its first request a client learns the cluster's shards, which may take as long as the
-/// request itself; it does so again when a node says that a key has moved to another shard. When
-/// the number of shards changes, requests, watches and leases go on, and what was read at a
-/// revision before stays readable for as long as history is kept. Over several shards a client is
-/// an [`aspen_txn::CrossShardStore`], and refuses as `Invalid` what belongs to one shard (a
-/// revision): [`Client::shard_for_key`] and [`Client::shard`] give the shard that has it.
+/// The first request also fetches the cluster's shard map, which may take as long as the request
+/// itself. The client fetches it again when a node reports that a key has moved to another shard.
+/// Requests, watches and leases continue across a resize, and revisions from before the resize stay
+/// readable for as long as history is retained.
+///
+/// With multiple shards, a client behaves as an [`aspen_txn::CrossShardStore`] and rejects
+/// shard-specific arguments, such as a revision, as `Invalid`. Use [`Client::shard_for_key`] or
+/// [`Client::shard`] to send those to one shard.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -41,8 +43,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Opens a client with the default options. It does not wait for a node: requests find the
-    /// cluster, or fail at their deadline.
+    /// Opens a client with the default options. This does not wait for a connection: each request
+    /// either reaches the cluster or fails at its deadline.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -53,7 +55,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The ticket is invalid or the local endpoint cannot be opened.
+    /// Fails if the ticket is invalid or the local endpoint cannot be opened.
     #[cfg(not(madsim))]
     pub async fn connect(ticket: &str) -> Result<Self, ConnectError> {
         let ticket: Ticket =
@@ -61,10 +63,11 @@ impl Client {
         Self::connect_with(ticket, ClientOptions::default()).await
     }
 
-    /// Opens a client.
+    /// Opens a client with the given options.
     ///
     /// # Errors
-    /// An option is invalid, the ticket names no peer or the local endpoint cannot be opened.
+    /// Fails if an option is invalid, the ticket lists no peers, or the local endpoint cannot be
+    /// opened.
     #[cfg(not(madsim))]
     pub async fn connect_with(
         ticket: Ticket,
@@ -82,7 +85,8 @@ impl Client {
         Ok(Self::over(net, ticket, options))
     }
 
-    /// A client over any channel: for tests and simulation. Options out of their range are clamped.
+    /// Creates a client that uses a custom channel, for tests and simulation. Out-of-range options
+    /// are clamped.
     pub fn over(channel: Arc<dyn Channel>, ticket: Ticket, options: ClientOptions) -> Self {
         let shared = Arc::new(Shared::new(channel, &ticket, options));
         Self { shared, shards: Arc::default() }
@@ -91,12 +95,12 @@ impl Client {
     /// Sends a control request, which reads or changes the cluster itself.
     ///
     /// # Errors
-    /// See [`ControlError`]; after `Timeout` a change may still take effect: look at the status.
+    /// See [`ControlError`]. After a `Timeout`, the change may still take effect; check the status.
     pub async fn control(&self, request: ControlRequest) -> Result<ControlResponse, ControlError> {
         self.shared.control(request).await
     }
 
-    /// The status of the cluster: its nodes, groups and shards.
+    /// Returns the status of the cluster: its nodes, groups and shards.
     ///
     /// # Errors
     /// See [`ControlError`].
@@ -107,10 +111,10 @@ impl Client {
         }
     }
 
-    /// The load and latencies of every node that answers, by id.
+    /// Returns the load and latencies of every node that responds, by node id.
     ///
     /// # Errors
-    /// See [`ControlError`]; `Unavailable` also when all nodes run version 0.1.0.
+    /// See [`ControlError`]. Also returns `Unavailable` if all nodes run version 0.1.0.
     pub async fn node_reports(&self) -> Result<Vec<NodeReport>, ControlError> {
         match self.control(ControlRequest::NodeReports).await? {
             ControlResponse::NodeReports(reports) => Ok(reports),
@@ -118,19 +122,21 @@ impl Client {
         }
     }
 
-    /// Drops the history below a revision, which stays the oldest readable one; returns the
-    /// horizon in force, which may be later. Nodes also compact by age on their own (`history_ms`).
-    /// A revision belongs to one shard: with several, use [`crate::ShardClient::compact`].
+    /// Compacts the history before `horizon`, which becomes the oldest readable revision. Returns
+    /// the current compaction revision, which may be later. Nodes also compact automatically by age
+    /// (`history_ms`). Revisions are per shard: with multiple shards, use
+    /// [`crate::ShardClient::compact`].
     ///
     /// # Errors
-    /// See [`WriteError`]; `FutureRevision` when the store has not reached the revision, `Invalid`
-    /// when it has several shards.
+    /// See [`WriteError`]. Returns `FutureRevision` if the store has not reached the revision, and
+    /// `Invalid` if it has multiple shards.
     pub async fn compact(&self, horizon: Revision) -> Result<Revision, WriteError> {
         let shard = self.only_shard("a revision").await.map_err(write_unsent)?;
         shard.compact(horizon).await
     }
 
-    /// Closes every handle: requests in flight end at their next attempt, later ones fail.
+    /// Closes the client and all its clones. In-flight requests fail at their next attempt, and
+    /// later requests fail too.
     ///
     /// It first waits up to a second for acknowledged cross-shard transactions to release their
     /// locks.

@@ -8,11 +8,12 @@ use crate::shards::write_unsent;
 use crate::{Client, ShardClient};
 
 impl ShardClient {
-    /// Drops the shard's history below a revision, which stays the oldest readable one; returns the
-    /// horizon in force, which may be later. Nodes also compact by age on their own (`history_ms`).
+    /// Compacts the shard's history before `horizon`, which becomes the oldest readable revision.
+    /// Returns the current compaction revision, which may be later. Nodes also compact
+    /// automatically by age (`history_ms`).
     ///
     /// # Errors
-    /// See [`WriteError`]; `FutureRevision` when the shard has not reached the revision.
+    /// See [`WriteError`]. Returns `FutureRevision` if the shard has not reached the revision.
     pub async fn compact(&self, horizon: Revision) -> Result<Revision, WriteError> {
         let deadline = Deadline::after(self.shared.options.request_timeout());
         // Compaction is idempotent, so it needs no session.
@@ -22,7 +23,7 @@ impl ShardClient {
             Reply::Compacted { horizon } => Ok(horizon),
             Reply::Rejected(rejection) => Err(WriteError::not_applied(rejection)),
             other => {
-                let bug = WriteFailure::Bug(format!("a compaction answered {other:?}"));
+                let bug = WriteFailure::Bug(format!("unexpected reply to a compaction: {other:?}"));
                 Err(WriteError::maybe_applied(bug))
             }
         }
@@ -30,12 +31,12 @@ impl ShardClient {
 }
 
 impl Client {
-    /// Drops the history below a position, in each shard that it names; returns the horizon in
-    /// force there, which may be later. A position is that of a watch or of a snapshot, or, in a
-    /// store of one shard, a revision.
+    /// Compacts the history before `position` in each shard that the position includes. Returns the
+    /// current compaction revisions of those shards, which may be later. The position can come from
+    /// a watch or a snapshot. In a single-shard store, it can also be a revision.
     ///
     /// # Errors
-    /// As [`ShardClient::compact`]. Shards that came before the one that failed are compacted.
+    /// See [`ShardClient::compact`]. If a shard fails, the shards before it remain compacted.
     pub async fn compact_to(&self, position: &Position) -> Result<Position, WriteError> {
         let revisions = match position {
             Position::Sole(revision) => return Ok(self.compact(*revision).await?.into()),

@@ -87,7 +87,7 @@ impl ControlCall<'_> {
                 Ok(ClientResponse::Control(Ok(response))) => return Ok(self.learn(response)),
                 Ok(ClientResponse::Control(Err(error))) => self.refused(&peer, error)?,
                 Ok(_) => {
-                    let detail = "the answer is of another kind than the request";
+                    let detail = "the response type does not match the request";
                     return Err(ControlError::Bug(detail.to_owned()));
                 }
                 Err(error) => self.call_failed(&peer, error)?,

@@ -2,16 +2,16 @@
 
 use aspen_core::{ErrorKind, InvalidRequest};
 
-/// [`crate::Client::connect`] failed; nothing was sent to the cluster.
+/// An error from [`crate::Client::connect`]. Nothing was sent to the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The ticket's text is damaged, cut off, or of another kind.
+    /// The ticket string is corrupt, truncated, or not an Aspen ticket.
     #[error("invalid ticket: {0}")]
     Ticket(String),
     /// The ticket names no node to connect to.
     #[error("the ticket names no peers; ask a running node for a new one (`aspen ticket`)")]
     NoPeers,
-    /// An option is out of its range.
+    /// An option is out of range.
     #[error("invalid client options: {0}")]
     Options(#[from] InvalidRequest),
     /// The local endpoint could not be opened.
@@ -20,7 +20,7 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// What the caller should do.
+    /// Returns the kind of the error, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Ticket(_) | Self::NoPeers | Self::Options(_) => ErrorKind::Invalid,

@@ -13,7 +13,7 @@ impl Client {
     /// restored like a shard, but keys are written only through a gateway.
     ///
     /// # Errors
-    /// If no node answers.
+    /// Fails if no node responds.
     pub async fn etcd_keyspace(&self) -> Result<Option<ShardClient>, RequestError> {
         match self.request(&HasEtcdKeyspace).await {
             Ok(exists) => Ok(exists.then(|| self.etcd_keyspace_unchecked())),
@@ -22,7 +22,7 @@ impl Client {
         }
     }
 
-    /// Returns the etcd keyspace, and creates it first if necessary. Needs admin rights.
+    /// Returns the etcd keyspace, creating it if necessary. Requires admin rights.
     ///
     /// # Errors
     /// See [`RequestError`]. A rolling upgrade must be finished first.

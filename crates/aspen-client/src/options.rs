@@ -9,45 +9,49 @@ use aspen_net::{PeerAddress, Ticket};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-/// How a [`crate::Client`] behaves. `Default` fits a cluster on one continent.
+/// Options for a [`crate::Client`]. The defaults suit a cluster within one continent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientOptions {
-    /// The deadline of one read, scan or write with all its retries, in milliseconds; a count that
-    /// a node has begun may take `control_timeout_ms`. Longer rides out longer outages; shorter
-    /// tells the caller sooner. Failovers take up to the nodes' `election_ms_max`, 3 s unless set.
-    /// From [`SESSION_IDLE_MS_MIN`] on, a write that is retried for so long may lose its session
-    /// when the cluster has too many, and then cannot say whether it happened. While nodes answer
-    /// that they are unavailable, 8 s are enough (1 s when their disk is full), and the error says
-    /// so.
+    /// The timeout for one read, scan or write, including all retries, in milliseconds. A count
+    /// that a node has already started may take up to `control_timeout_ms`.
+    ///
+    /// A longer timeout rides out longer outages; a shorter one reports failures sooner. A failover
+    /// takes up to the nodes' `election_ms_max` (3 s by default). A write that is retried for
+    /// [`SESSION_IDLE_MS_MIN`] or longer may lose its session if the cluster has too many sessions,
+    /// and its outcome is then unknown. If nodes keep reporting that they are unavailable, the
+    /// client gives up after 8 s (1 s if their disk is full), and the error gives that reason.
     pub request_timeout_ms: u64,
-    /// The deadline of one attempt at one node, in milliseconds; large requests and pages get more
-    /// by their size. Longer suits slow disks and links;
-    /// shorter leaves a node that hangs sooner. Attempts also end when the connection is lost,
-    /// which a dead node shows within about 1 s.
+    /// The timeout for one attempt on one node, in milliseconds. Large requests and pages get extra
+    /// time according to their size. A longer timeout suits slow disks and links; a shorter one
+    /// abandons a hung node sooner. An attempt also fails when the connection is lost, which takes
+    /// about 1 s to detect if the node has died.
     pub attempt_timeout_ms: u64,
-    /// The deadline of a control request that changes something, in milliseconds. Adding a node
-    /// waits until it has caught up: longer suits large stores, shorter reports a stuck node
-    /// sooner.
+    /// The timeout for a control request that changes the cluster, in milliseconds. Adding a node
+    /// waits until it has caught up, so a longer timeout suits large stores; a shorter one reports
+    /// a stuck node sooner.
     pub control_timeout_ms: u64,
-    /// The first pause between attempts, in milliseconds; each further one doubles. Longer spares a
-    /// struggling cluster; shorter notices its recovery sooner.
+    /// The initial backoff between attempts, in milliseconds. It doubles after each attempt. A
+    /// longer backoff puts less load on a struggling cluster; a shorter one detects recovery
+    /// sooner.
     pub backoff_ms_min: u64,
-    /// The longest pause between attempts, in milliseconds. The same trade-off.
+    /// The maximum backoff between attempts, in milliseconds. The trade-off is the same as for
+    /// `backoff_ms_min`.
     pub backoff_ms_max: u64,
-    /// How many writes may be in flight to one shard at once, `1..SESSION_WINDOW_MAX`; more wait.
-    /// More fill larger batches; fewer bound the memory and the latency under overload.
+    /// The maximum number of in-flight writes per shard, in `1..SESSION_WINDOW_MAX`. Further writes
+    /// wait. A higher limit allows larger batches; a lower one bounds memory use and latency under
+    /// overload.
     pub writes_in_flight_max: usize,
-    /// How many reads and scans may be in flight to one shard at once; more wait. The same
-    /// trade-off.
+    /// The maximum number of in-flight reads and scans per shard. Further reads wait. The trade-off
+    /// is the same as for `writes_in_flight_max`.
     pub reads_in_flight_max: usize,
     /// The maximum age of the client's list of nodes and leaders, in milliseconds. Any failure
-    /// refreshes it at once, and a list of one or two nodes is refreshed every 2 seconds. Shorter
-    /// finds new nodes sooner and costs one small request each time.
+    /// refreshes it immediately, and a list of one or two nodes is refreshed every 2 seconds. A
+    /// shorter interval discovers new nodes sooner, at the cost of one small request per refresh.
     pub refresh_ms: u64,
-    /// Which nodes the client's endpoint can reach. `None` derives it from the ticket: the relay
-    /// that it names, else loopback when it names only addresses of this machine, else the local
-    /// network.
+    /// The network scope of the client's endpoint. If `None`, it is derived from the ticket: the
+    /// ticket's relay if it has one, loopback if all its addresses are on this machine, and
+    /// otherwise the local network.
     pub reach: Option<Reach>,
 }
 
@@ -74,10 +78,10 @@ impl Default for ClientOptions {
 }
 
 impl ClientOptions {
-    /// Checks every field and the relations between them.
+    /// Validates each field and the constraints between fields.
     ///
     /// # Errors
-    /// Names the field.
+    /// Returns an error that names the invalid field.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         let timings = [
             ("request_timeout_ms", self.request_timeout_ms),

@@ -110,7 +110,8 @@ impl<'a> ProposeCall<'a> {
                 | Rejection::TooManyResults { limit }),
             )))) => {
                 let quotas = [SESSION_COUNT_MAX, SESSION_RESULTS_MAX].map(|it| quota(it) as u64);
-                let note = if quotas.contains(&limit) { ", the ticket's quota of it" } else { "" };
+                let note =
+                    if quotas.contains(&limit) { ", which is this ticket's quota" } else { "" };
                 self.attempts.pause_before_next(&format!("{rejection}{note}"));
                 Ok(None)
             }
@@ -119,7 +120,7 @@ impl<'a> ProposeCall<'a> {
                 Ok(Some(reply))
             }
             Ok(ClientResponse::Propose(Err(error))) => self.refused(peer, error).map(|()| None),
-            Ok(_) => Err(self.fail(WriteFailure::Bug("the answer is of another kind".to_owned()))),
+            Ok(_) => Err(self.fail(WriteFailure::Bug("unexpected response type".to_owned()))),
             Err(error) => self.call_failed(peer, error).map(|()| None),
         }
     }
@@ -141,7 +142,7 @@ impl<'a> ProposeCall<'a> {
             WriteFailure::Moved(moved) => {
                 self.shared.moved(moved);
                 if self.sent_before && moved.shard == Moved::GROUP_FORGOTTEN {
-                    let detail = "the shard that may have applied the write is gone".to_owned();
+                    let detail = "the shard that may have applied the write was removed".to_owned();
                     return Err(self.fail(WriteFailure::Unavailable(detail)));
                 }
                 // The group answers a retry of what it has applied, and applies nothing more: no

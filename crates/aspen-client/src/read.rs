@@ -214,5 +214,5 @@ impl<'a> ReadCall<'a> {
 }
 
 pub(crate) fn wrong_answer() -> ReadError {
-    ReadError::Bug("the answer is of another kind than the request".to_owned())
+    ReadError::Bug("the response type does not match the request".to_owned())
 }

@@ -220,7 +220,7 @@ impl Table {
                 let peer = Peer { address, node, from_ticket, suspect: false, avoided_until };
                 self.peers.insert(endpoint, peer);
             }
-            None => tracing::warn!(limit = PEERS_MAX, "too many peers; one is not remembered"),
+            None => tracing::warn!(limit = PEERS_MAX, "too many peers; ignoring one"),
         }
     }
 

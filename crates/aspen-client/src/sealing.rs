@@ -6,11 +6,12 @@ use crate::ShardClient;
 use crate::write::wrong_reply;
 
 impl ShardClient {
-    /// The last revision of a shard that a load has closed, once no transaction is prepared there.
+    /// Returns the final revision of a shard that a load has closed, provided that no transaction
+    /// is still prepared in it.
     ///
     /// # Errors
-    /// [`aspen_core::Rejection::LockHeld`] names a transaction that is; otherwise see
-    /// [`WriteError`].
+    /// Fails with [`aspen_core::Rejection::LockHeld`], which identifies the transaction, if one is
+    /// still prepared. For other errors, see [`WriteError`].
     pub async fn seal(&self, load: LoadId) -> Result<Revision, WriteError> {
         match self.propose_load(LoadStep::Seal { load }).await? {
             Reply::Loaded { revision, .. } => Ok(revision),

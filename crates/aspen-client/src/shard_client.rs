@@ -11,13 +11,13 @@ use async_trait::async_trait;
 use crate::group::ClientGroup;
 use crate::shared::Shared;
 
-/// One shard as a store of its own, with everything that one Raft group offers: one sequence
-/// of revisions, history, watches from a revision, leases, pins, compaction and SQL. Cloning gives
-/// another handle of the same. A lease that is granted here is of this shard alone.
+/// A client for a single shard, with all the features of one Raft group: a single sequence of
+/// revisions, history, watches from a revision, leases, pins, compaction and SQL. Clones are
+/// handles to the same client. A lease granted through it is valid only in this shard.
 ///
-/// A key that another shard owns is refused with [`aspen_core::Moved`], which names the owner. That
-/// also happens when the cluster gets more shards: [`crate::Client::shard_for_key`] then returns
-/// the new one.
+/// A request for a key that another shard owns fails with [`aspen_core::Moved`], which identifies
+/// the owner. This also happens when shards are added to the cluster;
+/// [`crate::Client::shard_for_key`] then returns the new shard.
 #[derive(Clone)]
 pub struct ShardClient {
     pub(crate) shared: Arc<Shared>,
@@ -29,7 +29,7 @@ impl ShardClient {
         Self { group: shared.group(group), shared: shared.clone() }
     }
 
-    /// The group that holds the shard.
+    /// Returns the Raft group that holds the shard.
     pub fn group(&self) -> GroupId {
         self.group.id
     }

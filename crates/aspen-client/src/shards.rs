@@ -16,10 +16,12 @@ use crate::{Client, ShardClient};
 const TOPOLOGY_TRUSTED: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Every shard as a store of its own, and all of them as one: what [`Client`] is as a
-    /// [`aspen_core::KeyValueStore`], with reads, scans and watches that tell the revision of each
-    /// shard. The first call asks the cluster for them. When a key has moved, the store answers
-    /// [`ReadError::Moved`], and the next call asks the cluster again and returns the newer shards.
+    /// Returns the sharded store behind this client's [`aspen_core::KeyValueStore`] implementation.
+    /// It gives access to the individual shards, and its reads, scans and watches report the
+    /// revision of each shard.
+    ///
+    /// The first call fetches the shard map from the cluster. If a key has moved, the store returns
+    /// [`ReadError::Moved`], and the next call fetches the map again and returns the new shards.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -27,12 +29,12 @@ impl Client {
         self.topology().await.map(|topology| &topology.sharded)
     }
 
-    /// The shards of a given map, whether the cluster has them, had them or is to have them. The
-    /// client's own requests go on with those that it has.
+    /// Returns a sharded store for the given shard map, which may be a current, past or future map
+    /// of the cluster. The client's own requests keep using its current map.
     ///
     /// # Errors
-    /// [`ReadError::Bug`] when the map breaks a rule: no shard in it is active, or two share a
-    /// group.
+    /// Returns [`ReadError::Bug`] if the map is invalid: it has no active shard, or two shards
+    /// share a group.
     pub fn sharded_at(&self, map: &ShardMap) -> Result<ShardedStore<ShardClient>, ReadError> {
         let store = self.store_of(map)?;
         self.shared.routes.learn_shards(map);
@@ -112,27 +114,27 @@ impl Client {
         match Arc::ptr_eq(topology, self.shards.at(last)?) {
             true => Ok(topology),
             false => Err(InvalidRequest::new(format!(
-                "position {position}: some of its revisions are of before and some of after a \
-                 change of the number of shards"
+                "position {position}: it mixes revisions from before and after a resize"
             ))
             .into()),
         }
     }
 
-    /// One shard as a store of its own.
+    /// Returns a client for one shard.
     ///
     /// # Errors
-    /// `Invalid` when there is no such shard; otherwise as [`Client::sharded`].
+    /// Returns `Invalid` if the shard does not exist. For other errors, see [`Client::sharded`].
     pub async fn shard(&self, shard: ShardId) -> Result<ShardClient, ReadError> {
         self.topology().await?.shard(shard).cloned()
     }
 
-    /// The shard that owns a key. Code that stays within the key's partition can use all that one
-    /// shard offers: leases, watches from a revision, reads at a revision. When the number of
-    /// shards changes, it refuses requests as moved, and this returns the new one.
+    /// Returns a client for the shard that owns `key`. Code that stays within the key's partition
+    /// can use all single-shard features: leases, watches from a revision and reads at a revision.
+    /// After a resize, the returned client rejects requests as moved; call this again to get the
+    /// new shard.
     ///
     /// # Errors
-    /// As [`Client::sharded`].
+    /// See [`Client::sharded`].
     pub async fn shard_for_key(&self, key: &Key) -> Result<ShardClient, ReadError> {
         Ok((**self.sharded().await?.store_for_key(key)).clone())
     }
@@ -143,8 +145,8 @@ impl Client {
         sharded.only().map(|only| &**only).ok_or_else(|| {
             let count = sharded.router().count().get();
             let detail = format!(
-                "{what} is of one shard, and the store has {count}: give one of each shard, such \
-                 as 0:17,1:42, or name the shard"
+                "{what} applies to one shard, but the store has {count}: give one per shard, such \
+                 as 0:17,1:42, or specify the shard"
             );
             InvalidRequest::new(detail).into()
         })

@@ -18,8 +18,8 @@ use all_shards::AllShardsCall;
 
 #[async_trait]
 impl SqlQuery for ShardClient {
-    /// The query's timeout applies at the node that runs it; finding that node, and another when it
-    /// fails, may take [`crate::ClientOptions::request_timeout_ms`] more.
+    /// The query's timeout applies on the node that runs it. Finding that node, or another one if
+    /// it fails, may add up to [`crate::ClientOptions::request_timeout_ms`].
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
         let affinity = affinity(request.consistency);
@@ -57,8 +57,9 @@ impl MovedError for FailedQuery {
 /// [`Client::shard`] gives a single one.
 #[async_trait]
 impl SqlQuery for Client {
-    /// As for a [`ShardClient`]. Over several shards the revision in the reply is
-    /// [`aspen_core::Revision::OF_SEVERAL_SHARDS`], and nodes of an earlier version cannot answer.
+    /// Runs a query in the same way as a [`ShardClient`]. With multiple shards, the reply's
+    /// revision is [`aspen_core::Revision::OF_SEVERAL_SHARDS`], and nodes that run an earlier
+    /// version cannot serve the query.
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
         request.validate()?;
         let is_of_newest = !matches!(request.consistency, Consistency::AtRevision(_));

@@ -48,7 +48,8 @@ impl CachedTopology {
     pub(crate) fn shard(&self, shard: ShardId) -> Result<&ShardClient, ReadError> {
         self.sharded.shard(shard).map(|found| &**found).ok_or_else(|| {
             let count = self.sharded.router().count().get();
-            let detail = format!("there is no shard {shard}; the store has {count}, from 0 on");
+            let detail =
+                format!("there is no shard {shard}; the store has {count}, numbered from 0");
             InvalidRequest::new(detail).into()
         })
     }

@@ -66,7 +66,7 @@ impl ShardClient {
         loop {
             let session = self.session(deadline).await?;
             let write = deadline.limit(session.begin()).await.map_err(|_| {
-                overloaded("an older write is stuck and holds the session's window")
+                overloaded("an older write is stuck and is blocking the session's window")
             })?;
             let proposing = match command.clone() {
                 AnyCommand::Native(it) => ProposeCall::new(self, Some(write.stamp), it, deadline),

@@ -6,11 +6,10 @@ use aspen_core::{
     WriteError,
 };
 
-/// Builds a transaction from the revisions that were read and the operations to run, and runs it on
-/// any store.
+/// Builds a transaction from expected revisions and a list of operations, and runs it on any store.
 ///
-/// It is optimistic: everything given to `read`, `read_many` and `read_range` must be unchanged, or
-/// the transaction fails with a conflict that names what has changed.
+/// The transaction is optimistic: everything passed to `read`, `read_many` and `read_range` must be
+/// unchanged, or it fails with a conflict that identifies the change.
 ///
 /// ```
 /// use aspen_core::{Key, KeyValueStore, MemoryStore, Revision, Value};
@@ -34,8 +33,8 @@ use aspen_core::{
 /// # Ok::<_, Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// As in etcd, `when` adds conditions. If all of them hold, the operations of `then` run, otherwise
-/// those of `otherwise`; the outcome says which.
+/// As in etcd, `when` adds conditions. If all of them hold, the `then` operations run; if not, the
+/// `otherwise` operations run. The outcome reports which branch was taken.
 ///
 /// ```
 /// use aspen_core::{Compare, Key, MemoryStore, Operation, Value};
@@ -61,7 +60,7 @@ pub struct TransactionBuilder {
 }
 
 impl TransactionBuilder {
-    /// A transaction that does nothing yet.
+    /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
     }
@@ -73,12 +72,12 @@ impl TransactionBuilder {
         self
     }
 
-    /// [`TransactionBuilder::read`] for several keys.
+    /// Like [`TransactionBuilder::read`], but for multiple keys.
     pub fn read_many(self, reads: impl IntoIterator<Item = (Key, Revision)>) -> Self {
         reads.into_iter().fold(self, |builder, (key, expected)| builder.read(key, expected))
     }
 
-    /// Requires that no key of the range was created, changed or deleted after this revision.
+    /// Requires that no key in the range was created, changed or deleted after `read_revision`.
     pub fn read_range(mut self, range: KeyRange, read_revision: Revision) -> Self {
         self.transaction.read_conflicts.push(ReadConflict::Range { range, read_revision });
         self
@@ -91,13 +90,13 @@ impl TransactionBuilder {
         self
     }
 
-    /// Adds operations that run when every condition holds, or there is none.
+    /// Adds operations that run if all conditions hold, or if there are no conditions.
     pub fn then(mut self, operations: impl IntoIterator<Item = Operation>) -> Self {
         self.transaction.success.extend(operations);
         self
     }
 
-    /// Adds operations that run when a condition does not hold.
+    /// Adds operations that run if any condition fails.
     pub fn otherwise(mut self, operations: impl IntoIterator<Item = Operation>) -> Self {
         self.transaction.failure.extend(operations);
         self
@@ -108,13 +107,13 @@ impl TransactionBuilder {
         self.then([Operation::put(key, value)])
     }
 
-    /// Sets a key that is removed with a lease.
+    /// Sets a key and attaches it to a lease, so that it is deleted when the lease ends.
     pub fn set_leased(self, key: Key, value: Value, lease: LeaseId) -> Self {
         self.then([Operation::Put { key, value, lease: Some(lease) }])
     }
 
-    /// Sets a key that expires `ttl_ms` milliseconds after the transaction at the earliest, unless
-    /// it is set or removed before.
+    /// Sets a key that expires no earlier than `ttl_ms` milliseconds after the transaction, unless
+    /// it is overwritten or deleted first.
     pub fn set_with_ttl(self, key: Key, value: Value, ttl_ms: u64) -> Self {
         self.then([Operation::PutTtl { key, value, ttl_ms }])
     }
@@ -124,17 +123,17 @@ impl TransactionBuilder {
         self.then([Operation::Delete { key }])
     }
 
-    /// Removes every key of a range.
+    /// Removes every key in a range.
     pub fn delete_range(self, range: KeyRange) -> Self {
         self.then([Operation::DeleteRange { range }])
     }
 
-    /// Changes a key by an atomic operation on its value.
+    /// Applies an atomic operation to a key's value.
     pub fn atomic(self, key: Key, operation: AtomicOperation) -> Self {
         self.then([Operation::Atomic { key, operation }])
     }
 
-    /// Sets a key with the transaction's versionstamp at a position of the key or the value.
+    /// Sets a key, writing the transaction's versionstamp at `position` in the key or the value.
     pub fn set_versionstamped(self, key: Key, value: Value, position: StampPosition) -> Self {
         self.then([Operation::PutVersionstamped { key, value, position, lease: None }])
     }
@@ -142,17 +141,17 @@ impl TransactionBuilder {
     /// Returns the transaction.
     ///
     /// # Errors
-    /// Names the limit that it exceeds.
+    /// Fails if the transaction exceeds a limit. The error names the limit.
     pub fn build(self) -> Result<Transaction, InvalidRequest> {
         self.transaction.validate()?;
         Ok(self.transaction)
     }
 
-    /// Runs the transaction, once.
+    /// Runs the transaction once, without retrying on conflict.
     ///
     /// # Errors
-    /// A conflict when something that was read has changed; otherwise as every write, with what is
-    /// known of its outcome.
+    /// Fails with a conflict if data that was read has changed. Other errors are the same as for
+    /// any write, and report whether it may have been applied.
     pub async fn execute<S>(self, store: &S) -> Result<TransactionOutcome, WriteError>
     where
         S: KeyValueStore + ?Sized,

@@ -34,19 +34,20 @@ use resolver::Resolver;
 
 pub use options::{COMMIT_WAIT_MS_MAX, CommitOptions};
 
-/// One store over a participant for each shard.
+/// A store that combines one participant per shard and supports cross-shard transactions.
 ///
-/// It is a [`ShardedStore`] whose writes may touch any number of shards, all or none, and on which
-/// [`crate::Database`] runs transactions over any keys. Over one shard it is that shard's store.
+/// It is a [`ShardedStore`] whose writes can span any number of shards atomically, so
+/// [`crate::Database`] can run transactions on any keys. With a single shard, it behaves as that
+/// shard's store.
 ///
-/// * A write to one shard is one entry of its log. A write to several costs two rounds, and the
-///   revisions in its reply are [`aspen_core::Revision::OF_SEVERAL_SHARDS`].
-/// * A request that meets a transaction lock waits until the holder is finished, and resolves a
-///   holder whose coordinator seems to be gone. After [`CommitOptions::wait_ms`] it fails with
-///   [`aspen_core::LockHeld`] and may be tried again.
-/// * Leases are the store's: keys of any shard may be attached to one ([`aspen_core::Leases`]).
-/// * A read of several keys or a scan is linearizable shard by shard, as in a [`ShardedStore`]. For
-///   one consistent state of all of them, read in a transaction or a [`crate::Snapshot`].
+/// * A single-shard write is one entry in that shard's log. A cross-shard write takes two rounds,
+///   and the revisions in its reply are [`aspen_core::Revision::OF_SEVERAL_SHARDS`].
+/// * A request that encounters a transaction lock waits for the holder to finish, and resolves the
+///   holder if its coordinator appears to have failed. After [`CommitOptions::wait_ms`], the
+///   request fails with [`aspen_core::LockHeld`] and can be retried.
+/// * Leases are store-wide: keys in any shard can be attached to one ([`aspen_core::Leases`]).
+/// * A multi-key read or a scan is linearizable per shard, as in a [`ShardedStore`]. For a
+///   consistent view across shards, read in a transaction or a [`crate::Snapshot`].
 ///
 /// ```
 /// use std::sync::Arc;
@@ -99,15 +100,15 @@ impl<S: ?Sized> std::fmt::Debug for CrossShardStore<S> {
 }
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
-    /// A store over these participants, one for each shard in order, with the default options.
+    /// Creates a store with the default options from one participant per shard, in shard order.
     ///
     /// # Errors
-    /// When there are none, or more than [`aspen_sharding::SHARD_COUNT_MAX`].
+    /// Fails if `shards` is empty or has more than [`aspen_sharding::SHARD_COUNT_MAX`] entries.
     pub fn new(shards: Vec<Arc<S>>) -> Result<Self, InvalidShardCount> {
         Ok(Self::over(&ShardedStore::new(shards)?))
     }
 
-    /// A store over the same shards as another, with the default options.
+    /// Creates a store with the default options that uses the same shards as `sharded`.
     pub fn over(sharded: &ShardedStore<S>) -> Self {
         let stores = sharded.router().count().shards();
         let stores = stores.filter_map(|shard| sharded.shard(shard).cloned());
@@ -115,10 +116,10 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         Self::assembled(sharded, resolver, CommitOptions::default())
     }
 
-    /// The same store with other options.
+    /// Returns a handle to the same store with different options.
     ///
     /// # Errors
-    /// Names the option that is beyond its limit.
+    /// Fails if an option is out of range. The error names the option.
     pub fn with_options(&self, options: CommitOptions) -> Result<Self, InvalidRequest> {
         options.validate()?;
         let sharded = self.routed.map(|_, store| store.store().clone());
@@ -134,16 +135,16 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         Self { routed, resolver, coordinator, lease_shards: Arc::default() }
     }
 
-    /// Says which shard owns a key.
+    /// Returns the router that maps keys to shards.
     pub fn router(&self) -> Router {
         self.routed.router()
     }
 
-    /// Resolves transactions that hold locks or records in a shard and whose coordinators seem to
-    /// be gone, so that no client has to meet them first. Returns how many were resolved.
+    /// Resolves transactions that hold locks or records in a shard and whose coordinators appear to
+    /// have failed, before a client is blocked by them. Returns the number resolved.
     ///
-    /// Pass only those that have been held for longer than [`LockHeld::lock_ms`]: undecided ones
-    /// are aborted. Those that fail are left for the next call.
+    /// Pass only locks that have been held for longer than [`LockHeld::lock_ms`], because undecided
+    /// transactions are aborted. Transactions that cannot be resolved are left for the next call.
     pub async fn resolve(&self, shard: ShardId, held: Vec<LockHeld>) -> usize {
         self.resolver.resolve_all(shard, held).await
     }

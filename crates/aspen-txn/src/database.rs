@@ -43,74 +43,75 @@ pub struct Database {
 }
 
 impl Database {
-    /// Transactions over a store, with the default options.
+    /// Creates a database that runs transactions on `store` with the default options.
     pub fn new(store: Arc<dyn KeyValueStore>) -> Self {
         Self { store, options: RunOptions::default() }
     }
 
-    /// The same store with other options.
+    /// Returns a handle to the same store with different options.
     ///
     /// # Errors
-    /// Names the option that is beyond its limit.
+    /// Fails if an option is out of range. The error names the option.
     pub fn with_options(&self, options: RunOptions) -> Result<Self, InvalidRequest> {
         options.validate()?;
         Ok(Self { store: self.store.clone(), options })
     }
 
-    /// The options.
+    /// Returns the options.
     pub fn options(&self) -> &RunOptions {
         &self.options
     }
 
-    /// The store underneath.
+    /// Returns the underlying store.
     pub fn store(&self) -> &Arc<dyn KeyValueStore> {
         &self.store
     }
 
-    /// Begins a transaction that the caller commits, and runs again when it conflicts.
+    /// Begins a transaction. The caller must commit it, and retry it if it conflicts.
     /// [`Database::run`] does both automatically.
     pub fn begin(&self) -> Transaction {
         Transaction::new(self.store.clone(), &self.options)
     }
 
-    /// The store at its newest revision. It stays readable for as long as history is kept, some
-    /// minutes. If the store has several shards, this needs all of them; to read only a range, see
-    /// [`Database::snapshot_of`].
+    /// Takes a snapshot at the latest revision. It stays readable for as long as history is
+    /// retained, typically a few minutes. If the store has multiple shards, all of them must be
+    /// available; to read only a range, see [`Database::snapshot_of`].
     ///
     /// # Errors
-    /// As [`Database::snapshot_of`].
+    /// See [`Database::snapshot_of`].
     pub async fn snapshot(&self) -> Result<Snapshot, TransactionError> {
         self.snapshot_of(&KeyRange::all()).await
     }
 
-    /// A snapshot of a range. If the store has several shards, it needs only those that may hold
-    /// keys of the range, and only their keys can be read. Only the keys of the range are sure to
-    /// be of one consistent state, and only writes to the range delay the snapshot.
+    /// Takes a snapshot of a range. If the store has multiple shards, only those that may hold keys
+    /// in the range must be available, and only keys in those shards can be read. Consistency is
+    /// guaranteed only for keys in the range, and only writes to the range delay the snapshot.
     ///
-    /// A snapshot of several shards takes two requests to each while nothing is written to the
-    /// range. If writes keep interfering, it locks the range against them for a few more requests,
-    /// which needs the right to write.
+    /// A cross-shard snapshot takes two requests per shard if the range is not being written. If
+    /// writes keep interfering, it locks the range against writes for a few more requests, which
+    /// requires write permission.
     ///
     /// # Errors
-    /// When the newest revisions cannot be read.
+    /// Fails if the latest revisions cannot be read.
     pub async fn snapshot_of(&self, range: &KeyRange) -> Result<Snapshot, TransactionError> {
         Snapshot::newest(self.store.clone(), range).await
     }
 
-    /// The store at its newest revision, which stays readable for as long as the snapshot lives.
-    /// `pins` is the same store: every store with leases has pins. Clients need the right to write.
+    /// Takes a snapshot at the latest revision and pins it, so that it stays readable for the
+    /// snapshot's lifetime. Pass the same store as `pins`; every store that supports leases also
+    /// supports pins. Clients need write permission.
     ///
     /// # Errors
-    /// [`TransactionError::Pin`] when the revision cannot be pinned, for example because there are
-    /// too many pins.
+    /// Returns [`TransactionError::Pin`] if the revision cannot be pinned, for example because
+    /// there are too many pins.
     pub async fn pinned_snapshot(&self, pins: Arc<dyn Pins>) -> Result<Snapshot, TransactionError> {
         self.pinned_snapshot_of(pins, &KeyRange::all()).await
     }
 
-    /// A pinned snapshot of a range; see [`Database::snapshot_of`].
+    /// Takes a pinned snapshot of a range; see [`Database::snapshot_of`].
     ///
     /// # Errors
-    /// As [`Database::pinned_snapshot`].
+    /// See [`Database::pinned_snapshot`].
     pub async fn pinned_snapshot_of(
         &self,
         pins: Arc<dyn Pins>,
@@ -119,12 +120,12 @@ impl Database {
         Snapshot::pinned(self.store.clone(), pins, range).await
     }
 
-    /// A pinned snapshot at a revision of a transaction or another snapshot, which must still be
-    /// readable.
+    /// Takes a pinned snapshot at the revision of a transaction or of another snapshot. The
+    /// revision must still be readable.
     ///
     /// # Errors
-    /// [`TransactionError::Compacted`] when the revision is gone; otherwise as
-    /// [`Database::pinned_snapshot`].
+    /// Returns [`TransactionError::Compacted`] if the revision has been compacted. For other
+    /// errors, see [`Database::pinned_snapshot`].
     pub async fn pinned_snapshot_at(
         &self,
         pins: Arc<dyn Pins>,
@@ -133,8 +134,8 @@ impl Database {
         Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into())).await
     }
 
-    /// The store at a revision of a transaction or another snapshot: that of one shard, or those of
-    /// [`Snapshot::position`], or where a watch is.
+    /// Returns a snapshot at the revision of a transaction or of another snapshot. Pass a single
+    /// shard's revision, a [`Snapshot::position`], or the position of a watch.
     pub fn snapshot_at(&self, revision: impl Into<Position>) -> Snapshot {
         Snapshot::new(self.store.clone(), revision.into())
     }

@@ -5,17 +5,17 @@ use aspen_core::{
     Revision, ValueTooLarge, WriteError, WriteFailure,
 };
 
-/// Why a transaction, or the run of one, failed.
+/// An error from a transaction or from [`crate::Database::run`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// Something that was read has changed. Nothing was written.
+    /// Data that the transaction read has changed. Nothing was written.
     #[error("{}", describe(.0))]
     Conflict(Conflict),
-    /// The history at the read revision is compacted: the transaction took longer than history is
-    /// kept. Nothing was written.
+    /// The read revision has been compacted, because the transaction ran for longer than history is
+    /// retained. Nothing was written.
     #[error(
-        "revision {read_revision}, at which the transaction reads, is compacted; \
-         the oldest readable revision is {horizon}"
+        "the transaction's read revision {read_revision} is compacted; the oldest readable \
+         revision is {horizon}"
     )]
     Compacted {
         /// The revision at which the transaction reads.
@@ -24,41 +24,43 @@ pub enum TransactionError {
         horizon: Revision,
     },
     /// The transaction is older than `age_ms_max`. Nothing was written.
-    #[error("the transaction began to read more than {age_ms_max} ms ago (age_ms_max)")]
+    #[error(
+        "the transaction is too old: its first read was more than {age_ms_max} ms ago (age_ms_max)"
+    )]
     TooOld {
         /// The limit.
         age_ms_max: u64,
     },
-    /// The key, or a key of the range, holds a versionstamp that this transaction gets only when it
-    /// commits.
-    #[error("{} can be read only after the commit: this transaction stamps it", name_of(.range))]
+    /// The key, or a key in the range, contains a versionstamp that is not known until this
+    /// transaction commits.
+    #[error("cannot read {} before the commit: this transaction versionstamps it", name_of(.range))]
     Unreadable {
-        /// Where the key is, or may be.
+        /// The key, or the range in which it may lie.
         range: KeyRange,
     },
-    /// The transaction breaks a limit or a rule; the message names it.
+    /// The transaction violates a limit or a rule, which the message names.
     #[error("invalid transaction: {0}")]
     Invalid(InvalidRequest),
     /// A read failed.
     #[error("read failed: {0}")]
     Read(ReadError),
-    /// A revision could not be pinned, or not be released.
+    /// A revision could not be pinned or unpinned.
     #[error("pin failed: {0}")]
     Pin(Box<WriteError>),
-    /// The commit failed and has no effect, now or later.
+    /// The commit failed and will never take effect.
     #[error("commit failed: {0}")]
     Commit(Box<WriteError>),
     /// The transaction may have committed, or may still commit. Check before you run it again.
     #[error("the outcome of the commit is unknown: {0}")]
     CommitUnknown(Box<WriteError>),
-    /// The transaction is over: it has committed, or failed to.
-    #[error("the transaction is over")]
+    /// The transaction has already committed or failed to commit.
+    #[error("the transaction has already finished")]
     Finished,
-    /// A run has used up its attempts or its time. Nothing was written, unless the cause is
+    /// The run reached its attempt limit or its timeout. Nothing was written, unless the cause is
     /// [`TransactionError::CommitUnknown`].
     #[error("gave up after {attempts} attempts ({limit}){}", after(.cause))]
     GaveUp {
-        /// How often the closure was begun.
+        /// The number of times the closure was started.
         attempts: u32,
         /// The option that set the limit.
         limit: &'static str,
@@ -72,7 +74,10 @@ fn describe(conflict: &Conflict) -> String {
     let shard = shard.map_or_else(String::new, |shard| format!(" (shard {shard})"));
     let what = match range {
         None if *actual == Revision::ZERO => {
-            format!("conflict: key {key} was read at its revision {expected} and is deleted now")
+            format!(
+                "conflict: key {key} was read at its revision {expected} and has since been \
+                 deleted"
+            )
         }
         None if *expected == Revision::ZERO => {
             format!("conflict: key {key} was read as absent and is now at its revision {actual}")
@@ -107,7 +112,7 @@ fn after(cause: &Option<Box<TransactionError>>) -> String {
 }
 
 impl TransactionError {
-    /// The kind of the error, which says what the caller should do.
+    /// Returns the kind of the error, which tells the caller how to react.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Conflict(_) | Self::Compacted { .. } | Self::TooOld { .. } => ErrorKind::Conflict,
@@ -123,7 +128,7 @@ impl TransactionError {
         }
     }
 
-    /// Whether the transaction may have committed, or may still commit.
+    /// Returns whether the transaction may have committed, or may still commit.
     pub fn may_have_committed(&self) -> bool {
         match self {
             Self::CommitUnknown(_) => true,
@@ -134,8 +139,8 @@ impl TransactionError {
         }
     }
 
-    /// Whether the transaction may succeed when it is run again with fresh reads. Never for an
-    /// unknown outcome: running it again could apply it twice.
+    /// Returns whether the transaction may succeed if it is retried with fresh reads. Always false
+    /// if the outcome is unknown, because a retry could apply the transaction twice.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::CommitUnknown(_) | Self::GaveUp { .. } => false,

@@ -2,35 +2,36 @@
 
 use aspen_core::InvalidRequest;
 
-/// The longest pause before a transaction runs again, in milliseconds. It is that of FoundationDB.
+/// The maximum backoff before a transaction is retried, in milliseconds. FoundationDB uses the same
+/// value.
 pub const CONFLICT_BACKOFF_MS_MAX: u64 = 1_000;
 
-/// The largest [`RunOptions::age_ms_max`], in milliseconds. Groups keep their history for this long
-/// by default, so an older transaction could not read.
+/// The upper limit for [`RunOptions::age_ms_max`], in milliseconds. Groups retain history for this
+/// long by default, so an older transaction would be unable to read.
 pub const TRANSACTION_AGE_MS_MAX: u64 = 5 * 60 * 1_000;
 
-/// How a [`crate::Database`] runs transactions.
+/// Options for running transactions in a [`crate::Database`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunOptions {
-    /// How often the closure runs at most. With more attempts a run survives more contention; with
-    /// fewer it reports sooner that there is too much.
+    /// The maximum number of times the closure runs. A higher limit tolerates more contention; a
+    /// lower one reports excessive contention sooner.
     pub attempts_max: u32,
-    /// The time in milliseconds after which no attempt begins and a running closure is dropped. A
-    /// commit that was sent is not cancelled, since its outcome would be lost: the store's own
-    /// timeout ends it.
+    /// The time in milliseconds after which no new attempt starts and a running closure is dropped.
+    /// A commit that has already been sent is not cancelled, since its outcome would be lost; the
+    /// store's own timeout applies to it instead.
     pub timeout_ms: u64,
     /// How long after its first read a transaction may read and commit, in milliseconds, at most
-    /// [`TRANSACTION_AGE_MS_MAX`]. A longer time lets slow closures finish; they conflict more
-    /// often and then waste more work.
+    /// [`TRANSACTION_AGE_MS_MAX`]. A higher limit lets slow closures finish, but they conflict more
+    /// often and waste more work when they do.
     pub age_ms_max: u64,
-    /// The pause before the second attempt, in milliseconds. It doubles from attempt to attempt,
-    /// and each is shortened by up to half at random.
+    /// The backoff before the second attempt, in milliseconds. It doubles after each attempt, and
+    /// random jitter shortens each delay by up to half.
     pub backoff_ms_min: u64,
-    /// The longest pause, in milliseconds, at most [`CONFLICT_BACKOFF_MS_MAX`].
+    /// The maximum backoff, in milliseconds, at most [`CONFLICT_BACKOFF_MS_MAX`].
     pub backoff_ms_max: u64,
-    /// Whether the closure may run again although an earlier commit of it may have taken effect, or
-    /// may still do so. Otherwise the run ends with [`crate::TransactionError::CommitUnknown`]. Set
-    /// it for closures that have the same effect however often they are applied.
+    /// Whether to retry the closure even if an earlier commit may have taken effect, or may still
+    /// do so. If false, the run fails with [`crate::TransactionError::CommitUnknown`] instead. Set
+    /// it for closures that have the same effect no matter how many times they are applied.
     pub idempotent: bool,
 }
 
@@ -48,10 +49,10 @@ impl Default for RunOptions {
 }
 
 impl RunOptions {
-    /// Checks the limits.
+    /// Checks that the options are within their limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         InvalidRequest::check_limit(
             "TRANSACTION_AGE_MS_MAX",

@@ -8,9 +8,8 @@ use aspen_core::{
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The time to live of the lease behind a pinned snapshot, in milliseconds. With a longer one the
-/// pin survives longer outages; with a shorter one the history that a dead process had pinned is
-/// compacted sooner.
+/// The TTL of the lease behind a pinned snapshot, in milliseconds. A longer TTL lets the pin
+/// survive longer outages; a shorter one lets history pinned by a dead process be compacted sooner.
 pub const SNAPSHOT_LEASE_TTL_MS: u64 = 30_000;
 
 /// A pin of one revision, or of one of each shard. When dropped, it is released in the background;

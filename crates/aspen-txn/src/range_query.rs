@@ -21,7 +21,8 @@ pub struct RangeQuery {
 }
 
 impl RangeQuery {
-    /// All keys of a range in key order, in pages of [`SCAN_RESULTS_DEFAULT`].
+    /// Creates a query for all keys in `range`, in key order, with a page size of
+    /// [`SCAN_RESULTS_DEFAULT`].
     pub fn new(range: KeyRange) -> Self {
         Self { range, order: ScanOrder::Forward, limit: None, page: SCAN_RESULTS_DEFAULT }
     }
@@ -31,13 +32,13 @@ impl RangeQuery {
         Self { order: ScanOrder::Reverse, ..self }
     }
 
-    /// Sets the most results over all pages.
+    /// Sets the maximum number of results across all pages.
     pub fn limit(self, limit: u64) -> Self {
         Self { limit: Some(limit), ..self }
     }
 
-    /// Sets the most results of a page, `1..=SCAN_RESULTS_MAX`. Larger pages take fewer round
-    /// trips; smaller ones conflict with less when the reader stops early.
+    /// Sets the maximum number of results per page, in `1..=SCAN_RESULTS_MAX`. Larger pages need
+    /// fewer round trips; smaller ones cause fewer conflicts if the reader stops early.
     pub fn page(self, page: u32) -> Self {
         Self { page, ..self }
     }
@@ -69,12 +70,12 @@ impl From<KeyRange> for RangeQuery {
     }
 }
 
-/// A part of a range. A page that is shorter than asked for, or empty, need not be the last.
+/// One page of a range. A short or empty page is not necessarily the last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangePage<T = (Key, Value)> {
     /// The results in the query's order: keys and values in a transaction, with their counters in a
     /// [`crate::Snapshot`].
     pub entries: Vec<T>,
-    /// What to read next; `None` when the range, or the query's limit, is exhausted.
+    /// The query for the next page, or `None` if the range or the query's limit is exhausted.
     pub next: Option<RangeQuery>,
 }

@@ -16,24 +16,25 @@ use crate::range_query::{RangePage, RangeQuery};
 use crate::shard_access::ShardAccess;
 use crate::stored_reads::StoredReads;
 
-/// The store at one revision, for reads that take longer than a transaction may.
+/// A view of the store at one revision, for reads that exceed the time limit of a transaction.
 ///
-/// In a store whose transactions span shards, it is a revision of each shard ([`Position`]).
-/// Together these are one consistent state of a moment while the snapshot was taken: it holds every
-/// write that was acknowledged before, and either all or nothing of each transaction.
+/// In a store with cross-shard transactions, a snapshot has one revision per shard ([`Position`]).
+/// Together they form a consistent state at some instant while the snapshot was being taken: it
+/// includes every write acknowledged before then, and either all or none of each transaction.
 ///
-/// A snapshot from [`Database::snapshot`](crate::Database::snapshot) holds nothing on the servers:
-/// the revision stays readable for as long as the group keeps its history (5 minutes by default).
-/// One from [`Database::pinned_snapshot`](crate::Database::pinned_snapshot) stays readable, however
-/// far compaction goes, until it is released or dropped with all its clones and streams, or until
-/// the group cannot be reached for [`SNAPSHOT_LEASE_TTL_MS`](crate::SNAPSHOT_LEASE_TTL_MS).
+/// A snapshot from [`Database::snapshot`](crate::Database::snapshot) holds no server resources: the
+/// revision stays readable for as long as the group retains its history (5 minutes by default). One
+/// from [`Database::pinned_snapshot`](crate::Database::pinned_snapshot) stays readable regardless
+/// of compaction, until it is released, until it and all its clones and streams are dropped, or
+/// until the group has been unreachable for
+/// [`SNAPSHOT_LEASE_TTL_MS`](crate::SNAPSHOT_LEASE_TTL_MS).
 ///
-/// When the number of shards changes, a snapshot goes on reading the earlier ones. They are kept as
-/// long as history, whatever is pinned.
+/// After a resize, a snapshot continues to read from the old shards. They are kept only for the
+/// history retention period, even if the snapshot is pinned.
 ///
-/// Once the revision is compacted, every read fails with [`TransactionError::Compacted`], also in
-/// the middle of a stream; no result is left out silently. Then take a new snapshot and begin
-/// again.
+/// Once the revision is compacted, every read fails with [`TransactionError::Compacted`], even in
+/// the middle of a stream; results are never silently omitted. In that case, take a new snapshot
+/// and start again.
 #[derive(Clone)]
 pub struct Snapshot {
     stored: Arc<StoredReads>,
@@ -115,16 +116,16 @@ impl Snapshot {
         Ok(Self { pin: Some(Arc::new(pin)), ..snapshot })
     }
 
-    /// Whether the revision is known to be pinned, so that it stays readable.
+    /// Returns whether the revision is known to be pinned, so that it stays readable.
     pub fn is_pinned(&self) -> bool {
         self.pin.as_ref().is_some_and(|pin| pin.is_held())
     }
 
-    /// Releases the pin, for clones and streams too, and waits for that. A pinned snapshot that is
-    /// dropped releases it in the background.
+    /// Releases the pin, including for clones and streams, and waits until it is released. Dropping
+    /// a pinned snapshot releases the pin in the background.
     ///
     /// # Errors
-    /// When the group cannot be reached; then the pin ends with its lease.
+    /// Fails if the group is unreachable. The pin is then released when its lease expires.
     pub async fn release(self) -> Result<(), TransactionError> {
         match self.pin {
             Some(pin) => pin.release().await.map_err(TransactionError::of_pin),
@@ -132,15 +133,15 @@ impl Snapshot {
         }
     }
 
-    /// The state that is read: to read it again ([`Database::snapshot_at`]), or to watch what
-    /// changes after it ([`aspen_core::Watch::watch_after`]).
+    /// Returns the snapshot's position. Use it to read the same state again
+    /// ([`Database::snapshot_at`]) or to watch later changes ([`aspen_core::Watch::watch_after`]).
     ///
     /// [`Database::snapshot_at`]: crate::Database::snapshot_at
     pub fn position(&self) -> &Position {
         &self.revision
     }
 
-    /// The revision that is read; [`Revision::OF_SEVERAL_SHARDS`] when there are several.
+    /// Returns the snapshot's revision, or [`Revision::OF_SEVERAL_SHARDS`] if it spans shards.
     pub fn revision(&self) -> Revision {
         self.revision.revision()
     }
@@ -154,16 +155,18 @@ impl Snapshot {
     /// Reads a key.
     ///
     /// # Errors
-    /// [`TransactionError::Compacted`] when the revision is compacted; otherwise as every read.
+    /// Returns [`TransactionError::Compacted`] if the revision has been compacted. Other errors are
+    /// the same as for any read.
     pub async fn get(&self, key: &Key) -> Result<Option<KeyValue>, TransactionError> {
         let mut values = self.get_many(std::slice::from_ref(key)).await?;
         Ok(values.pop().flatten())
     }
 
-    /// Reads keys; one result for each, in the same order.
+    /// Reads multiple keys. Returns one result per key, in the same order.
     ///
     /// # Errors
-    /// As [`Snapshot::get`]; names `READ_KEYS_MAX` or `READ_BYTES_MAX` when they are too many.
+    /// See [`Snapshot::get`]. Also fails if the request exceeds `READ_KEYS_MAX` or
+    /// `READ_BYTES_MAX`; the error names the limit.
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<KeyValue>>, TransactionError> {
         self.stored.values(keys.to_vec()).await
     }
@@ -171,7 +174,7 @@ impl Snapshot {
     /// Reads the first page of a range.
     ///
     /// # Errors
-    /// As [`Snapshot::get`].
+    /// See [`Snapshot::get`].
     pub async fn get_range(
         &self,
         query: impl Into<RangeQuery>,

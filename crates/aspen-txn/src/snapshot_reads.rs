@@ -9,35 +9,35 @@ use crate::TransactionError;
 use crate::inner::{Inner, Isolation, stream_of};
 use crate::range_query::{RangePage, RangeQuery};
 
-/// Reads within a transaction that add no conflict. They weaken its isolation: make sure that the
-/// writes are right even if the values that were read are old or, over several shards, not of one
-/// consistent state.
+/// Reads within a transaction that are not checked for conflicts. They weaken its isolation: make
+/// sure that the writes are correct even if the values read are stale or, across shards,
+/// inconsistent.
 #[derive(Clone)]
 pub struct SnapshotReads {
     pub(crate) inner: Arc<Inner>,
 }
 
 impl SnapshotReads {
-    /// Reads a key, as [`crate::Transaction::get`].
+    /// Reads a key, like [`crate::Transaction::get`].
     ///
     /// # Errors
-    /// As [`crate::Transaction::get`].
+    /// See [`crate::Transaction::get`].
     pub async fn get(&self, key: &Key) -> Result<Option<Value>, TransactionError> {
         self.inner.get(key, Isolation::Snapshot).await
     }
 
-    /// Reads keys, as [`crate::Transaction::get_many`].
+    /// Reads multiple keys, like [`crate::Transaction::get_many`].
     ///
     /// # Errors
-    /// As [`crate::Transaction::get_many`].
+    /// See [`crate::Transaction::get_many`].
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, TransactionError> {
         self.inner.get_many(keys, Isolation::Snapshot).await
     }
 
-    /// Reads the first page of a range, as [`crate::Transaction::get_range`].
+    /// Reads the first page of a range, like [`crate::Transaction::get_range`].
     ///
     /// # Errors
-    /// As [`crate::Transaction::get_range`].
+    /// See [`crate::Transaction::get_range`].
     pub async fn get_range(
         &self,
         query: impl Into<RangeQuery>,
@@ -45,7 +45,7 @@ impl SnapshotReads {
         self.inner.get_range(query.into(), Isolation::Snapshot).await
     }
 
-    /// Reads a range page by page, as [`crate::Transaction::stream`].
+    /// Reads a range page by page, like [`crate::Transaction::stream`].
     pub fn stream(
         &self,
         query: impl Into<RangeQuery>,

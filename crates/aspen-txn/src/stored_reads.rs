@@ -116,7 +116,8 @@ impl StoredReads {
         self.check_count(shards)?;
         match shards {
             ShardAccess::One(_) if self.scope == Scope::Known => {
-                Err(InvalidRequest::new("the snapshot is of a store of several shards").into())
+                Err(InvalidRequest::new("the snapshot belongs to a store with several shards")
+                    .into())
             }
             shards => Ok(shards),
         }
@@ -146,7 +147,7 @@ impl StoredReads {
         match *self.count.get_or_init(|| count) == count {
             true => Ok(()),
             false => {
-                let detail = "the number of shards has changed: begin again".to_owned();
+                let detail = "the number of shards has changed; retry the transaction".to_owned();
                 Err(TransactionError::of_read(ReadError::Unavailable(detail)))
             }
         }
@@ -182,7 +183,7 @@ impl StoredReads {
         self.shards().await?;
         match self.is_one_shard() {
             true => self.revision_of(&KeyRange::all()).await,
-            false => Err(several_shards("read a key of the shard that is meant")),
+            false => Err(several_shards("read a key first to select the shard")),
         }
     }
 
@@ -246,7 +247,7 @@ impl StoredReads {
         let progress = self.progress.lock();
         match owners.iter().find(|shard| !progress.revisions.contains_key(shard)) {
             Some(shard) if self.scope == Scope::Known => {
-                let detail = format!("the snapshot is of a range without keys in shard {shard}");
+                let detail = format!("the snapshot's range does not include shard {shard}");
                 Err(InvalidRequest::new(detail).into())
             }
             _ => Ok(owners),
@@ -259,7 +260,7 @@ impl StoredReads {
     /// When the range lies in several shards, or another shard was read.
     pub(crate) fn bind(&self, range: &KeyRange) -> Result<(), TransactionError> {
         let shard = self.store().sole_shard(range);
-        let shard = shard.ok_or_else(|| several_shards("the range lies in several"))?;
+        let shard = shard.ok_or_else(|| several_shards("the range spans several"))?;
         match *self.bound.get_or_init(|| shard) {
             bound if bound == shard => Ok(()),
             bound => Err(several_shards(&format!("shard {bound} was read, then shard {shard}"))),
@@ -353,5 +354,6 @@ impl StoredReads {
 
 /// The error for reads of several shards in a store whose transactions cannot span them.
 fn several_shards(detail: &str) -> TransactionError {
-    InvalidRequest::new(format!("a transaction reads one shard of the store: {detail}")).into()
+    InvalidRequest::new(format!("a transaction can read only one shard of this store: {detail}"))
+        .into()
 }

@@ -13,13 +13,13 @@ use crate::range_query::{RangePage, RangeQuery};
 use crate::write_set::{Lifetime, WriteSet};
 use crate::{RunOptions, SnapshotReads, TransactionError};
 
-/// A transaction: reads at one revision with its own writes visible, and writes that are kept until
-/// the commit.
+/// A transaction that reads at one revision, sees its own writes, and buffers them until it
+/// commits.
 ///
-/// The first read is linearizable and sets the revision of all others. With several shards that
-/// applies to each of them, and reads of different shards may be inconsistent until the commit has
-/// checked them. Everything that was read is checked at the commit, except what follows from the
-/// transaction's own writes. Clones are the same transaction; operations may run concurrently.
+/// The first read is linearizable and sets the revision for all later reads. With multiple shards,
+/// this applies per shard, and reads from different shards may be inconsistent until the commit has
+/// validated them. All reads are validated at commit, except those served from the transaction's
+/// own writes. Clones refer to the same transaction, and operations may run concurrently.
 #[derive(Clone)]
 pub struct Transaction {
     inner: Arc<Inner>,
@@ -34,15 +34,16 @@ impl Transaction {
     /// Reads a key.
     ///
     /// # Errors
-    /// As every read: a [`TransactionError`] that says whether running again can help.
+    /// Like every read, returns a [`TransactionError`] that indicates whether a retry can help.
     pub async fn get(&self, key: &Key) -> Result<Option<Value>, TransactionError> {
         self.inner.get(key, Isolation::Serializable).await
     }
 
-    /// Reads keys with one request. Returns one result for each, in the same order.
+    /// Reads multiple keys in one request. Returns one result per key, in the same order.
     ///
     /// # Errors
-    /// As [`Transaction::get`]; names `READ_KEYS_MAX` or `READ_BYTES_MAX` when they are too many.
+    /// See [`Transaction::get`]. Also fails if the request exceeds `READ_KEYS_MAX` or
+    /// `READ_BYTES_MAX`; the error names the limit.
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<Value>>, TransactionError> {
         self.inner.get_many(keys, Isolation::Serializable).await
     }
@@ -52,7 +53,7 @@ impl Transaction {
     /// end of the range if this is the last page.
     ///
     /// # Errors
-    /// As [`Transaction::get`].
+    /// See [`Transaction::get`].
     pub async fn get_range(
         &self,
         query: impl Into<RangeQuery>,
@@ -68,26 +69,26 @@ impl Transaction {
         stream_of(self.inner.clone(), query.into(), Isolation::Serializable)
     }
 
-    /// Reads that add no conflict. They see the same revision and the transaction's writes, but the
-    /// values that they return may have changed when the transaction commits.
+    /// Returns a handle for reads that are not checked for conflicts. They see the same revision
+    /// and the transaction's own writes, but their results may be stale by the time it commits.
     pub fn snapshot(&self) -> SnapshotReads {
         SnapshotReads { inner: self.inner.clone() }
     }
 
-    /// The revision at which the transaction reads. If nothing was read yet, this sets it to the
-    /// newest one.
+    /// Returns the revision at which the transaction reads. If nothing has been read yet, this sets
+    /// it to the latest revision.
     ///
     /// # Errors
-    /// As [`Transaction::get`].
+    /// See [`Transaction::get`].
     pub async fn read_revision(&self) -> Result<Revision, TransactionError> {
         self.inner.note_failed_read(self.inner.stored().revision().await)
     }
 
-    /// Makes the transaction conflict with every change of a key after its read revision, as if it
+    /// Makes the transaction conflict with any change to `key` after its read revision, as if it
     /// had read the key.
     ///
     /// # Errors
-    /// As [`Transaction::read_revision`].
+    /// See [`Transaction::read_revision`].
     pub async fn add_read_conflict_key(&self, key: &Key) -> Result<(), TransactionError> {
         self.add_read_conflict_range(KeyRange::single(key)).await
     }
@@ -96,7 +97,7 @@ impl Transaction {
     /// it had read the range.
     ///
     /// # Errors
-    /// As [`Transaction::read_revision`].
+    /// See [`Transaction::read_revision`].
     pub async fn add_read_conflict_range(&self, range: KeyRange) -> Result<(), TransactionError> {
         self.inner.note_failed_read(self.inner.stored().revision_of(&range).await)?;
         self.inner.open()?.reads.add_range(range);
@@ -106,15 +107,16 @@ impl Transaction {
     /// Sets a key and detaches it from its lease, if it has one.
     ///
     /// # Errors
-    /// As every write: when the transaction exceeds a limit, which the message names, or is over.
+    /// Like every write, fails if the transaction has finished or exceeds a limit. The error names
+    /// the limit.
     pub fn set(&self, key: Key, value: Value) -> Result<(), TransactionError> {
         self.write(|writes| writes.put(key, value, Lifetime::Unbounded))
     }
 
-    /// Sets a key that is removed with a lease.
+    /// Sets a key and attaches it to a lease, so that it is deleted when the lease ends.
     ///
     /// # Errors
-    /// As [`Transaction::set`].
+    /// See [`Transaction::set`].
     pub fn set_leased(
         &self,
         key: Key,
@@ -124,11 +126,11 @@ impl Transaction {
         self.write(|writes| writes.put(key, value, Lifetime::Lease(lease)))
     }
 
-    /// Sets a key that expires `ttl_ms` milliseconds after the commit at the earliest, unless it is
-    /// set or removed before.
+    /// Sets a key that expires no earlier than `ttl_ms` milliseconds after the commit, unless it is
+    /// overwritten or deleted first.
     ///
     /// # Errors
-    /// As [`Transaction::set`]; also when the TTL is out of its limits, which the message names.
+    /// See [`Transaction::set`]. Also fails if the TTL is out of range; the error names the limits.
     pub fn set_with_ttl(
         &self,
         key: Key,
@@ -145,37 +147,37 @@ impl Transaction {
     /// Removes a key, if it exists.
     ///
     /// # Errors
-    /// As [`Transaction::set`].
+    /// See [`Transaction::set`].
     pub fn delete(&self, key: Key) -> Result<(), TransactionError> {
         self.write(|writes| writes.delete(key))
     }
 
-    /// Removes every key of a range, including those that others add before the commit.
+    /// Removes every key in a range, including keys that other clients add before the commit.
     ///
     /// # Errors
-    /// As [`Transaction::set`]; also when the range holds only some of the keys that a
-    /// versionstamped key of this transaction may become.
+    /// See [`Transaction::set`]. Also fails if the range covers only some of the possible final
+    /// keys of a versionstamped key in this transaction.
     pub fn delete_range(&self, range: KeyRange) -> Result<(), TransactionError> {
         self.try_write(|writes| writes.delete_range(range))
     }
 
-    /// Applies an atomic operation to the value that a key has when the transaction commits. This
-    /// reads nothing, so it causes no conflict, however many clients do the same. Reading the key
-    /// afterwards does.
+    /// Applies an atomic operation to the key's value at commit time. This reads nothing, so it
+    /// never conflicts, no matter how many clients do the same. Reading the key afterwards can
+    /// cause a conflict.
     ///
     /// # Errors
-    /// As [`Transaction::set`].
+    /// See [`Transaction::set`].
     pub fn atomic(&self, key: Key, operation: AtomicOperation) -> Result<(), TransactionError> {
         self.write(|writes| writes.atomic(key, operation))
     }
 
-    /// Sets a key with the transaction's [`aspen_core::Versionstamp`] in place of the 10 zero bytes
-    /// at a position of the key or the value. The stamp is unknown until the commit: reads of the
-    /// value, or of keys that the stamped key may become, fail with
-    /// [`TransactionError::Unreadable`]. Stamped keys are written after everything else.
+    /// Sets a key, replacing the 10 zero bytes at `position` in the key or the value with the
+    /// transaction's [`aspen_core::Versionstamp`]. The stamp is unknown until the commit, so
+    /// reading the value, or any key that the stamped key may become, fails with
+    /// [`TransactionError::Unreadable`]. Stamped keys are written after all other writes.
     ///
     /// # Errors
-    /// As [`Transaction::set`]; also when the placeholder is not there.
+    /// See [`Transaction::set`]. Also fails if the placeholder is missing.
     pub fn set_versionstamped(
         &self,
         key: Key,
@@ -185,10 +187,10 @@ impl Transaction {
         self.try_write(|writes| writes.put_versionstamped(key, value, position, None))
     }
 
-    /// [`Transaction::set_versionstamped`] for a key that is removed with a lease.
+    /// Like [`Transaction::set_versionstamped`], but attaches the key to a lease.
     ///
     /// # Errors
-    /// As [`Transaction::set_versionstamped`].
+    /// See [`Transaction::set_versionstamped`].
     pub fn set_versionstamped_leased(
         &self,
         key: Key,
@@ -199,29 +201,30 @@ impl Transaction {
         self.try_write(|writes| writes.put_versionstamped(key, value, position, Some(lease)))
     }
 
-    /// Checks that everything read so far is of one consistent state, without ending the
-    /// transaction or writing anything. Reads of one shard always are. Reads of several may be
-    /// inconsistent, so check them before you report an error that follows from them;
-    /// [`crate::Database::run`] does that.
+    /// Checks that all reads so far are consistent, without ending the transaction or writing
+    /// anything. Single-shard reads are always consistent. Cross-shard reads may not be, so
+    /// validate them before you report an error that is based on them; [`crate::Database::run`]
+    /// does this automatically.
     ///
     /// # Errors
-    /// [`TransactionError::Conflict`] names what has changed: begin a new transaction.
+    /// Returns [`TransactionError::Conflict`], which identifies the change, if the reads are
+    /// inconsistent. In that case, begin a new transaction.
     pub async fn validate(&self) -> Result<(), TransactionError> {
         self.inner.validate().await
     }
 
-    /// Commits the writes if nothing that was read has changed. The transaction is over then,
-    /// whether this succeeds or not. Returns its revision, which is [`Revision::OF_SEVERAL_SHARDS`]
-    /// when it touched several shards.
+    /// Commits the writes if none of the data that was read has changed. This finishes the
+    /// transaction, whether or not it succeeds. Returns the commit revision, which is
+    /// [`Revision::OF_SEVERAL_SHARDS`] for a cross-shard transaction.
     ///
-    /// A transaction that wrote nothing returns `None`. It only checks that its reads are of one
-    /// consistent state, and sends nothing if they are anyway.
+    /// A read-only transaction returns `None`. It only checks that its reads are consistent, and
+    /// sends no request if they are already known to be.
     ///
-    /// [`crate::Database::run`] commits automatically and runs again on conflicts.
+    /// [`crate::Database::run`] commits automatically and retries on conflicts.
     ///
     /// # Errors
-    /// [`TransactionError::Conflict`] names what has changed; after
-    /// [`TransactionError::CommitUnknown`] the transaction may have committed.
+    /// [`TransactionError::Conflict`] identifies the data that has changed. After
+    /// [`TransactionError::CommitUnknown`], the transaction may have committed.
     pub async fn commit(&self) -> Result<Option<Revision>, TransactionError> {
         self.inner.commit().await
     }

@@ -84,8 +84,8 @@ impl WriteSet {
             let both = intersection(&keys, &range);
             if !both.is_empty() && both != keys {
                 return Err(InvalidRequest::new(
-                    "a range delete cuts the keys that a versionstamped key of the same \
-                     transaction may have",
+                    "a range delete covers only some of the possible keys of a versionstamped key \
+                     in the same transaction",
                 ));
             }
         }

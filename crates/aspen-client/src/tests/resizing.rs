@@ -146,7 +146,7 @@ async fn a_saved_position_of_any_era_is_continued() {
         }
         let mixed = "0:1,1:1000000".parse().unwrap();
         let refused = client.watch_after(all(), &mixed).await.unwrap_err();
-        assert!(matches!(&refused, WatchError::Invalid(why) if why.to_string().contains("change")));
+        assert!(matches!(&refused, WatchError::Invalid(why) if why.to_string().contains("resize")));
     }
 }
 

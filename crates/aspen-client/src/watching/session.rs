@@ -283,7 +283,7 @@ impl<'a> WatchSession<'a> {
                 return Ok(true);
             }
             Ok(ClientResponse::Watch(Err(error))) => error,
-            Ok(_) => return Err(WatchError::Bug("an answer of another kind".to_owned())),
+            Ok(_) => return Err(WatchError::Bug("unexpected response type".to_owned())),
             Err(CallError::Denied(detail)) => return Err(WatchError::Denied(detail)),
             Err(error) => {
                 tracing::debug!(%error, "a watch poll got no answer");

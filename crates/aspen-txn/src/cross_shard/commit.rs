@@ -81,7 +81,7 @@ impl CommitFailure {
 
     /// The transaction itself is valid: another attempt may get its answers.
     fn of_lost_answer(shard: ShardId) -> Self {
-        let lost = WriteFailure::Timeout(format!("the answer of shard {shard} was lost"));
+        let lost = WriteFailure::Timeout(format!("the response from shard {shard} was lost"));
         Self::Aborted(WriteError::not_applied(lost))
     }
 }

@@ -374,7 +374,8 @@ impl<S: Participant + ?Sized + 'static> Pins for CrossShardStore<S> {
         if self.is_one_shard() {
             return self.pins_of(ShardId::new(0))?.pin(lease, revision).await;
         }
-        let detail = "a revision is of one shard, and the store has several: pin one of each";
+        let detail =
+            "a revision applies to one shard, but the store has several: pin one per shard";
         Err(InvalidRequest::new(detail).into())
     }
 

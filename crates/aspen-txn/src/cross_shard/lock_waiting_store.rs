@@ -75,7 +75,7 @@ impl<S: Participant + ?Sized> LockWaitingStore<S> {
 
     /// The shard's leases.
     pub(super) fn pins(&self) -> Result<&dyn Pins, InvalidRequest> {
-        let missing = || InvalidRequest::new("the shards of this store have no leases");
+        let missing = || InvalidRequest::new("the shards of this store do not support leases");
         self.store.pins().ok_or_else(missing)
     }
 

@@ -2,24 +2,24 @@
 
 use aspen_core::{InvalidRequest, LOCK_MS_MAX};
 
-/// The longest that a call may be made to wait for locks, in milliseconds.
+/// The upper limit on how long a call can wait for locks, in milliseconds.
 pub const COMMIT_WAIT_MS_MAX: u64 = 60 * 1000;
 
-/// How a [`crate::CrossShardStore`] commits and waits.
+/// Commit and lock-wait options for a [`crate::CrossShardStore`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitOptions {
-    /// The time in milliseconds after which anyone who waits for the locks of a transaction may
-    /// have it aborted, at most [`LOCK_MS_MAX`]. A longer one gives slow shards time to answer;
-    /// with a shorter one others wait less for coordinators that are gone. A transaction that
-    /// locks a key of an expired lease may be aborted sooner.
+    /// The time in milliseconds after which a request that is waiting for a transaction's locks may
+    /// abort that transaction, at most [`LOCK_MS_MAX`]. A longer time lets slow shards respond; a
+    /// shorter one reduces the wait after a coordinator fails. A transaction that locks a key whose
+    /// lease has expired may be aborted sooner.
     pub lock_ms: u64,
-    /// How long a call waits for locks that it meets, and for an outcome that it does not know, in
-    /// milliseconds, at most [`COMMIT_WAIT_MS_MAX`].
+    /// How long a call waits for locks to be released, or for an unknown outcome to be determined,
+    /// in milliseconds, at most [`COMMIT_WAIT_MS_MAX`].
     pub wait_ms: u64,
-    /// The first pause before a request that met a lock is tried again, in milliseconds. It doubles
-    /// from pause to pause, and each is shortened by up to half at random.
+    /// The initial backoff before retrying a request that was blocked by a lock, in milliseconds.
+    /// It doubles after each attempt, and random jitter shortens each delay by up to half.
     pub pause_ms_min: u64,
-    /// The longest pause, in milliseconds.
+    /// The maximum backoff, in milliseconds.
     pub pause_ms_max: u64,
 }
 
@@ -30,10 +30,10 @@ impl Default for CommitOptions {
 }
 
 impl CommitOptions {
-    /// Checks the limits.
+    /// Checks that the options are within their limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         InvalidRequest::check_limit("LOCK_MS_MAX", LOCK_MS_MAX, self.lock_ms)?;
         InvalidRequest::check_limit("COMMIT_WAIT_MS_MAX", COMMIT_WAIT_MS_MAX, self.wait_ms)?;

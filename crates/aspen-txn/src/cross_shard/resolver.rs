@@ -164,5 +164,7 @@ impl<S: Participant + ?Sized> Resolver<S> {
 
 /// The error for a reply that does not belong to the step that was sent.
 pub(super) fn unexpected_reply(reply: &CommitReply) -> WriteError {
-    WriteError::maybe_applied(WriteFailure::Bug(format!("a commit step answered {reply:?}")))
+    WriteError::maybe_applied(WriteFailure::Bug(format!(
+        "unexpected reply to a commit step: {reply:?}"
+    )))
 }

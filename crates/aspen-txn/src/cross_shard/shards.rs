@@ -43,7 +43,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let reply = store.read(ReadRequest { keys, consistency }).await;
         let reply = reply.map_err(|error| read_error_in(shard, error))?;
         if reply.values.len() != places.len() {
-            return Err(ReadError::Bug(format!("shard {shard} answered another number of keys")));
+            return Err(ReadError::Bug(format!("shard {shard} returned the wrong number of keys")));
         }
         Ok((shard, reply.revision, places.into_iter().zip(reply.values).collect()))
     }

@@ -30,7 +30,7 @@ impl SplitTransaction {
         let mut parts = BTreeMap::<ShardId, Transaction>::new();
         for conflict in conflicts {
             let shard = router.shards_for_conflict(&conflict).sole().ok_or_else(|| {
-                InvalidRequest::new("a revision names a state of one shard, not of a wider range")
+                InvalidRequest::new("a revision applies to one shard, but the range spans several")
             })?;
             parts.entry(shard).or_default().read_conflicts.push(conflict);
         }

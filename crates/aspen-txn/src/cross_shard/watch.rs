@@ -44,7 +44,7 @@ impl<S: Participant + Watch + ?Sized + 'static> Watch for CrossShardStore<S> {
             return self.watch_shard(shard, request).await;
         }
         if request.from.is_some() {
-            let detail = "from: a revision is of one shard, and the range lies in several; watch \
+            let detail = "from: a revision applies to one shard, but the range spans several; watch \
                           after a position instead";
             return Err(InvalidRequest::new(detail).into());
         }

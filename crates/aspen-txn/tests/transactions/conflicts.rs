@@ -48,7 +48,7 @@ async fn absence_is_checked_too() {
     assert_eq!(error, "conflict: key new was read as absent and is now at its revision 2");
     store.delete(key("a")).await.unwrap();
     let error = deleted.commit().await.unwrap_err().to_string();
-    assert_eq!(error, "conflict: key a was read at its revision 1 and is deleted now");
+    assert_eq!(error, "conflict: key a was read at its revision 1 and has since been deleted");
 }
 
 #[tokio::test]

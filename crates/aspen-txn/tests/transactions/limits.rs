@@ -82,7 +82,7 @@ async fn a_compacted_revision_is_an_error_of_its_own() {
     let error = reader.get(&key("a")).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "revision 1, at which the transaction reads, is compacted; the oldest readable revision \
+        "the transaction's read revision 1 is compacted; the oldest readable revision \
          is 2"
     );
     assert!(error.is_retryable());

@@ -46,7 +46,7 @@ async fn a_stamp_is_unreadable_before_the_commit() {
     let error = tx.get(&key("newest")).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        "key newest can be read only after the commit: this transaction stamps it"
+        "cannot read key newest before the commit: this transaction versionstamps it"
     );
     assert!(!error.is_retryable());
     // The keys before and after it can be read, in both directions.
@@ -81,7 +81,7 @@ async fn a_queue_can_be_read_up_to_the_key_that_the_transaction_adds() {
     assert_eq!((page.entries.len(), page.next), (2, None));
     let next = Versionstamp::of(stamp.revision().next());
     let unreadable = tx.get(&Key::new(at("q/", next)).unwrap()).await.unwrap_err();
-    assert!(unreadable.to_string().contains("only after the commit"), "{unreadable}");
+    assert!(unreadable.to_string().contains("before the commit"), "{unreadable}");
     tx.delete(first).unwrap();
     assert_eq!(conflict(&tx).await, None);
     assert_eq!(store.get(Key::new(at("q/", next)).unwrap()).await.unwrap().unwrap().version, 1);
