@@ -59,7 +59,8 @@ pub async fn back_up<W: Write + Send + 'static>(
     let mut leases = moment.leases.len() as u64;
     write_keyspace(store, moment, &writer, None).await?;
     if let Some(moment) = &moment.etcd {
-        let missing = || InvalidRequest::new("the moment has an etcd keyspace, but the store none");
+        let missing =
+            || InvalidRequest::new("the moment has an etcd keyspace, but the store does not");
         let store = store.etcd.as_ref().ok_or_else(missing)?;
         writer.write(&FileBlock::Keys { shard: ETCD_SHARD, entries: Vec::new() }, 0).await?;
         write_keyspace(store, moment, &writer, Some(ETCD_SHARD)).await?;
@@ -142,7 +143,7 @@ fn start_writer<W: Write + Send + 'static>(
 }
 
 fn ended() -> BackupError {
-    BackupError::Bug("the writer of the backup has ended".to_owned())
+    BackupError::Bug("the backup writer has stopped".to_owned())
 }
 
 /// Encodes blocks and hands them to the writer's thread.

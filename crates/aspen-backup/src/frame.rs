@@ -45,7 +45,9 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BackupError> {
     let content = codec::encode(value).map_err(|error| BackupError::Bug(error.to_string()))?;
     let len = content.len();
     if len > FRAME_BYTES_MAX {
-        return Err(BackupError::Bug(format!("a frame of {len} bytes (FRAME_BYTES_MAX)")));
+        return Err(BackupError::Bug(format!(
+            "a frame of {len} bytes is too large (FRAME_BYTES_MAX)"
+        )));
     }
     let mut frame = vec![0; HEADER_BYTES + lz4_flex::block::get_maximum_output_size(len)];
     let compressed = lz4_flex::block::compress_into(&content, &mut frame[HEADER_BYTES..])
@@ -77,7 +79,7 @@ pub(crate) fn read(source: &mut impl Read) -> Result<FrameRead, BackupError> {
     let [a, b, c, d, crc @ ..] = rest;
     let (compressed, crc) = (u32::from_le_bytes([a, b, c, d]) as usize, u32::from_le_bytes(crc));
     if !is_plausible(len, compressed) {
-        return Ok(FrameRead::Damaged("the length of a block is beyond its limit"));
+        return Ok(FrameRead::Damaged("the length of a block exceeds the limit"));
     }
     let mut bytes = vec![0; compressed];
     if fill(source, &mut bytes)? < compressed {
@@ -89,7 +91,7 @@ pub(crate) fn read(source: &mut impl Read) -> Result<FrameRead, BackupError> {
     let mut content = vec![0; len];
     match lz4_flex::block::decompress_into(&bytes, &mut content) {
         Ok(found) if found == len => Ok(FrameRead::Content(content)),
-        _ => Ok(FrameRead::Damaged("a block does not decompress to its length")),
+        _ => Ok(FrameRead::Damaged("a block does not decompress to its recorded length")),
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) async fn with_known_ttls(
     revision: Revision,
 ) -> Vec<LoadEntry> {
     let ttls = granted_ttls(shard, &leases_of(&keys), revision).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "some keys get a TTL of one minute");
+        tracing::warn!(%error, "cannot read lease TTLs; some keys get a TTL of one minute");
         None
     });
     entries(keys, &ttls.unwrap_or_default())

@@ -202,7 +202,7 @@ impl Loader {
         self.check()?;
         match self.unfinished.load(Ordering::Relaxed) {
             0 => Ok(()),
-            lost => Err(BackupError::Bug(format!("{lost} steps have ended without an answer"))),
+            lost => Err(BackupError::Bug(format!("{lost} load steps ended without a response"))),
         }
     }
 
@@ -253,7 +253,7 @@ async fn run_add(
 ) {
     let add = || async {
         match loader.strong_count() {
-            0 => Err(BackupError::Bug("the load was given up".to_owned())),
+            0 => Err(BackupError::Bug("the load was abandoned".to_owned())),
             _ => Ok(store.load(step.clone()).await?),
         }
     };

@@ -191,7 +191,7 @@ impl Transfer {
 
     fn check_usable(&self) -> Result<(), BackupError> {
         match self.has_failed {
-            true => Err(InvalidRequest::new("the transfer has failed: begin another").into()),
+            true => Err(InvalidRequest::new("the transfer has failed; start a new one").into()),
             false => Ok(()),
         }
     }
@@ -209,6 +209,6 @@ fn check_shards(
 ) -> Result<(), InvalidRequest> {
     let missing = store.iter().find(|(shard, _)| !revisions.contains_key(shard));
     missing.map_or(Ok(()), |(shard, _)| {
-        Err(InvalidRequest::new(format!("the revisions given name none of old shard {shard}")))
+        Err(InvalidRequest::new(format!("no revision was given for old shard {shard}")))
     })
 }

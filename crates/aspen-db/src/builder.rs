@@ -132,7 +132,7 @@ impl Builder {
             return Err(Error::invalid("`Builder::join` needs `Builder::listen`"));
         }
         if self.dir.as_os_str().is_empty() {
-            return Err(Error::invalid("the path of the directory is empty"));
+            return Err(Error::invalid("the directory path is empty"));
         }
         // In a task, so that a caller who gives up leaves no half-started node behind.
         let (opened, result) = oneshot::channel();
@@ -204,6 +204,6 @@ async fn serving(db: Aspen, is_serving: bool) -> Result<Aspen> {
     };
     db.close().await;
     let message =
-        format!("the node did not serve within {} s; {advice}", SERVING_TIMEOUT.as_secs());
+        format!("the node was not ready within {} s; {advice}", SERVING_TIMEOUT.as_secs());
     Err(Error::new(ErrorKind::Unavailable, message))
 }

@@ -74,7 +74,7 @@ impl Aspen {
 
 fn redefined(collection: &str, index: &DocumentIndex) -> Error {
     Error::invalid(format!(
-        "collection {collection:?} already has an index {:?} with another definition; drop it \
+        "collection {collection:?} already has an index {:?} with a different definition; drop it \
          with `aspen index drop`, or give the new index another name",
         index.name
     ))

@@ -17,7 +17,7 @@ pub use lookups::AddressLookups;
 #[non_exhaustive]
 pub enum DiscoveryError {
     /// A look-up cannot be used as it is set.
-    #[error("the look-up by {service} cannot start: {detail}")]
+    #[error("cannot start {service} discovery: {detail}")]
     Start {
         /// `mDNS`, `DNS`, `pkarr` or `DHT`.
         service: &'static str,

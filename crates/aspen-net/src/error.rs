@@ -53,8 +53,9 @@ pub enum JoinError {
     Unreachable(String),
     /// The member's cookie is another one, or the peer is no member at all.
     #[error(
-        "the cookie does not match: the node asked knows another one; start this node with the \
-         cookie that the cluster was created with, and check that the ticket is of that cluster"
+        "the cookie does not match: the contacted node has a different one; start this node with \
+         the cookie that the cluster was created with, and check that the ticket is for that \
+         cluster"
     )]
     CookieMismatch,
     /// The member has no room for another join now.

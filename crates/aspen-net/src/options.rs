@@ -144,7 +144,10 @@ impl NodeNetOptions {
             return Err(invalid("connections_max", "must be at least 1"));
         }
         if self.inbound_bytes_max < 2 * aspen_core::MESSAGE_BYTES_MAX {
-            return Err(invalid("inbound_bytes_max", "must hold two messages (20 MiB)"));
+            return Err(invalid(
+                "inbound_bytes_max",
+                "must be large enough for two messages (20 MiB)",
+            ));
         }
         Ok(())
     }
@@ -177,7 +180,8 @@ pub(crate) fn bind_address(
         }
         Reach::Loopback => Err(invalid(
             "listen",
-            "is no loopback address, but reach is loopback; set reach to lan to serve others",
+            "is not a loopback address, but reach is loopback; set reach to lan to serve other \
+             machines",
         )),
         Reach::Relay { url: None } => {
             Err(invalid("reach", "relay needs the url of a relay server"))

@@ -16,8 +16,8 @@ pub struct ShardCount(u16);
 /// A number of shards out of its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{count} shards; a store has {SHARD_COUNT_MIN} to {SHARD_COUNT_MAX} \
-     (SHARD_COUNT_MIN, SHARD_COUNT_MAX)"
+    "{count} shards; a store must have {SHARD_COUNT_MIN} to {SHARD_COUNT_MAX} (SHARD_COUNT_MIN, \
+     SHARD_COUNT_MAX)"
 )]
 pub struct InvalidShardCount {
     /// The number that was given.

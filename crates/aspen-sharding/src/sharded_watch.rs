@@ -166,7 +166,8 @@ fn check(request: &WatchRequest) -> Result<(), WatchError> {
     match request.from {
         None => Ok(()),
         Some(_) => Err(InvalidRequest::new(
-            "from: a revision is of one shard; begin after the revisions of all of them",
+            "from: a revision applies to one shard; start after a position with a revision for \
+             each shard",
         )
         .into()),
     }
@@ -183,7 +184,7 @@ impl<S: KeyValueStore + Watch + ?Sized + 'static> Watch for ShardedStore<S> {
             return self.routed(shard).watch(request).await;
         }
         if request.progress {
-            let detail = "progress: a revision is of one shard, and the range lies in several";
+            let detail = "progress: a revision applies to one shard, but the range spans several";
             return Err(InvalidRequest::new(detail).into());
         }
         let merged = self.watch_shards(request, None).await.map_err(|failed| failed.error)?;

@@ -127,7 +127,7 @@ impl Topology {
         let is_active = |placement: &ShardPlacement| placement.state == ShardState::Active;
         let active = shards.iter().take_while(|placement| is_active(placement)).count();
         if let Some(late) = shards.iter().skip(active).find(|placement| is_active(placement)) {
-            return Err(late.breaks("is active after one that is not"));
+            return Err(late.breaks("is active after an inactive shard"));
         }
         let active = ShardCount::try_from(active);
         let active = active.map_err(|_| InvalidTopology::new("no shard is active"))?;

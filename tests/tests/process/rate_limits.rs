@@ -18,7 +18,7 @@ async fn process_a_ticket_over_its_limit_is_refused_and_others_are_not() {
         [(&writer, "kv set k v --timeout 1s"), (&reader, "kv get large --timeout 1s")]
     {
         eventually(|| with("rate limit of 100 bytes a second", run(ticket, command).unwrap_err()));
-        with("only a ticket with the right admin", run(ticket, "ticket").unwrap_err()).unwrap();
+        with("only an admin ticket can issue", run(ticket, "ticket").unwrap_err()).unwrap();
         run(ticket, "cluster status").unwrap();
     }
     run(&cluster.ticket(), "kv set k v").unwrap();

@@ -98,10 +98,10 @@ impl<R: Read> BackupReader<R> {
             return Err(damaged("its digest does not match: blocks are missing or were changed"));
         }
         if u64::from_le_bytes(keys) != self.keys {
-            return Err(damaged("it holds another number of keys than it says"));
+            return Err(damaged("its key count does not match the recorded count"));
         }
         if frame::fill(&mut self.source, &mut [0])? > 0 {
-            return Err(damaged("more follows after its end"));
+            return Err(damaged("it has trailing data"));
         }
         self.has_ended = true;
         Ok(())
@@ -111,7 +111,7 @@ impl<R: Read> BackupReader<R> {
 fn read_header(source: &mut impl Read) -> Result<BackupHeader, BackupError> {
     let mut fixed = [0; 16];
     if frame::fill(source, &mut fixed)? < fixed.len() || fixed[..8] != MAGIC[..] {
-        return Err(damaged("it does not begin as a backup does"));
+        return Err(damaged("it does not start with a backup header"));
     }
     let [.., a, b, c, d, e, f, g, h] = fixed;
     let format = u32::from_le_bytes([a, b, c, d]);

@@ -212,7 +212,7 @@ impl<'a> Catalog<'a> {
             Tail::Damaged(what) => Some(format!("{path}: {what}")),
             Tail::Clean | Tail::Torn if self.is_unreported(place) => None,
             Tail::Clean | Tail::Torn => scan.cut.map(|_| {
-                format!("{path}: no intact base leads to it; its base is missing or unfinished")
+                format!("{path}: it cannot be restored; its base is missing or unfinished")
             }),
         }
     }

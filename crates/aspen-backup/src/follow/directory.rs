@@ -67,7 +67,7 @@ impl<F> Listing<F> {
                     listing.usable.push(file);
                     continue;
                 }
-                Ok(None) => (format!("{}: it ends before its header does", path.display()), true),
+                Ok(None) => (format!("{}: its header is truncated", path.display()), true),
                 Err(error) => (error.detail(), false),
             };
             listing.unusable.push(UnusableFile { path, number, problem, is_stub });
@@ -125,7 +125,8 @@ impl FollowDirectory {
         options.create(true).truncate(false).write(true).mode(0o600);
         let lock = options.open(self.path.join("lock")).map_err(failed())?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
-            let detail = format!("another process writes the backup in {}", self.path.display());
+            let detail =
+                format!("another process is writing the backup in {}", self.path.display());
             InvalidRequest::new(detail)
         })?;
         self.remove_partial_files()?;

@@ -341,7 +341,7 @@ impl<'a> Follower<'a> {
             Ok(len_bytes) => (self.base_bytes, self.has_base) = (len_bytes, true),
             Err(error @ BackupError::Io { .. }) => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, "the base is not written; it is begun again");
+                tracing::warn!(%error, "failed to write the base; starting it again");
                 self.base_not_before = runtime::now() + BASE_AGAIN_AFTER;
             }
         }
@@ -350,7 +350,7 @@ impl<'a> Follower<'a> {
 }
 
 fn count_gap(status: &mut FollowStatus) {
-    tracing::warn!("changes were compacted before they were recorded; a new base is written");
+    tracing::warn!("changes were compacted before they were recorded; writing a new base");
     status.gaps += 1;
 }
 

@@ -11,7 +11,7 @@ pub struct Cookie(String);
 
 /// A cookie with no characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("cookie is empty; set one random text for all nodes of the cluster")]
+#[error("cookie is empty; set the same random string on all nodes of the cluster")]
 pub struct InvalidCookie;
 
 impl Cookie {

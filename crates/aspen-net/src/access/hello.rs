@@ -157,11 +157,13 @@ fn authenticate(
     };
     if hello.cluster != cluster {
         let theirs = hello.cluster;
-        return denied(format!("the caller is of cluster {theirs}, this node of {cluster}"));
+        return denied(format!(
+            "the caller expects cluster {theirs}, but this node is in {cluster}"
+        ));
     }
     let caller = crate::connection::endpoint::endpoint_key(connection.remote_id());
     match hello.credential {
-        Credential::Nothing => denied("the ticket holds no grant; ask for one of a client"),
+        Credential::Nothing => denied("the ticket holds no grant; ask for a client ticket"),
         Credential::Member { node } if members.node_of(caller) == Some(node) => Ok(Admitted {
             rights: Rights::Admin,
             expires_ms: None,
@@ -184,7 +186,9 @@ fn authenticate(
 fn check_grant(cookie: Option<usize>, claims: &GrantClaims) -> Result<Admitted, Refusal> {
     // The proof comes first: without it, the expiry date may be forged.
     if cookie.is_none() {
-        return denied("the grant is not of this cluster, or was altered; ask for a new ticket");
+        return denied(
+            "the grant was not issued by this cluster, or was altered; ask for a new ticket",
+        );
     }
     // The handler of a named ticket refuses it, and logs its name.
     if claims.is_expired() && !TicketId::new(claims.nonce).is_named() {
@@ -205,7 +209,7 @@ fn denied(reason: impl Into<String>) -> Result<Admitted, Refusal> {
 }
 
 fn not_member(node: NodeId) -> String {
-    format!("the caller's key is not that of node {node} of this cluster")
+    format!("the caller's key does not match node {node} of this cluster")
 }
 
 #[cfg(test)]

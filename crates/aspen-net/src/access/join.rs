@@ -44,7 +44,7 @@ pub(crate) async fn ask_to_join(
         let connect = dialer.connect(peer, Protocol::Join);
         let connection = runtime::timeout(dialer.timings.connect_timeout(), connect)
             .await
-            .map_err(|_| JoinError::Unreachable("no answer to the connection".to_owned()))?
+            .map_err(|_| JoinError::Unreachable("the connection attempt timed out".to_owned()))?
             .map_err(|error| JoinError::Unreachable(error.to_string()))?;
         let reply = exchange(&connection, cookie, &request, options).await;
         close(&connection, CloseCode::Done, "done");
@@ -151,7 +151,7 @@ async fn decide(
         return JoinReply::Refused(text);
     }
     let decision = runtime::timeout(DECISION_TIMEOUT, handler.join_with(request, options)).await;
-    decision.unwrap_or_else(|_| JoinReply::Retry("the node did not decide in time".to_owned()))
+    decision.unwrap_or_else(|_| JoinReply::Retry("the node timed out handling the join".to_owned()))
 }
 
 fn refusal(code: CloseCode, reason: &str) -> Refusal {

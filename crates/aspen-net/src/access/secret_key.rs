@@ -27,7 +27,7 @@ pub enum SecretKeyError {
     /// The file does not hold 64 hexadecimal digits.
     #[error(
         "secret key file {path} is malformed: {detail}; restore it from a backup, or remove the \
-         node from the cluster and join it anew under a new id"
+         node from the cluster and rejoin it with a new id"
     )]
     Malformed {
         /// The file.
@@ -85,7 +85,8 @@ impl SecretKey {
         let bytes = HEXLOWER_PERMISSIVE
             .decode(text.as_bytes())
             .map_err(|error| malformed(path, &format!("no hex digit at {}", error.position)))?;
-        let seed = bytes.try_into().map_err(|_| malformed(path, "it holds no 32 bytes"))?;
+        let seed =
+            bytes.try_into().map_err(|_| malformed(path, "it does not decode to 32 bytes"))?;
         Ok(Self(seed))
     }
 
@@ -130,7 +131,7 @@ fn warn_when_readable_by_others(path: &Path) {
         tracing::warn!(
             path = %path.display(),
             mode = format!("{:o}", mode & 0o777),
-            "secret key file is open to others; run chmod 600 on it"
+            "secret key file is accessible to other users; run chmod 600 on it"
         );
     }
 }

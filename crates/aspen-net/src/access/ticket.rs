@@ -66,11 +66,15 @@ pub enum TicketError {
         position: usize,
     },
     /// The checksum does not match.
-    #[error("ticket is truncated or mistyped (its checksum does not match); copy it again, whole")]
+    #[error(
+        "ticket is truncated or mistyped (its checksum does not match); copy the whole ticket \
+         again"
+    )]
     Checksum,
     /// It was made by a newer version.
     #[error(
-        "ticket has version {version}, this program knows version {VERSION_WITH_NAMES}; update it"
+        "ticket has version {version}, but this program supports up to version \
+         {VERSION_WITH_NAMES}; update it"
     )]
     Version {
         /// The version it has.
@@ -141,7 +145,9 @@ impl Ticket {
 
     fn with_names(mut self, names: &[String]) -> Result<Self, TicketError> {
         if names.len() != self.peers.len() {
-            return Err(TicketError::Malformed { detail: "a peer lacks its names".to_owned() });
+            return Err(TicketError::Malformed {
+                detail: "a peer's host names are missing".to_owned(),
+            });
         }
         let peers = self.peers.into_iter().zip(names);
         self.peers = peers.map(|(peer, names)| peer.with_names(names.split(','))).collect();

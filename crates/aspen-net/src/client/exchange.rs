@@ -132,7 +132,7 @@ fn with_causes(error: &dyn std::error::Error) -> String {
 }
 
 pub(crate) fn too_few_responses() -> CallError {
-    CallError::Lost("the node answered too few requests".to_owned())
+    CallError::Lost("the node returned too few responses".to_owned())
 }
 
 pub(crate) fn not_sent() -> CallError {

@@ -155,7 +155,7 @@ impl Batchers {
             nodes.retain(|_, called| !called.batcher.is_unused());
         }
         if nodes.len() >= CALLED_NODES_MAX {
-            let text = format!("{CALLED_NODES_MAX} nodes are being called (CALLED_NODES_MAX)");
+            let text = format!("already calling {CALLED_NODES_MAX} nodes (CALLED_NODES_MAX)");
             return Err(CallError::Unreachable(text));
         }
         let slot = ConnectionSlot::new(Arc::clone(&self.dialer), peer.clone(), Protocol::Client);

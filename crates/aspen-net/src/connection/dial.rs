@@ -117,7 +117,7 @@ impl Dialer {
             let detail = match (unresolved, peer.relay()) {
                 (Some(unresolved), _) => unresolved,
                 (None, Some(relay)) => {
-                    format!("the peer is only at the relay {relay}, and none is used here")
+                    format!("the peer is reachable only via relay {relay}, but no relay is in use")
                 }
                 (None, None) => "no address of the peer is known".to_owned(),
             };

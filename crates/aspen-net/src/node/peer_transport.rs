@@ -65,7 +65,8 @@ impl Peer {
         tracing::warn!(
             %node, addresses = ?crate::format_addresses(&self.address.addresses),
             relay = self.address.relay(),
-            "this member does not answer; if it has moved, `aspen cluster connect` says where"
+            "this member does not answer; if it has moved, give its new address with `aspen \
+             cluster connect`"
         );
     }
 
@@ -200,7 +201,7 @@ impl Transport for PeerTransport {
         let route = self.route(target, lane)?;
         let connection = within(deadline, route.slot.connection())
             .await
-            .unwrap_or_else(|| Err(DialError::Unreachable("not connected in time".to_owned())))
+            .unwrap_or_else(|| Err(DialError::Unreachable("timed out connecting".to_owned())))
             .map_err(|error| dial_failure(target, error))?;
         match within(deadline, route.exchange(&connection, request)).await {
             Some(Ok(Some(Ok(reply)))) => Ok(reply),

@@ -142,7 +142,7 @@ impl TicketBudget {
         let why = match request {
             // Each new ticket would have a budget of its own.
             ClientRequest::Control(ControlRequest::Ticket { .. }) if rights < Rights::Admin => {
-                "with rate limits, only a ticket with the right admin issues others".to_owned()
+                "when rate limits are set, only an admin ticket can issue tickets".to_owned()
             }
             _ if is_exempt(request) => return None,
             _ => self.charge(request_data_bytes(request)).err()?,

@@ -104,7 +104,7 @@ async fn a_ticket_of_another_cluster_is_denied_by_name() {
     // The right name does not help a grant made with another cookie.
     let renamed = ticket(&node, Some(grant));
     let reason = denial(&*client(&renamed).await, &address(&node)).await;
-    assert!(reason.contains("not of this cluster"), "{reason}");
+    assert!(reason.contains("not issued by this cluster"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -110,7 +110,7 @@ impl fmt::Display for Blocked {
                 write!(f, "shard {shard}: no node can take a replica: {reason}")
             }
             Self::Wish { shard, problem } => {
-                write!(f, "shard {shard}: it is not moved as asked: {problem}")
+                write!(f, "shard {shard}: the requested move is blocked: {problem}")
             }
         }
     }

@@ -88,10 +88,10 @@ impl fmt::Display for MoveProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NoSuchShard => "there is no such shard",
-            Self::NotThere => "the node to move from holds no replica",
-            Self::AlreadyThere => "the node to move to holds a replica already",
-            Self::TargetGone => "the node to move to is not of the cluster",
-            Self::TargetUnfit => "the node to move to does not answer, or is draining",
+            Self::NotThere => "the source node holds no replica",
+            Self::AlreadyThere => "the target node already holds a replica",
+            Self::TargetGone => "the target node is not in the cluster",
+            Self::TargetUnfit => "the target node is unreachable or draining",
         })
     }
 }

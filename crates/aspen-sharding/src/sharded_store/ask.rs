@@ -73,9 +73,9 @@ pub(crate) fn require(
     revisions: &ShardRevisions,
     shard: ShardId,
 ) -> Result<Revision, InvalidRequest> {
-    revisions.get(shard).ok_or_else(|| {
-        InvalidRequest::new(format!("the revisions given name none of shard {shard}"))
-    })
+    revisions
+        .get(shard)
+        .ok_or_else(|| InvalidRequest::new(format!("no revision was given for shard {shard}")))
 }
 
 /// The error with the shard in it, where the shard is all that is missing.

@@ -117,7 +117,7 @@ impl<S: KeyValueStore + ?Sized> ShardedStore<S> {
         let reply = self.ask_read(shard, keys, consistency).await?;
         if reply.values.len() != places.len() {
             let (asked, got) = (places.len(), reply.values.len());
-            let detail = format!("shard {shard} answered {got} values for {asked} keys");
+            let detail = format!("shard {shard} returned {got} values for {asked} keys");
             return Err(ReadError::Bug(detail));
         }
         let found = places.into_iter().zip(reply.values).collect();

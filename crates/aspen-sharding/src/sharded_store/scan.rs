@@ -36,7 +36,7 @@ impl<S: KeyValueStore + ?Sized> ShardedStore<S> {
                 Ok(ShardedPage { page, revisions })
             }
             (None, None) if request.cursor.is_some() => Err(InvalidRequest::new(
-                "cursor: it is of one shard, and the range lies in several",
+                "cursor: it belongs to one shard, but the range spans several",
             )
             .into()),
             (None, None) => {

@@ -64,7 +64,7 @@ impl Source {
 
     fn take(&mut self, page: ScanPage) -> Result<(), ReadError> {
         if page.cursor.is_some() && page.entries.is_empty() {
-            let detail = format!("shard {} answered an empty page with a cursor", self.shard);
+            let detail = format!("shard {} returned an empty page with a cursor", self.shard);
             return Err(ReadError::Bug(detail));
         }
         self.revision = Some((self.shard, page.revision));

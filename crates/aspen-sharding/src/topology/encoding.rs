@@ -63,7 +63,7 @@ impl Topology {
     pub fn decode(bytes: &[u8]) -> Result<Self, TopologyDecodeError> {
         let malformed = |detail: String| TopologyDecodeError::Malformed(detail);
         let Some((format, body)) = bytes.split_first() else {
-            return Err(malformed("there are no bytes".to_owned()));
+            return Err(malformed("the input is empty".to_owned()));
         };
         if *format != FORMAT {
             return Err(TopologyDecodeError::UnknownFormat(*format));

@@ -86,7 +86,7 @@ async fn revisions_of_each_shard_read_the_state_they_were_learnt_from() {
     assert_eq!(again, first);
     let all = ScanRequest::new(KeyRange::all());
     let missing = store.scan_at(all, &first.revisions).await.unwrap_err();
-    assert!(missing.to_string().contains("none of shard"), "{missing}");
+    assert!(missing.to_string().contains("no revision was given for shard"), "{missing}");
     let kept = ShardRevisions::decode(&first.revisions.encode().unwrap()).unwrap();
     assert_eq!(store.read_at(vec![a], &kept).await.unwrap().values.len(), 1);
 }
