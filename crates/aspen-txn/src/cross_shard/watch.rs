@@ -44,8 +44,8 @@ impl<S: Participant + Watch + ?Sized + 'static> Watch for CrossShardStore<S> {
             return self.watch_shard(shard, request).await;
         }
         if request.from.is_some() {
-            let detail = "from: a revision applies to one shard, but the range spans several; watch \
-                          after a position instead";
+            let detail = "from: a revision applies to one shard, but the range spans several; \
+                          watch after a position instead";
             return Err(InvalidRequest::new(detail).into());
         }
         let start = self.newest_revisions_of(&request.range).await?;
