@@ -9,16 +9,8 @@ use crate::failure::{Failure, Outcome};
 use crate::scope::{Scope, git};
 use crate::{tools, workspace};
 
-/// The commit of the last release, version 0.1.1.
-const LAST_RELEASE: &str = "a200506";
-
-/// The check ignores lock files, and the release does not compile with later versions of these.
-const RELEASE_PINS: &str = r#"
-[dependencies.openraft-macros]
-version = "=0.10.0-alpha.37"
-[dependencies.openraft-rt]
-version = "=0.10.0-alpha.37"
-"#;
+/// The commit of the last release, version 0.1.2.
+const LAST_RELEASE: &str = "da86474";
 
 /// Arguments of `cargo xtask api`.
 #[derive(clap::Args)]
@@ -54,7 +46,7 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     run_command(&mut command).map(|()| Verdict::Passed)
 }
 
-/// Extracts the last release, adds [`RELEASE_PINS`], and returns its directory.
+/// Extracts the last release and returns its directory.
 fn extract_release() -> Outcome<PathBuf> {
     let root = workspace::target().join(format!("api-{LAST_RELEASE}"));
     let failed = |error: std::io::Error| Failure::of(root.display().to_string(), error);
@@ -62,8 +54,5 @@ fn extract_release() -> Outcome<PathBuf> {
     let archive = root.join("release.tar");
     git(&["archive", "--output", &archive.to_string_lossy(), LAST_RELEASE])?;
     run_command(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(&root))?;
-    let manifest = root.join("crates/aspen-raft/Cargo.toml");
-    let text = std::fs::read_to_string(&manifest).map_err(failed)?;
-    std::fs::write(manifest, text + RELEASE_PINS).map_err(failed)?;
     Ok(root)
 }
