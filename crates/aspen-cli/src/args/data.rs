@@ -167,7 +167,8 @@ mod tests {
 
     #[test]
     fn the_guide_shows_commands_that_exist() {
-        let guide = include_str!("../../../../docs/guide/moving-data.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/moving-data.md");
+        let guide = std::fs::read_to_string(path).unwrap();
         let commands = guide.lines().map(str::trim).filter(|line| line.starts_with("aspen "));
         let parsed = commands.map(|line| Cli::try_parse_from(line.split_whitespace()));
         assert!(parsed.map(Result::unwrap).count() > 10);
