@@ -99,7 +99,7 @@ pub(crate) enum CliError {
     #[error(transparent)]
     TimeSeries(#[from] TimeSeriesError),
     /// A command that ran under a lock has failed, and has printed why.
-    #[error("the command ended with code {0}")]
+    #[error("the command exited with code {0}")]
     Command(u8),
     #[error(transparent)]
     Sql(#[from] SqlError),

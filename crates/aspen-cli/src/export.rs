@@ -110,7 +110,7 @@ fn write_entry(
     let key = entry.key.as_bytes();
     let written = key.get(options.strip_bytes..).unwrap_or_default();
     if written.is_empty() {
-        let detail = "nothing is left of it after its prefix; leave out --strip-prefix";
+        let detail = "it would be empty without its prefix; omit --strip-prefix";
         return Err(CliError::Invalid(format!("key {}: {detail}", text::excerpt(key, 80))));
     }
     options

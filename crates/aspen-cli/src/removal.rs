@@ -8,8 +8,8 @@ pub(crate) fn check_removal(range: &KeyRange) -> Result<(), String> {
     let is_empty = range.start.is_empty() || range.end.as_ref().is_some_and(|end| end.is_empty());
     match is_empty {
         true => {
-            Err("an empty prefix or bound is not accepted in a removal, as it may come from a \
-                     variable that is not set; `aspen kv del --all` removes every key"
+            Err("an empty prefix or bound is not allowed when deleting, because it may come from \
+                 an unset variable; `aspen kv del --all` removes every key"
                 .to_owned())
         }
         false => Ok(()),

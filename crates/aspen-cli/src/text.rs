@@ -87,8 +87,8 @@ pub(crate) fn json_problem(error: &serde_json::Error, line: &[u8]) -> String {
     let place = format!(" at line {} column {}", error.line(), error.column());
     let problem = text.strip_suffix(&place).unwrap_or(&text);
     let hint = match line.trim_ascii() {
-        [b'[', ..] => "; of an array, jq -c '.[]' writes each element on a line of its own",
-        _ if error.is_eof() => "; each object stands on one line: jq -c . writes it so",
+        [b'[', ..] => "; to convert an array to one element per line, use jq -c '.[]'",
+        _ if error.is_eof() => "; each object must be on one line: convert the input with jq -c .",
         _ => "",
     };
     match error.column() {
@@ -165,7 +165,7 @@ mod tests {
             let error = serde_json::from_str::<Map<String, Json>>(line).unwrap_err();
             json_problem(&error, line.as_bytes())
         };
-        assert!(problem("{").ends_with("jq -c . writes it so"));
+        assert!(problem("{").ends_with("convert the input with jq -c ."));
         assert!(problem("[{}]").contains("jq -c '.[]'"));
         assert_eq!(problem("{\"a\": x}"), "expected value in column 7");
     }

@@ -40,7 +40,7 @@ impl Gateway {
             if let Some(target) = target.filter(|target| *target > state.horizon.next())
                 && let Err(error) = self.backend.propose(EtcdCommand::Compact(target)).await
             {
-                tracing::debug!(%error, "the etcd keyspace was not compacted");
+                tracing::debug!(%error, "failed to compact the etcd keyspace");
             }
         }
     }

@@ -109,7 +109,8 @@ impl ClosedReplica {
     ) -> io::Result<Vec<Reply>> {
         let Some(payload) = batch_of(commands)? else { return Ok(Vec::new()) };
         let last = self.entries().get_log_state().await?.last_log_id;
-        let last = last.ok_or_else(|| io::Error::other("the replica is not separated"))?;
+        let last = last
+            .ok_or_else(|| io::Error::other("the replica has not been separated from its group"))?;
         let entry = RaftEntry { log_id: LogId { index: last.index + 1, ..last }, payload };
         self.log.append(vec![wire::to_record(&entry)?]).await?;
         Ok(state.apply(vec![to_entry(entry)?]).await?.concat())

@@ -6,7 +6,7 @@ use aspen_core::GroupId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The group is open already.
-    #[error("{0} is open already")]
+    #[error("{0} is already open")]
     AlreadyOpen(GroupId),
     /// The host is stopping.
     #[error("the node is stopping")]

@@ -155,20 +155,20 @@ impl RaftOptions {
             return Err(invalid(field, "must be at least 1 ms"));
         }
         if self.heartbeat_ms >= self.election_ms_min {
-            let problem = format!("must stay below election_ms_min ({})", self.election_ms_min);
+            let problem = format!("must be less than election_ms_min ({})", self.election_ms_min);
             return Err(invalid("heartbeat_ms", problem));
         }
         if self.election_ms_min >= 2 * self.lease_ms() {
             let problem = format!(
-                "must stay below four fifths of election_ms_max ({})",
+                "must be less than four fifths of election_ms_max ({})",
                 self.election_ms_max
             );
             return Err(invalid("election_ms_min", problem));
         }
         if self.campaign_ms_min() >= self.lease_ms() {
             let problem = format!(
-                "must be over three and a quarter times heartbeat_ms ({}): a leader's lease is two \
-                 fifths of it",
+                "must be more than 3.25 times heartbeat_ms ({}): the leader's lease is two fifths \
+                 of this value",
                 self.heartbeat_ms
             );
             return Err(invalid("election_ms_max", problem));

@@ -42,7 +42,7 @@ impl SyncMark {
             false => File::create(&self.good).map(drop),
         };
         if let Err(error) = set {
-            tracing::warn!(path = %self.good.display(), %error, "no mark of good syncs");
+            tracing::warn!(path = %self.good.display(), %error, "failed to write the sync marker");
         }
     }
 
@@ -52,12 +52,12 @@ impl SyncMark {
         match renamed.or_else(|_| File::create(&self.bad).map(drop)) {
             Ok(()) => tracing::error!(
                 path = %self.bad.display(),
-                "a sync has failed: what is beside this file is written again at the next start"
+                "a sync has failed: the data next to this file will be rewritten at the next start"
             ),
             Err(error) => tracing::error!(
                 path = %self.bad.display(), %error,
-                "a sync has failed, and the next start cannot be told: create this file before it, \
-                 or restart the machine"
+                "a sync has failed, and this could not be recorded for the next start: create this \
+                 file before restarting the node, or restart the machine"
             ),
         }
     }

@@ -127,7 +127,7 @@ async fn process_a_destroyed_cluster_is_restored_with_other_shards() {
     client.close().await;
     drop(lost);
 
-    assert!(aspen("", &["backup", "inspect"], &file).await.contains("the file is whole"));
+    assert!(aspen("", &["backup", "inspect"], &file).await.contains("the file is intact"));
     let found =
         ProcessCluster::start_with(1, |_| ["--shards", "4"].map(str::to_owned).into()).await;
     aspen(&found.ticket(), &["restore"], &file).await;

@@ -173,7 +173,7 @@ pub(crate) enum TicketCommand {
 
 pub(super) fn parse_node(text: &str) -> Result<NodeId, String> {
     match text.parse() {
-        Ok(0) | Err(_) => Err("expected a node's id, a number from 1".to_owned()),
+        Ok(0) | Err(_) => Err("expected a node id (a positive integer)".to_owned()),
         Ok(id) => Ok(NodeId::new(id)),
     }
 }

@@ -249,7 +249,7 @@ pub(crate) struct IndexCreateArgs {
 /// more to lose.
 fn parse_whole_path(text: &str) -> Result<String, &'static str> {
     match text.split('/').any(str::is_empty) {
-        true => Err("a name in the path is empty, perhaps from a variable that is not set"),
+        true => Err("the path has an empty segment, perhaps from an unset variable"),
         false => Ok(text.to_owned()),
     }
 }
@@ -261,7 +261,7 @@ fn parse_placement(text: &str) -> Result<Placement, String> {
         None if text == "local" => Ok(Placement::default()),
         Some(("local", number)) => match number.parse() {
             Ok(partitions) => Ok(Placement::Local { partitions }),
-            Err(_) => Err(format!("{number:?} is not a number of partitions")),
+            Err(_) => Err(format!("{number:?} is not a valid number of partitions")),
         },
         _ => Err("expected local, local:N or global".to_owned()),
     }

@@ -18,7 +18,9 @@ impl ImportFormat {
     pub(crate) fn records(self) -> Result<Format, CliError> {
         match self {
             Self::Records(format) => Ok(format),
-            Self::EtcdSnapshot => Err(CliError::Invalid("a snapshot has no records".to_owned())),
+            Self::EtcdSnapshot => {
+                Err(CliError::Invalid("the etcd-snapshot format is not a record format".to_owned()))
+            }
         }
     }
 }

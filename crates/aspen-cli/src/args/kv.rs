@@ -202,7 +202,7 @@ fn parse_value(typed: OsString) -> Result<OsString, &'static str> {
     let name = typed.as_bytes().strip_prefix(b"--").and_then(<[u8]>::first);
     let is_option = name.is_some_and(u8::is_ascii_lowercase);
     match is_option && !std::env::args_os().any(|word| word == "--") {
-        true => Err("there is no such option; if it is a value, put `--` before the key"),
+        true => Err("unknown option; to pass it as a value, put `--` before the key"),
         false => Ok(typed),
     }
 }

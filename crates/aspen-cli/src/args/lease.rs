@@ -59,7 +59,7 @@ pub(crate) enum LeaseCommand {
 pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, String> {
     let quoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
     match quoted.unwrap_or(text).parse() {
-        Ok(0) | Err(_) => Err("expected a lease's id, a number from 1".to_owned()),
+        Ok(0) | Err(_) => Err("expected a lease id (a positive integer)".to_owned()),
         Ok(id) => Ok(LeaseId::new(id)),
     }
 }

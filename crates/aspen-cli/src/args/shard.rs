@@ -64,7 +64,7 @@ pub(crate) struct OneShard {
 
 pub(super) fn parse_shard(text: &str) -> Result<ShardId, String> {
     let number = text.strip_prefix("shard-").unwrap_or(text).parse();
-    number.map(ShardId::new).map_err(|_| "expected a shard's number, from 0".to_owned())
+    number.map(ShardId::new).map_err(|_| "expected a shard number (0 or greater)".to_owned())
 }
 
 fn parse_shard_count(text: &str) -> Result<u16, String> {

@@ -280,7 +280,7 @@ fn parse_aggregate(text: &str) -> Result<(String, Aggregate), String> {
         "rate" => Aggregate::Rate,
         _ => {
             let percent = text.strip_prefix('p').and_then(|percent| percent.parse().ok());
-            Aggregate::Percentile(percent.ok_or("no such aggregate; see --help")?)
+            Aggregate::Percentile(percent.ok_or("unknown aggregate; see --help")?)
         }
     };
     Ok((text.to_owned(), aggregate))
@@ -300,7 +300,11 @@ fn parse_matcher(text: &str) -> Result<Matcher, String> {
         _ => Matcher::Exists { tag: text.to_owned() },
     };
     let tag = text.trim_start_matches('!').split(['=', '!']).next();
-    if tag.is_none_or(str::is_empty) { Err("a tag has a name".to_owned()) } else { Ok(matcher) }
+    if tag.is_none_or(str::is_empty) {
+        Err("the tag name is missing".to_owned())
+    } else {
+        Ok(matcher)
+    }
 }
 
 #[cfg(test)]

@@ -126,7 +126,8 @@ pub(super) async fn run(
         let seconds = Duration::from_secs(args.seconds);
         let (found, index) = measure(&indexed, one.wanted, LOOK_UPS_MIN, seconds).await?;
         if found != one.found {
-            let what = format!("the index finds {found:?}, and the scan {:?}", one.found);
+            let what =
+                format!("the index returned {found:?}, but the scan returned {:?}", one.found);
             return Err(CliError::Failed(what));
         }
         one.index = index;

@@ -36,7 +36,7 @@ pub(super) async fn run(
             let run = async |client| to_path(client, to, args.stale, output).await;
             super::with_bulk_client(global, run).await
         }
-        (None, None) => Err(CliError::Invalid("name the file to write".to_owned())),
+        (None, None) => Err(CliError::Invalid("specify the output file".to_owned())),
     }
 }
 
@@ -54,13 +54,13 @@ async fn to_path(
     let moment = moment.map_err(failed)?;
     if is_stale {
         eprintln!(
-            "aspen: read from single nodes without a majority: the last writes may be missing, \
-             and transactions over several shards may be there in part"
+            "aspen: read from individual nodes without a majority: the last writes may be missing, \
+             and cross-shard transactions may be incomplete"
         );
     } else if !moment.is_pinned() {
         eprintln!(
-            "aspen: the state is not pinned, for want of rights or space: the backup fails if it \
-             takes longer than history is kept"
+            "aspen: cannot pin the state (insufficient rights or space): the backup will fail if \
+             it outlasts the history retention"
         );
     }
     let written = write(&store, &moment, to, &mut interrupt::signals()?).await;

@@ -97,7 +97,7 @@ fn done(output: &mut Output) -> Result<(), CliError> {
 fn expect_done(response: ControlResponse) -> Result<(), CliError> {
     match response {
         ControlResponse::Done => Ok(()),
-        other => Err(ControlError::Bug(format!("unexpected answer: {other:?}")).into()),
+        other => Err(ControlError::Bug(format!("unexpected response: {other:?}")).into()),
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) async fn run(
             client.shard(shard).await?.compact(*revision).await?.into()
         }
         (Some(_), Position::OfShards(_)) => {
-            let detail = format!("--shard takes a revision, and {position} names shards itself");
+            let detail =
+                format!("--shard needs a single revision, but {position} already names shards");
             return Err(CliError::Invalid(detail));
         }
         (None, _) => client.compact_to(&position).await?,

@@ -17,5 +17,5 @@ pub(super) fn run(shell: clap_complete::Shell, output: &mut Output) -> Result<()
 pub(super) fn write_manual(dir: &Path) -> Result<(), CliError> {
     let written =
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(Cli::command(), dir));
-    written.map_err(CliError::io(format!("cannot write into {}", dir.display())))
+    written.map_err(CliError::io(format!("cannot write to {}", dir.display())))
 }

@@ -14,7 +14,7 @@ use crate::exit::CliError;
 pub(super) async fn find_ticket(global: &mut GlobalArgs) -> Result<(), CliError> {
     match (global.discover, &global.cookie_file, &global.ticket_file) {
         (None, None, _) => Ok(()),
-        (None, Some(_), _) => Err(invalid("--cookie-file is for --discover lan")),
+        (None, Some(_), _) => Err(invalid("--cookie-file requires --discover lan")),
         (Some(_), _, Some(_)) => Err(invalid("give either --discover or --ticket-file")),
         (Some(Discover::Lan), _, None) => {
             let timeout = global.timeout.unwrap_or(TIMEOUT_DEFAULT);

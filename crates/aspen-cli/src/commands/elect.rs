@@ -90,18 +90,18 @@ async fn lead(
         signal = interrupts.next() => return Err(ended_by_signal(signal)),
     };
     let Some(leadership) = elected else {
-        output.remark("another leads");
+        output.remark("another candidate is the leader");
         return Err(CliError::Negative);
     };
     print(leadership.token(), &value, output)?;
     tokio::select! {
         biased;
-        () = leadership.lost() => return Err(CliError::Failed("leadership is lost".to_owned())),
+        () = leadership.lost() => return Err(CliError::Failed("leadership was lost".to_owned())),
         _ = interrupts.next() => {}
     }
     match leadership.resign().await {
         Err(CoordinationError::LeaseLost) => {
-            Err(CliError::Failed("leadership was lost before".to_owned()))
+            Err(CliError::Failed("leadership was lost before resigning".to_owned()))
         }
         // The cluster cannot be reached: the leadership ends with its lease.
         _ => Ok(()),

@@ -33,7 +33,7 @@ where
     let what = match &args.collection {
         None => What::Keys(options(&args, range.clone())?),
         Some(_) if args.format != Format::Jsonl => {
-            return Err(CliError::Invalid("--collection takes --format jsonl".to_owned()));
+            return Err(CliError::Invalid("--collection requires --format jsonl".to_owned()));
         }
         Some(path) => {
             What::Documents(super::doc::open(&Database::new(store.clone()), namespace, path).await?)
@@ -68,8 +68,8 @@ where
     match pinned {
         Err(TransactionError::Pin(error)) if is_pin_optional(&error) => {
             eprintln!(
-                "aspen: the revision is not pinned ({error}): the export fails if it takes longer \
-                 than history is kept"
+                "aspen: cannot pin the revision ({error}): the export will fail if it outlasts the \
+                 history retention"
             );
             Ok(match at {
                 Some(revision) => database.snapshot_at(revision),
@@ -111,7 +111,7 @@ impl What {
 
 fn options(args: &ExportArgs, range: KeyRange) -> Result<ExportOptions, CliError> {
     if (args.separator.is_some() || args.spreadsheet) && !args.format.is_table() {
-        let detail = "--separator and --spreadsheet go with --format csv and tsv";
+        let detail = "--separator and --spreadsheet require --format csv or tsv";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let prefix = args.range.prefix.as_ref().map(|typed| args.key.bytes(typed)).transpose()?;
@@ -150,7 +150,7 @@ async fn run_at(
 fn report_leased(left_out: u64) {
     if left_out > 0 {
         eprintln!(
-            "aspen: left out {left_out} keys that leases hold; --with-leased writes them too"
+            "aspen: skipped {left_out} keys attached to leases; use --with-leased to include them"
         );
     }
 }
@@ -188,7 +188,7 @@ fn summary(exported: Exported, revision: Revision, output: &mut Output) -> Resul
     }
     match revision {
         Some(revision) => output.line(format!("exported {records} records at revision {revision}")),
-        None => output.line(format!("exported {records} records of several shards")),
+        None => output.line(format!("exported {records} records from several shards")),
     }
 }
 

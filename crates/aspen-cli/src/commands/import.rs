@@ -92,7 +92,7 @@ fn document_checkpoint(
     args: &ImportArgs,
 ) -> Result<DocumentCheckpoint, CliError> {
     if args.format.records()? != Format::Jsonl {
-        return Err(CliError::Invalid("--collection takes --format jsonl".to_owned()));
+        return Err(CliError::Invalid("--collection requires --format jsonl".to_owned()));
     }
     let line_ids = LineIds::generate().to_hex();
     let (collection, id_field) = (collection.to_owned(), args.id_field.clone());
@@ -145,8 +145,8 @@ async fn check_written(
     match is_there {
         true => Ok(()),
         false => Err(CliError::Invalid(format!(
-            "{0} says that {1} was imported, but the store does not have it; remove {0}, or name \
-             another file, to import everything",
+            "{0} records {1} as imported, but the store does not have it; remove {0}, or use \
+             another state file, to import everything",
             path.display(),
             text::excerpt(&name, SHOWN_CHARS)
         ))),

@@ -37,11 +37,11 @@ fn url(args: &ImportArgs) -> Option<&str> {
 /// Refuses flags that the format would ignore.
 pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     if args.etcd_cacert.is_some() != url(args).is_some_and(|url| url.starts_with("https")) {
-        let detail = "--etcd-cacert and the https URL of an etcd require each other";
+        let detail = "--etcd-cacert and an https etcd URL must be used together";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     if args.etcd_user.is_some() && url(args).is_none() {
-        return Err(CliError::Invalid("--etcd-user needs the URL of an etcd".to_owned()));
+        return Err(CliError::Invalid("--etcd-user requires an etcd URL".to_owned()));
     }
     let for_records = [
         ("--prefix", args.prefix.is_some()),

@@ -71,7 +71,7 @@ async fn create(
     let IndexCreateArgs { index, fields, covering, unique, only, no_build } = args;
     let documents = open(database, namespace, &index.collection).await?;
     if documents.options().indexes.iter().any(|other| other.name == index.name) {
-        return Err(CliError::Invalid(format!("there is an index {} already", index.name)));
+        return Err(CliError::Invalid(format!("index {} already exists", index.name)));
     }
     let name = index.name.clone();
     documents.add_index(DocumentIndex { name: index.name, fields, covering, unique, only }).await?;
@@ -186,10 +186,12 @@ fn print_report(report: &CheckReport, output: &mut Output) -> Result<(), CliErro
 
 fn finding_text(finding: &Finding) -> String {
     match finding {
-        Finding::Missing { record, entry } => format!("document {record} lacks the entry {entry}"),
+        Finding::Missing { record, entry } => {
+            format!("document {record} is missing the entry {entry}")
+        }
         Finding::Dangling { entry } => format!("the entry {entry} has no document"),
         Finding::NotUnique { record, entry } => {
-            format!("document {record} has the values of another: {entry}")
+            format!("document {record} duplicates the values of another document: {entry}")
         }
     }
 }

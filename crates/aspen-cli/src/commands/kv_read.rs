@@ -35,7 +35,7 @@ pub(super) async fn get(
         Some((key, _)) => {
             output.remark(format!("key not found: {}", text::excerpt(key.as_bytes(), 200)));
             if !args.key.hex_keys && key.as_bytes().windows(2).any(|typed| typed == br"\x") {
-                output.remark("a key with escapes, as tables show it, is given with --hex-keys");
+                output.remark("to look up a key that tables show with escapes, use --hex-keys");
             }
             Err(CliError::Negative)
         }
@@ -60,7 +60,7 @@ fn number_of(entry: &KeyValue) -> Result<i64, CliError> {
     let number = number::number(value).and_then(|number| i64::try_from(number).ok());
     number.ok_or_else(|| {
         let (key, value) = (text::escape(entry.key.as_bytes()), text::excerpt(value, 40));
-        CliError::Invalid(format!("{key} has no number of 64 bits: {value}"))
+        CliError::Invalid(format!("the value of {key} is not a 64-bit integer: {value}"))
     })
 }
 

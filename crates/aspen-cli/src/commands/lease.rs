@@ -22,7 +22,7 @@ pub(super) async fn run_in(
         && client.sharded().await?.router().shard_for_lease(*id) != shard
         && let Err(error) = client.keep_alive(vec![*id]).await
     {
-        eprintln!("aspen: warning: the lease is renewed in shard {shard} only: {error}");
+        eprintln!("aspen: warning: the lease was renewed only in shard {shard}: {error}");
     }
     match args.of.shard {
         Some(shard) => run(&client.shard(shard).await?, args.command, output).await,

@@ -77,7 +77,7 @@ async fn run_with(
         signal = interrupts.next() => return Err(ended_by_signal(signal)),
     };
     let Some(guard) = taken else {
-        output.remark("the lock is not free");
+        output.remark("the lock is already held");
         return Err(CliError::Negative);
     };
     let result = match args.command.split_first() {
@@ -120,7 +120,8 @@ async fn run_under(
             biased;
             () = guard.lost() => {
                 job.kill().await;
-                return Err(CliError::Failed("the lock is lost; the command was killed".to_owned()));
+                let detail = "the lock was lost; the command was killed";
+                return Err(CliError::Failed(detail.to_owned()));
             }
             ended = job.ended() => return check_exit_status(ended.map_err(failed())?),
             signal = interrupts.next() => job.signal(signal),
@@ -154,7 +155,7 @@ async fn hold(
     output.finish()?;
     tokio::select! {
         biased;
-        () = guard.lost() => Err(CliError::Failed("the lock is lost".to_owned())),
+        () = guard.lost() => Err(CliError::Failed("the lock was lost".to_owned())),
         _ = interrupts.next() => Ok(()),
     }
 }

@@ -18,7 +18,8 @@ const POLL_EVERY: Duration = Duration::from_millis(500);
 /// How long a change may be blocked, or the cluster silent, before the command stops waiting.
 const STUCK_MAX: Duration = Duration::from_secs(60);
 
-const CONTINUES: &str = "the change stays in force; `aspen cluster replication` shows its progress";
+const CONTINUES: &str =
+    "the change remains in effect; `aspen cluster replication` shows its progress";
 
 pub(super) async fn run(
     client: &Client,
@@ -143,7 +144,7 @@ mod tests {
     async fn a_blocked_change_fails_with_the_reason_and_stays_in_force() {
         let error = wait_for_five(|_| Ok(status(1, &["node 5 is offline"]))).await.unwrap_err();
         let text = error.to_string();
-        assert!(text.contains("node 5 is offline") && text.contains("stays in force"), "{text}");
+        assert!(text.contains("node 5 is offline") && text.contains("remains in effect"), "{text}");
         assert_eq!(error.status(), ExitStatus::Unknown);
     }
 

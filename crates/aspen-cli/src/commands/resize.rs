@@ -68,7 +68,7 @@ pub(super) async fn run(
 async fn ask(client: &Client, request: ResizeRequest) -> Result<Option<ResizeStatus>, CliError> {
     match client.control(ControlRequest::Resize(request)).await? {
         ControlResponse::Resize(status) => Ok(status.map(|status| *status)),
-        other => Err(ControlError::Bug(format!("unexpected answer to Resize: {other:?}")).into()),
+        other => Err(ControlError::Bug(format!("unexpected response to Resize: {other:?}")).into()),
     }
 }
 
@@ -112,8 +112,8 @@ async fn wait(
             signal = interrupts.next() => {
                 display.clear();
                 output.remark(
-                    "the change goes on: `aspen shard list` shows how far it is, `aspen shard \
-                     cancel` gives it up",
+                    "the resize continues: `aspen shard list` shows its progress, and `aspen shard \
+                     cancel` cancels it",
                 );
                 return Err(super::interrupt::ended_by(signal));
             }
@@ -122,10 +122,12 @@ async fn wait(
         match answer {
             Ok(next) => (status, answered) = (next, runtime::now()),
             Err(error) if may_pass(&error) && runtime::now() < answered + UNANSWERED_MAX => {}
-            Err(error) => return Err(error.at("the change goes on, but the cluster is silent")),
+            Err(error) => {
+                return Err(error.at("the resize continues, but the cluster is not responding"));
+            }
         }
         if status.begun_ms != begun.begun_ms {
-            let detail = format!("another change has begun: {}", sentence(&status));
+            let detail = format!("another resize has started: {}", sentence(&status));
             return Err(CliError::Failed(detail));
         }
     }

@@ -74,7 +74,7 @@ async fn verify(
             .await
             .map_err(|error| error.at(from.display().to_string()))?;
     } else if needs_directories {
-        let detail = "--collection reads the backup twice: give a file";
+        let detail = "--collection needs a file, because it reads the backup twice";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     Ok(directories)
@@ -156,7 +156,7 @@ async fn directory(
     let open = async |tx: Transaction| layer.open(&tx, names(name), b"").await;
     database.run(open).await.map_err(|error| match error {
         DirectoryError::Missing { .. } => {
-            CliError::Invalid(format!("the backup holds no collection {name}"))
+            CliError::Invalid(format!("the backup does not contain collection {name}"))
         }
         error => DocumentError::from(error).into(),
     })
@@ -235,7 +235,7 @@ fn summary(
         true => " (finished a restore that had been interrupted)",
         false => "",
     };
-    output.line(format!("restored {keys} keys; revisions go on above {revision}{continued}"))
+    output.line(format!("restored {keys} keys; new revisions are above {revision}{continued}"))
 }
 
 #[cfg(test)]

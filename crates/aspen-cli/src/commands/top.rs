@@ -35,7 +35,7 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), CliError> {
     if output.is_json() {
-        let detail = "`aspen top` has no JSON; `aspen cluster status` and `aspen doctor` have";
+        let detail = "`aspen top` has no JSON output; use `aspen cluster status` or `aspen doctor`";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     if !args.once && !output.is_terminal() {

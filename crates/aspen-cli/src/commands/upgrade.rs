@@ -53,7 +53,7 @@ pub(super) fn summary(status: &UpgradeStatus) -> String {
         return "the upgrade is finished".to_owned();
     }
     if status.is_finishing {
-        return "a finish has begun, so nodes may refuse a downgrade; run `aspen cluster upgrade \
+        return "finishing has started, so nodes may refuse a downgrade; run `aspen cluster upgrade \
                 finish` to complete it"
             .to_owned();
     }

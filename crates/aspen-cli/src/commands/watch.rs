@@ -29,7 +29,7 @@ pub(super) async fn run<S: KeyValueStore + Watch + ?Sized>(
         let newest = contact.ask().await.filter(|newest| from > newest.next());
         newest.into_iter().for_each(|newest| {
             output.remark(format!(
-                "revision {from} is in the future, the newest is {newest}: waiting for it"
+                "revision {from} is in the future (the newest is {newest}); waiting for it"
             ));
         });
     }

@@ -53,7 +53,8 @@ fn unquote(column: &[u8]) -> Vec<u8> {
 
 pub(super) fn write(key: &[u8], value: &[u8], out: &mut Vec<u8>) -> Result<(), RecordError> {
     if !is_rest_of_record(value) {
-        let what = "a value that is not the rest of a CSV record (open quote or bare line feed)";
+        let what =
+            "a value with an unclosed quote or a bare line feed (it must complete a CSV record)";
         return Err(RecordError::CannotHold { format: "csv-raw", what });
     }
     if key.iter().any(|byte| matches!(byte, b',' | b'"' | b'\n' | b'\r')) {

@@ -52,7 +52,7 @@ fn value_or_rest(
 ) -> Result<Vec<u8>, RecordError> {
     match (value, rest.first()) {
         (Some(value), None) => Ok(value),
-        (Some(_), Some((name, _))) => Err(field(name, "unknown beside \"value\"")),
+        (Some(_), Some((name, _))) => Err(field(name, "not allowed together with \"value\"")),
         (None, None) => Err(field("value", "missing")),
         (None, Some(_)) => {
             let fields: Vec<_> =
@@ -68,7 +68,7 @@ fn field(name: &str, problem: &str) -> RecordError {
 
 fn string(name: &str, raw: &RawValue) -> Result<Vec<u8>, RecordError> {
     let problem =
-        if raw.get().starts_with('"') { "has half of a surrogate pair" } else { "not a string" };
+        if raw.get().starts_with('"') { "contains an unpaired surrogate" } else { "not a string" };
     let text: String = serde_json::from_str(raw.get()).map_err(|_| field(name, problem))?;
     Ok(text.into_bytes())
 }

@@ -52,7 +52,7 @@ fn as_text(cell: &[u8]) -> Result<&str, RecordError> {
     match std::str::from_utf8(cell) {
         Ok(text) if !text.contains('\0') => Ok(text),
         _ => {
-            let what = "bytes that are no text";
+            let what = "bytes that are not text";
             Err(RecordError::CannotHold { format: "a table", what })
         }
     }

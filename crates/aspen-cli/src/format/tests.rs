@@ -63,7 +63,7 @@ fn the_second_column_of_a_table_is_the_value() {
     assert_eq!(parse(Format::Csv, "a,\n"), pair("a", ""));
     assert_eq!(parse(Format::Csv, "a,5\" disk"), pair("a", "5\" disk"));
     let alone = one(Format::Csv, b"alone").unwrap_err();
-    assert!(alone.starts_with("missing column: one cell alone, \"alone\""), "{alone}");
+    assert!(alone.starts_with("missing column: the row has only one cell, \"alone\""), "{alone}");
 }
 
 /// The same table gives the same values, whatever separates its cells and stands in quotes.
@@ -118,7 +118,7 @@ fn jsonl_errors_name_the_field() {
         (r#"{"key":"a","key_base64":"YQ==","value":"v"}"#, "both as text"),
         (r#"{"key":"a","value":"v","ttl":1}"#, "\"ttl\": unknown"),
         (r#"{"key_base64":"!","value":"v"}"#, "\"key_base64\": not base64"),
-        (r#"{"key":"a","value":"\ud800"}"#, "half of a surrogate pair"),
+        (r#"{"key":"a","value":"\ud800"}"#, "an unpaired surrogate"),
         (r#"["key"]"#, "an object with"),
         ("[", "jq -c '.[]'"),
         ("{", "jq -c ."),

@@ -130,7 +130,7 @@ impl Checkpoint {
         let found = found.upgraded();
         if found.cluster.is_some() && fresh.cluster.is_some() && found.cluster != fresh.cluster {
             return Err(CliError::Invalid(format!(
-                "{} says what was imported into another cluster; remove it, or name another file, \
+                "{} records an import into another cluster; remove it, or use another state file, \
                  to import everything into this one",
                 path.display()
             )));
@@ -144,7 +144,7 @@ impl Checkpoint {
         match settings(&found) == settings(&fresh) {
             true => Ok(Self { cluster: fresh.cluster, ..found }),
             false => {
-                let what = "other version, --format, --prefix, columns, --namespace, \
+                let what = "different version, --format, --prefix, columns, --namespace, \
                             --collection or --id-field";
                 Err(damaged(what.to_owned()))
             }
@@ -197,8 +197,7 @@ pub(crate) fn skip_done(source: &mut dyn Read, checkpoint: &Checkpoint) -> Resul
     let is_known = !checkpoint.tail_hex.is_empty();
     if left > 0 || (is_known && text::hex(tail.as_bytes()) != checkpoint.tail_hex) {
         return Err(CliError::Invalid(
-            "the input is not the one that the state file speaks of; remove the state file to \
-             start over"
+            "the input does not match the state file; remove the state file to start over"
                 .to_owned(),
         ));
     }

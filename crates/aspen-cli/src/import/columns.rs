@@ -37,9 +37,9 @@ impl Columns {
             && chosen.values.is_empty()
         {
             return Err(format!(
-                "with --header the first row names the columns, but it has only {title:?}; \
-                 remove what stands above the names, or check --separator; if other columns have \
-                 no name, choose the value with --value-column"
+                "--header reads column names from the first row, but it has only {title:?}; remove \
+                 any lines above the header, or check --separator; if the other columns are \
+                 unnamed, choose the value with --value-column"
             ));
         }
         let mut columns = Self::choose(&names, header.width(), chosen)?;
@@ -60,7 +60,8 @@ impl Columns {
         let has = |row: &Row, name| row.cells().any(|cell| cell.eq_ignore_ascii_case(name));
         let is_header = rows.peek().is_some_and(|row| has(row, "key") && has(row, "value"));
         let columns = Self::choose(&[], rows.map(|row| row.width()).max().unwrap_or(0), chosen)?;
-        let header = "the first row looks like a header, but is a record without --header";
+        let header = "the first row looks like a header, but is imported as a record unless you \
+                      pass --header";
         let warnings = is_header.then(|| header.to_owned()).into_iter();
         let warnings = warnings.chain(columns.omission(&[])).collect();
         Ok((columns, warnings))
@@ -130,9 +131,9 @@ fn find(names: &[&str], flag: &str, column: &str) -> Result<usize, String> {
     match (&found[..], number) {
         ([index], _) => Ok(*index),
         ([], Some(index)) if names.is_empty() || index < names.len() => Ok(index),
-        ([], _) if names.is_empty() => {
-            Err(format!("{flag} {column:?}: give a number from 1, or a name with --header"))
-        }
+        ([], _) if names.is_empty() => Err(format!(
+            "{flag} {column:?}: expected a column number (from 1), or a name with --header"
+        )),
         ([], _) => Err(format!("{flag} {column:?}: the header has only {names:?}")),
         _ => Err(format!("{flag} {column:?}: several columns have this name; give a number")),
     }

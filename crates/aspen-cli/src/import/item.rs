@@ -47,7 +47,7 @@ impl DocumentImport {
     ) -> Result<Item, String> {
         let json = parse(text).map_err(|error| explained(&error, text))?;
         if written_fields(text) > parsed_fields(&json) {
-            warnings.push(format!("line {line} has a field twice; the last one wins"));
+            warnings.push(format!("line {line} has a duplicate field; the last one wins"));
         }
         let (id, document) = match &self.id_field {
             Some(path) => (id_at(path, &json)?, json),

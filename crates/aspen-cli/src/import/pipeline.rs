@@ -78,7 +78,9 @@ pub(crate) async fn set_all(
     pairs: Vec<(Key, Value)>,
 ) -> Result<(), WriteError> {
     let unsent = |error: ReadError| {
-        WriteError::not_applied(WriteFailure::Timeout(format!("finding the shards: {error}")))
+        WriteError::not_applied(WriteFailure::Timeout(format!(
+            "cannot look up the shards: {error}"
+        )))
     };
     store.learn_shards().await.map_err(unsent)?;
     if store.sole_shard(&KeyRange::all()).is_some() {

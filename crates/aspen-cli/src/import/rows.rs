@@ -7,7 +7,7 @@ use crate::reader::Row;
 use crate::text;
 
 /// The way out for a file whose quotes mean nothing.
-pub(super) const RAW: &str = " (what Aspen 0.1.0 exported needs --format csv-raw or tsv-raw)";
+pub(super) const RAW: &str = " (files exported by Aspen 0.1.0 need --format csv-raw or tsv-raw)";
 
 /// How many values of a table without a header are compared. Beyond that, any mix of rows that
 /// could have the same value is refused.
@@ -84,17 +84,17 @@ impl RowConverter {
             // The further line of a value that Aspen 0.1.0 wrote.
             let hint = if cell.starts_with(' ') { RAW } else { "" };
             return Err(format!(
-                "missing column: one cell alone, {cell:?} (--separator says what separates \
-                 cells, --skip-bad N leaves out such lines){hint}"
+                "missing column: the row has only one cell, {cell:?} (--separator sets the \
+                 separator, --skip-bad N skips such lines){hint}"
             ));
         }
         if is_named && row.width() > width {
             let problem = match row.width() <= header.len() {
                 true => {
-                    "to import a column without a name, give --value-column its number; or does \
-                     a cell with a separator lack its quotes?"
+                    "to import an unnamed column, pass its number to --value-column; a cell that \
+                     contains the separator must be quoted"
                 }
-                false => "does a cell with a separator lack its quotes?",
+                false => "a cell that contains the separator must be quoted",
             };
             return Err(format!(
                 "{} cells, but {width} named columns: {problem}{RAW}",

@@ -18,9 +18,9 @@ pub(super) enum Encoding {
 /// The beginnings of files that people take for text, and what they are.
 const OTHER_FILES: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "a workbook (.xlsx) or another ZIP archive: save the table as CSV"),
-    (b"\xd0\xcf\x11\xe0", "a workbook (.xls) or document of an old Office: save the table as CSV"),
-    (b"\x1f\x8b", "packed by gzip: unpack it with gzip -dc"),
-    (b"\x28\xb5\x2f\xfd", "packed by Zstandard: unpack it with zstd -dc"),
+    (b"\xd0\xcf\x11\xe0", "a legacy Office workbook (.xls) or document: save the table as CSV"),
+    (b"\x1f\x8b", "compressed with gzip: decompress it with gzip -dc"),
+    (b"\x28\xb5\x2f\xfd", "compressed with Zstandard: decompress it with zstd -dc"),
     (b"\xff\xfe\0\0", "UTF-32: save it as UTF-8"),
     (b"\0\0\xfe\xff", "UTF-32: save it as UTF-8"),
 ];
@@ -108,7 +108,7 @@ impl<R: Read> Utf16Reader<R> {
 }
 
 fn invalid() -> io::Error {
-    let problem = "begins as UTF-16 text, but not all of it is that: save it as UTF-8";
+    let problem = "starts as UTF-16 text, but contains invalid UTF-16: save it as UTF-8";
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 

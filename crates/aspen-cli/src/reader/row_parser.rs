@@ -8,13 +8,13 @@ use super::row::{Row, TableStyle};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TextError {
     /// It is longer than the reader holds.
-    #[error("longer than any record may be ({bytes_max} bytes)")]
+    #[error("longer than the maximum record size ({bytes_max} bytes)")]
     TooLong {
         /// The limit.
         bytes_max: usize,
     },
     /// A quote is open at the end of the input, or beyond the limit.
-    #[error("a quote that opens here is not closed up to line {last_line}")]
+    #[error("a quote that opens here is still not closed at line {last_line}")]
     UnclosedQuote {
         /// The last line that was read in search of it.
         last_line: u64,
@@ -26,13 +26,13 @@ pub(crate) enum TextError {
         found: char,
     },
     /// It cannot be told whether the quote belongs to the cell.
-    #[error("a quote stands behind spaces: remove the spaces, or ignore them with --trim")]
+    #[error("a quote is preceded by spaces: remove the spaces, or ignore them with --trim")]
     SpaceBeforeQuote,
     /// A quote in a cell without quotes, among lines that an open quote has mixed up.
-    #[error("a quote in the middle of a cell, and an earlier line has one that is not closed")]
+    #[error("a quote in the middle of a cell, after an unclosed quote on an earlier line")]
     QuoteInCell,
     /// Line ends of two kinds.
-    #[error("a carriage return stands alone, where other lines end in line feeds")]
+    #[error("a bare carriage return, although other lines end in line feeds")]
     LoneReturn,
     /// Binary data, or UTF-16 that is not marked.
     #[error("it has a zero byte; if the file is UTF-16, save it as UTF-8")]

@@ -96,7 +96,7 @@ pub(crate) fn is_spaced(input: &Input, layout: Layout) -> bool {
     is_spaced && rows > 1
 }
 
-const SAY_WHICH: &str = "say which separate the columns: --separator , or ';' or tab";
+const SAY_WHICH: &str = "specify the column separator: --separator , or ';' or tab";
 
 fn candidate(separator: u8, name: &'static str, widths: &[usize]) -> Candidate {
     let separated: Vec<usize> = widths.iter().copied().filter(|width| *width > 1).collect();

@@ -80,7 +80,7 @@ impl<'a> Object<'a> {
 
     fn number(&self, name: &str) -> Result<u64, TxnError> {
         let number = self.fields.get(name).and_then(Json::as_u64);
-        number.ok_or_else(|| error(&self.path_of(name), "expected a number from 0"))
+        number.ok_or_else(|| error(&self.path_of(name), "expected a non-negative number"))
     }
 
     /// A lease's id as a number, or as text: not every program writes large numbers exactly.
@@ -98,7 +98,7 @@ impl<'a> Object<'a> {
         let encoded = format!("{name}_base64");
         match (self.text(name)?, self.text(&encoded)?) {
             (Some(_), Some(_)) => {
-                Err(error(&self.path_of(&encoded), format!("given beside {name:?}")))
+                Err(error(&self.path_of(&encoded), format!("not allowed together with {name:?}")))
             }
             (Some(text), None) => Ok(Some(text.as_bytes().to_vec())),
             (None, Some(text)) => BASE64
@@ -211,7 +211,8 @@ fn atomic(atomic: &Atomic, body: &Object<'_>) -> Result<Operation, TxnError> {
         None => {
             let value = body.value()?;
             if atomic.takes_number && number::decimal(value.as_bytes()).is_some() {
-                let problem = "a number in digits goes into \"number\"; this would be its bytes";
+                let problem = "a number in digits belongs in \"number\"; here its text would be \
+                               used as bytes";
                 return Err(error(&body.path_of("value"), problem));
             }
             value
@@ -221,7 +222,7 @@ fn atomic(atomic: &Atomic, body: &Object<'_>) -> Result<Operation, TxnError> {
             let whole = number.as_i64().map(i128::from).or(number.as_u64().map(i128::from));
             let whole = whole.ok_or_else(|| error(&path, "expected a whole number"))?;
             if body.bytes("value")?.is_some() {
-                return Err(error(&path, "given beside \"value\""));
+                return Err(error(&path, "not allowed together with \"value\""));
             }
             atomic.number(whole).map_err(|problem| error(&path, problem))?
         }

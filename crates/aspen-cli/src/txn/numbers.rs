@@ -98,7 +98,9 @@ fn fit(operations: &[Operation], mut values: Values) -> Result<Vec<Operation>, S
                 let current = values.get(key).and_then(Option::as_ref);
                 let change = fit_change(change, current).map_err(|problem| {
                     let key = text::escape(key.as_bytes());
-                    format!("nothing is written, since {key} has no number: {problem}")
+                    format!(
+                        "nothing was written, because the value of {key} is not a number: {problem}"
+                    )
                 })?;
                 Operation::Atomic { key: key.clone(), operation: change }
             }
@@ -144,7 +146,7 @@ fn fit_change(
     }
     if number::is_text(current) || current.len() > size_of::<u64>() {
         let shown = text::excerpt(current, REFUSED_CHARS_MAX);
-        return Err(format!("{shown} is neither a whole number nor one of 64 bits"));
+        return Err(format!("{shown} is neither a decimal integer nor a 64-bit binary integer"));
     }
     Ok(change.clone())
 }

@@ -64,8 +64,8 @@ pub(super) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
             Section::Success => transaction.success.push(operation(&place, line)?),
             Section::Failure => transaction.failure.push(operation(&place, line)?),
             Section::None => {
-                let problem = "there are three sections: compares, what to do when they hold, and \
-                               what to do otherwise; an empty line ends a section";
+                let problem = "there are three sections: compares, operations on success, and \
+                               operations on failure; an empty line ends a section";
                 return Err(error(place, problem));
             }
         }
@@ -197,7 +197,7 @@ fn get(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
     let place = arguments.place;
     let keys = arguments.keys(&["limit"])?;
     match (keys, arguments.option("limit")) {
-        (Keys::One(_), Some(_)) => Err(error(place, "--limit goes with a range of keys")),
+        (Keys::One(_), Some(_)) => Err(error(place, "--limit requires a range of keys")),
         (Keys::One(key), None) => Ok(Operation::Get { key }),
         (Keys::Range(range), limit) => {
             let limit = limit
@@ -242,7 +242,7 @@ impl<'a> Arguments<'a> {
             let value = value.ok_or_else(|| {
                 error(
                     place,
-                    format!("--{option} needs a value; a value that begins so stands in quotes"),
+                    format!("--{option} needs a value; quote a value that looks like an option"),
                 )
             })?;
             options.push((option, value));
@@ -260,7 +260,7 @@ impl<'a> Arguments<'a> {
             if !known.contains(name) {
                 let name = format!("--{name}");
                 let problem = format!(
-                    "{} knows no option {name}; a value that begins so stands in quotes",
+                    "{} has no option {name}; quote a value that looks like an option",
                     self.name
                 );
                 return Err(error(self.place, problem));

@@ -62,7 +62,7 @@ fn quoted<'a>(place: &str, mut rest: &'a [u8], into: &mut Vec<u8>) -> Result<&'a
             [b'\\', escaped, after @ ..] => {
                 into.push(escape(*escaped).ok_or_else(|| {
                     let known = "\\n, \\t, \\r, \\0, \\\\, \\\", \\' and \\xHH";
-                    error(place, format!("unknown escape in quotes; there are {known}"))
+                    error(place, format!("unknown escape in quotes; expected one of {known}"))
                 })?);
                 after
             }

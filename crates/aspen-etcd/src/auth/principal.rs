@@ -83,7 +83,7 @@ impl Principal {
             true => Ok(Some(self.account(policy)?).filter(|account| !account.user.has_role(ROOT))),
             false if self.is_exposed => Err(Error::new(
                 Code::PermissionDenied,
-                "this URL serves only while authentication is enabled; enable it through a \
+                "this URL is available only while authentication is enabled; enable it through a \
                  loopback URL, or set `etcd_allow_unauthenticated`",
             )),
             false => Ok(None),

@@ -68,7 +68,7 @@ impl<R: Read + Seek> Bolt<R> {
     /// The caller limits the length.
     pub(super) fn read(&mut self, Span { offset, len }: Span) -> Result<Vec<u8>> {
         if offset.saturating_add(len) > self.len_bytes {
-            return Err(damaged("an offset lies beyond its end"));
+            return Err(damaged("an offset is past the end of the file"));
         }
         let mut bytes = vec![0; len as usize];
         self.file.seek(SeekFrom::Start(offset))?;

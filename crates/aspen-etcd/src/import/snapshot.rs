@@ -206,7 +206,7 @@ impl<R: Read + Seek> Snapshot<R> {
             || !revisions.is_sorted()
             || revisions[2] > proto::signed(self.revision)
         {
-            return Err(damaged("a key has impossible revisions"));
+            return Err(damaged("a key has inconsistent revisions"));
         }
         let shown = stored.key.slice(..stored.key.len().min(200));
         let mut entry = KeyValue::try_from(stored)

@@ -84,7 +84,7 @@ impl Server {
             runtime::spawn(async move {
                 tokio::select! {
                     biased;
-                    ended = serving => tracing::debug!(%client, ?ended, "an etcd client has left"),
+                    ended = serving => tracing::debug!(%client, ?ended, "etcd client left"),
                     () = outbox.stalled() => {
                         server.log_closed(client, "memory is full, and the client is not reading");
                     }

@@ -52,7 +52,7 @@ async fn process_a_node_that_was_set_back_says_so_and_is_told_to_join_anew() {
     });
     let told = status.await.placement.unwrap().blocked;
     assert!(told.iter().any(|line| line.contains("node 3: it has lost")), "{told:?}");
-    assert!(told.iter().any(|line| line.contains("let it join anew")), "{told:?}");
+    assert!(told.iter().any(|line| line.contains("let it join again")), "{told:?}");
     answer_until(ops, "/ready", "503 Service Unavailable").await;
     stop(nodes).await;
 }

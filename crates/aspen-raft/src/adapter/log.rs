@@ -140,7 +140,7 @@ impl LogAdapter {
             let records: Result<Vec<_>, Malformed> = entries.iter().map(wire::to_record).collect();
             match self.log.append(records.map_err(|error| LogError::Misuse(error.0))?).await {
                 Err(LogError::DiskFull(detail)) => {
-                    tracing::warn!(detail, "an append waits for room");
+                    tracing::warn!(detail, "an append is waiting for disk space");
                     if !self.durability.wait_for_room().await {
                         break Err(LogError::DiskFull(detail));
                     }

@@ -107,9 +107,7 @@ impl DigestRounds {
         | DigestMessage::Disputed { round: id }) = *message;
         if let DigestMessage::Expect { pace, version, .. } = *message {
             if version != StateDigest::VERSION {
-                return DigestProgress::Failed(
-                    "it computes another version of the digest".to_owned(),
-                );
+                return DigestProgress::Failed("it uses a different digest version".to_owned());
             }
             let (progress, current) = (DigestProgress::Expected, &mut self.0.lock().current);
             if current.as_ref().is_none_or(|round| round.id != id) {
@@ -214,7 +212,7 @@ async fn run(
         let wanted = |round: &mut Round| (began < round.abandoned_at).then_some(round.pace);
         let pace = rounds.upgrade().and_then(|rounds| rounds.with_round(id, wanted)).flatten();
         let pace =
-            pace.ok_or_else(|| StateError::Stopped("nobody waits for the digest".to_owned()))?;
+            pace.ok_or_else(|| StateError::Stopped("the digest is no longer needed".to_owned()))?;
         if let Some(digest) = scan.step().await? {
             return Ok(digest);
         }

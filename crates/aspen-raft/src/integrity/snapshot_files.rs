@@ -88,7 +88,7 @@ pub(crate) async fn serve(
 
 /// Removes a damaged file, so that the next request builds another.
 async fn discard(replica: &Replica, reason: &str) -> Result<RepairReply, String> {
-    tracing::warn!(group = %replica.group, reason, "a snapshot file is discarded");
+    tracing::warn!(group = %replica.group, reason, "discarding a snapshot file");
     replica.state.remove_snapshots().await.map_err(|error| error.to_string())?;
     Err(format!("its snapshot file was damaged: {reason}"))
 }

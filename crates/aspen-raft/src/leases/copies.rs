@@ -42,7 +42,7 @@ async fn follow(keeper: &LeaseKeeper, (lease, check): (LeaseId, HomeCheck)) -> b
         // A lease that its home does not know belongs to this shard alone.
         Ok(None) => {}
         Err(error) => {
-            tracing::debug!(group = %keeper.replica.group, %lease, error, "no answer from home");
+            tracing::debug!(group = %keeper.replica.group, %lease, error, "cannot ask home shard");
             keeper.with_deadlines(|it| it.check_again(lease));
             return false;
         }

@@ -115,7 +115,7 @@ async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> 
 /// Waits for the next deadline or change, and handles it. It may be dropped at any point.
 async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
     if let Err(error) = keeper.update().await {
-        tracing::warn!(group = %keeper.replica.group, %error, "leases cannot be read");
+        tracing::warn!(group = %keeper.replica.group, %error, "failed to read leases");
         return runtime::sleep(TRY_AGAIN).await;
     }
     if keeper.replica.state.resize_number().is_some() {
@@ -176,7 +176,7 @@ async fn ended_at_home(keeper: &LeaseKeeper, due: Vec<ExpiringLease>) -> Vec<Exp
             }
             Ok(remaining) => remaining.unwrap_or_default().max(TRY_AGAIN),
             Err(error) => {
-                tracing::debug!(%group, lease = %due.lease, error, "the home does not answer");
+                tracing::debug!(%group, lease = %due.lease, error, "home shard is not responding");
                 HOME_ASKED_AGAIN_AFTER
             }
         };
@@ -208,12 +208,12 @@ async fn expire(keeper: &LeaseKeeper, leader: LeaderId, leases: Vec<ExpiringLeas
         Ok(()) => {
             // Those that have ended are reported by now; others are proposed again.
             if let Err(error) = keeper.update().await {
-                tracing::warn!(group = %keeper.replica.group, %error, "leases cannot be read");
+                tracing::warn!(group = %keeper.replica.group, %error, "failed to read leases");
             }
             keeper.moved.send_replace(());
         }
         Err(why) => {
-            tracing::debug!(group = %keeper.replica.group, why, "leases are not ended yet");
+            tracing::debug!(group = %keeper.replica.group, why, "failed to expire leases");
             runtime::sleep(TRY_AGAIN).await;
         }
     }
@@ -233,10 +233,12 @@ async fn propose(
     match written.await.map_err(|_| "consensus has stopped".to_owned())? {
         Ok(response) => match response.data.0.first() {
             // Keys are locked for a moment, or all had ended already.
-            Some(Reply::LeasesExpired { leases: 0, .. }) => Err("none of them can end".to_owned()),
+            Some(Reply::LeasesExpired { leases: 0, .. }) => {
+                Err("none of the leases can be expired".to_owned())
+            }
             Some(Reply::LeasesExpired { leases, keys, revision }) => {
                 let group = keeper.replica.group;
-                tracing::debug!(%group, leases, keys, %revision, "leases have ended");
+                tracing::debug!(%group, leases, keys, %revision, "leases expired");
                 Ok(())
             }
             other => Err(format!("unexpected reply: {other:?}")),

@@ -122,7 +122,7 @@ fn control_error(
         ClientWriteError::ForwardToLeader(forward)
             if forward.reason == ForwardReason::LeaseExpired =>
         {
-            ControlError::Unavailable("no quorum confirms this leader".into())
+            ControlError::Unavailable("no quorum has confirmed this leader".into())
         }
         ClientWriteError::ForwardToLeader(forward)
         | ClientWriteError::LogEntryDiscarded(forward) => {

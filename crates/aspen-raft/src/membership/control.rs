@@ -110,7 +110,9 @@ impl ClusterController for RaftHost {
         // Its first election may fail; after another failure the old leader goes on leading.
         let patience = group.replica.options.election_time_max();
         let moved = group.wait_metrics(patience, |metrics| metrics.leader == Some(to)).await;
-        moved.map(|_| ()).map_err(|_| ControlError::Timeout(format!("{to} has not taken over")))
+        moved
+            .map(|_| ())
+            .map_err(|_| ControlError::Timeout(format!("{to} has not taken over leadership")))
     }
 
     async fn trigger_snapshot(&self, group: GroupId) -> Result<(), ControlError> {
@@ -136,7 +138,7 @@ fn same_voters(group: &Group, wanted: &BTreeSet<u64>) -> Result<(), ControlError
     match voters == *wanted {
         true => Ok(()),
         false => {
-            let detail = format!("{} is initialised with voters {voters:?}", group.id());
+            let detail = format!("{} is already initialised with voters {voters:?}", group.id());
             Err(ControlError::Invalid(detail))
         }
     }

@@ -60,18 +60,18 @@ impl ChangeFinisher {
         let turn = self.handovers % voters.len().max(1);
         self.handovers += 1;
         let Some(to) = voters.iter().nth(turn) else { return };
-        tracing::info!(group = %replica.group, to, "handing over a change of voters");
+        tracing::info!(group = %replica.group, to, "handing over a membership change");
         if let Err(error) = replica.raft.trigger().transfer_leader(*to).await {
-            tracing::warn!(group = %replica.group, %error, "leadership is not handed over");
+            tracing::warn!(group = %replica.group, %error, "failed to transfer leadership");
         }
     }
 }
 
 async fn finish(replica: &Arc<Replica>, JointMembership { at, voters }: JointMembership) {
-    tracing::info!(group = %replica.group, ?voters, "going on with a change of voters");
+    tracing::info!(group = %replica.group, ?voters, "resuming a membership change");
     let second_step = change_from(replica.clone(), ChangeMembers::ReplaceAllVoters(voters), at);
     let finishing = runtime::timeout(FINISH_PATIENCE, runtime::spawn(second_step));
     if let Ok(Ok(Err(error))) = finishing.await {
-        tracing::warn!(group = %replica.group, %error, "a change of voters is not finished");
+        tracing::warn!(group = %replica.group, %error, "failed to finish a membership change");
     }
 }

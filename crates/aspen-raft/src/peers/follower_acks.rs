@@ -54,9 +54,9 @@ impl FollowerAcks {
     ) -> Result<(), Malformed> {
         let acked = self.0.lock().filter(|(of, _)| *of == leader).map(|(_, upto)| upto);
         match (acked, refused) {
-            (Some(acked), Some(refused)) if refused.index <= acked.index => {
-                Err(Malformed(format!("it has lost {refused}: remove it, and let it join anew")))
-            }
+            (Some(acked), Some(refused)) if refused.index <= acked.index => Err(Malformed(
+                format!("it has lost entry {refused}: remove the node, and let it join again"),
+            )),
             _ => Ok(()),
         }
     }

@@ -25,25 +25,29 @@ type CheckResult = Result<(), Malformed>;
 /// A message names its sender's vote, and does not come from its receiver.
 pub(crate) fn check_sender(vote: &Vote, from: NodeId, me: NodeId) -> CheckResult {
     let (term, node) = (vote.leader_id.term, NodeId::new(vote.leader_id.node_id));
-    ensure(term <= TERM_MAX, || format!("term {term} is beyond TERM_MAX"))?;
-    ensure(node == from, || format!("{from} speaks for {node}"))?;
-    ensure(node != me, || "it comes from its receiver".to_owned())
+    ensure(term <= TERM_MAX, || format!("term {term} exceeds TERM_MAX"))?;
+    ensure(node == from, || format!("{from} sent a vote that belongs to {node}"))?;
+    ensure(node != me, || "the sender is also the receiver".to_owned())
 }
 
 /// Entries and a commit that one log can hold, sent under a vote that a quorum granted.
 pub(crate) fn check_append(request: &AppendRequest) -> CheckResult {
     let AppendRequest { vote, prev_log_id: previous, leader_commit, entries } = request;
-    ensure(vote.committed, || "entries of a candidate".to_owned())?;
+    ensure(vote.committed, || "entries were sent by a candidate".to_owned())?;
     let mut last = *previous;
     for entry in entries {
-        ensure(follows(entry.log_id, last), || format!("{} does not follow", entry.log_id))?;
+        ensure(follows(entry.log_id, last), || {
+            format!("entry {} does not follow the previous entry", entry.log_id)
+        })?;
         last = Some(entry.log_id);
     }
     check_log_id(last, vote)?;
     check_log_id(*leader_commit, vote)?;
     let committed = *leader_commit;
     let of_the_log = entries.iter().map(|entry| entry.log_id).chain(*previous);
-    ensure(agree_all(committed, of_the_log), || "the commit is of another log".to_owned())
+    ensure(agree_all(committed, of_the_log), || {
+        "the commit position belongs to another log".to_owned()
+    })
 }
 
 /// A leader's log agrees with what this replica knows to be committed. An earlier leader than the
@@ -59,12 +63,12 @@ pub(crate) fn check_committed(request: &AppendRequest, known: KnownCommit) -> Ch
 
 /// A snapshot that the leader of this vote can have.
 pub(crate) fn check_snapshot(vote: &Vote, meta: &SnapshotMeta, known: KnownCommit) -> CheckResult {
-    ensure(vote.committed, || "a snapshot of a candidate".to_owned())?;
+    ensure(vote.committed, || "a snapshot was sent by a candidate".to_owned())?;
     check_log_id(meta.last_log_id, vote)?;
     let membership = meta.last_membership.log_id();
     let covered = *membership <= meta.last_log_id
         && membership.map(|id| id.index) <= meta.last_log_id.map(|id| id.index);
-    ensure(covered, || "a snapshot's membership is from beyond it".to_owned())?;
+    ensure(covered, || "a snapshot's membership is newer than its last entry".to_owned())?;
     if *vote < known.vote {
         return Ok(());
     }
@@ -75,16 +79,16 @@ pub(crate) fn check_snapshot(vote: &Vote, meta: &SnapshotMeta, known: KnownCommi
 /// A candidate's question: it asks for a vote that is not granted yet, and has no entries of later
 /// leaders.
 pub(crate) fn check_candidate(vote: &Vote, last_log: Option<LogId>) -> CheckResult {
-    ensure(!vote.committed, || "a candidate whose vote is granted already".to_owned())?;
+    ensure(!vote.committed, || "a candidate requested a vote that is already granted".to_owned())?;
     check_log_id(last_log, vote)
 }
 
 /// A vote that a peer answers with: any other node's, or mine up to the one I sent.
 pub(crate) fn check_answered_vote(answered: &Vote, sent: &Vote) -> CheckResult {
     let LeaderId { term, node_id } = answered.leader_id;
-    ensure(term <= TERM_MAX, || format!("term {term} is beyond TERM_MAX"))?;
+    ensure(term <= TERM_MAX, || format!("term {term} exceeds TERM_MAX"))?;
     let knows_better = node_id == sent.leader_id.node_id && answered.leader_id > sent.leader_id;
-    ensure(!knows_better, || format!("it answers with a vote of mine, of term {term}"))
+    ensure(!knows_better, || format!("it responded with this node's own vote from term {term}"))
 }
 
 /// An answer to an append that was about the entries in `(previous, last]`.
@@ -95,12 +99,12 @@ pub(crate) fn check_answer(
 ) -> CheckResult {
     match response {
         AppendResponse::Success => Ok(()),
-        AppendResponse::PartialSuccess(upto) => {
-            ensure(previous <= *upto && *upto <= last, || "it has what was not sent".to_owned())
-        }
-        AppendResponse::Conflict => {
-            ensure(previous.is_some(), || "a conflict with the log's beginning".to_owned())
-        }
+        AppendResponse::PartialSuccess(upto) => ensure(previous <= *upto && *upto <= last, || {
+            "it acknowledged entries that were not sent".to_owned()
+        }),
+        AppendResponse::Conflict => ensure(previous.is_some(), || {
+            "it reported a conflict at the start of the log".to_owned()
+        }),
         AppendResponse::HigherVote(answered) => check_answered_vote(answered, vote),
     }
 }
@@ -122,8 +126,8 @@ impl KnownCommit {
 /// No entry is of a later leader than the one that sends it.
 fn check_log_id(id: Option<LogId>, vote: &Vote) -> CheckResult {
     let Some(id) = id else { return Ok(()) };
-    ensure(id.index <= LOG_INDEX_MAX, || format!("{id} is beyond LOG_INDEX_MAX"))?;
-    ensure(id.leader_id <= vote.leader_id, || format!("{id} is of a leader after {vote}"))
+    ensure(id.index <= LOG_INDEX_MAX, || format!("{id} exceeds LOG_INDEX_MAX"))?;
+    ensure(id.leader_id <= vote.leader_id, || format!("{id} is from a leader later than {vote}"))
 }
 
 /// Whether an entry can come right after another, or at the log's beginning.

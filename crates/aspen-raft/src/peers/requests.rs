@@ -114,7 +114,8 @@ pub(crate) fn check_history(
     request: &AppendRequest,
 ) -> Result<(), Malformed> {
     check_committed(request, replica.known_commit()).inspect_err(|problem| {
-        let conflict = format!("it leads, and {}: one of the two disks was set back", problem.0);
+        let conflict =
+            format!("it is the leader, and {}: one of the two disks was rolled back", problem.0);
         replica.log_conflicts.record(replica.group, leader, conflict);
     })
 }
@@ -154,7 +155,7 @@ async fn vote(
     check_sender(&vote, from, group.replica.node).map_err(malformed)?;
     check_candidate(&vote, last_log).map_err(malformed)?;
     if group.replica.vote_holdoff.is_active() {
-        let detail = "silent for one lease after its restart";
+        let detail = "not voting for one lease period after a restart";
         return Err(PeerRejection::Unavailable(detail.into()));
     }
     let mut request = VoteRequest::new(vote, last_log);
@@ -183,7 +184,7 @@ async fn transfer(
     let leader = message.from.into();
     check_sender(&leader, from, group.replica.node).map_err(malformed)?;
     if group.replica.vote_holdoff.is_active() {
-        let detail = "silent for one lease after its restart";
+        let detail = "not voting for one lease period after a restart";
         return Err(PeerRejection::Unavailable(detail.into()));
     }
     let last_log = message.last_log.map(Into::into);

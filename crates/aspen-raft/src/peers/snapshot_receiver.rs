@@ -48,7 +48,7 @@ impl SnapshotReceiver {
         let (vote, meta) = (begin.vote.into(), begin.meta.try_into().map_err(malformed)?);
         check_snapshot(&vote, &meta, known).map_err(malformed)?;
         if begin.len_bytes > SNAPSHOT_BYTES_MAX {
-            return Err(malformed("a snapshot longer than SNAPSHOT_BYTES_MAX"));
+            return Err(malformed("the snapshot exceeds SNAPSHOT_BYTES_MAX"));
         }
         let mut incoming = self.incoming.lock().await;
         // The older file may have the same path: remove it before the new one is made.
@@ -84,7 +84,7 @@ impl SnapshotReceiver {
         let end = chunk.offset.max(incoming.received_bytes).saturating_add(len);
         let is_expected = incoming.is_any_order || chunk.offset == incoming.received_bytes;
         if !is_expected || end > incoming.len_bytes {
-            return Err(malformed("a chunk is out of place"));
+            return Err(malformed("a chunk has an unexpected offset or length"));
         }
         let written = runtime::spawn_blocking(move || {
             incoming.file.write_all_at(&chunk.bytes, chunk.offset)?;
@@ -117,7 +117,7 @@ impl SnapshotReceiver {
         let header = verified.map_err(invalid_file)?;
         let covers = meta_of(&header.applied).map_err(malformed)?;
         if header.group != group || covers != meta {
-            return Err(malformed("the file is not what the transfer was about"));
+            return Err(malformed("the received file does not match the announced snapshot"));
         }
         Ok((vote, Snapshot { meta, snapshot: SnapshotData::Received(path) }))
     }

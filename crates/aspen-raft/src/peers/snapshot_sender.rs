@@ -51,7 +51,9 @@ impl SnapshotSender {
     pub(crate) async fn send(self, vote: Vote, snapshot: Snapshot) -> SendResult<Vote> {
         let state = match snapshot.snapshot {
             SnapshotData::Local(state) => state,
-            SnapshotData::Received(_) => return Err(storage_error("a received file is not sent")),
+            SnapshotData::Received(_) => {
+                return Err(storage_error("cannot send a received snapshot file"));
+            }
         };
         if state.is_disputed() {
             return Err(storage_error("the group is disputed, and the receiver may be correct"));
@@ -141,7 +143,7 @@ async fn valid_file(
     match verified.map_err(|error| StateError::Io(error.to_string()))? {
         Ok(_) => Ok(file),
         Err(error) => {
-            tracing::warn!(%error, "a snapshot file is built again");
+            tracing::warn!(%error, "rebuilding a snapshot file");
             state.build_snapshot().await
         }
     }
@@ -164,6 +166,6 @@ fn streaming_error(error: RPCError<TypeConfig>) -> StreamingError<TypeConfig> {
 /// again after a pause.
 fn storage_error(error: impl ToString) -> StreamingError<TypeConfig> {
     let error = error.to_string();
-    tracing::warn!(%error, "a snapshot cannot be sent");
+    tracing::warn!(%error, "failed to send a snapshot");
     StreamingError::Unreachable(Unreachable::from_string(error))
 }

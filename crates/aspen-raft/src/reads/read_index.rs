@@ -71,7 +71,7 @@ fn no_majority(replica: &Replica, error: &QuorumNotEnough<TypeConfig>) -> String
     };
     let voters = replica.with_metrics(|metrics| list(&mut metrics.membership_config.voter_ids()));
     let got = list(&mut error.got.iter().copied());
-    format!("{} has no majority: of the voters {voters} only {got} answer", replica.group)
+    format!("{} has no majority: of voters {voters}, only {got} responded", replica.group)
 }
 
 /// The leader's read index, requested over the network. Without an answer the leader may have died
@@ -134,7 +134,9 @@ async fn ask_leader(replica: &Replica, leader: NodeId, lease: bool) -> Result<u6
 fn unreachable_leader(leader: NodeId, error: &TransportError) -> ReadError {
     match error {
         TransportError::Timeout { .. } => ReadError::Timeout(error.to_string()),
-        _ => ReadError::Unavailable(format!("leader {leader} gives no read index: {error}")),
+        _ => {
+            ReadError::Unavailable(format!("cannot get a read index from leader {leader}: {error}"))
+        }
     }
 }
 
@@ -150,7 +152,9 @@ pub(crate) async fn answer_read_index(
         replica.lock_contended.notify_one();
     }
     if let Some(problem) = replica.log_conflicts.with(from) {
-        return ReadIndexReply::NoQuorum(format!("{from} may not answer: {problem}"));
+        return ReadIndexReply::NoQuorum(format!(
+            "{from} is not allowed to serve reads: {problem}"
+        ));
     }
     match local_index(replica, lease, state.map(|state| (from, state))).await {
         Ok(index) => {

@@ -36,7 +36,7 @@ pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
             false => keep_log_short(&group.replica).await,
         };
         if let Err(error) = shortened {
-            tracing::warn!(group = %group.id(), %error, "the log cannot be shortened");
+            tracing::warn!(group = %group.id(), %error, "failed to purge the log");
         }
         snapshot_files::remove_unused(&group.replica).await;
         // etcd's clients expect history to stay until they compact it.
@@ -89,7 +89,7 @@ impl HistoryCompactor {
         let proposal = Proposal { session: None, command: Command::Compact { horizon } };
         match group.propose(vec![proposal]).await.pop() {
             Some(Ok(_)) => self.compacted = horizon,
-            Some(Err(error)) => tracing::warn!(group = %group.id(), %error, "not compacted"),
+            Some(Err(error)) => tracing::warn!(group = %group.id(), %error, "compaction failed"),
             None => {}
         }
     }

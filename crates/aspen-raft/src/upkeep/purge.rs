@@ -72,8 +72,9 @@ fn limit_to_unneeded(replica: &Replica, target: LogIndex) -> Option<LogIndex> {
         let members = replica.retained_log.release();
         tracing::warn!(
             group = %replica.group, ?members, len_bytes, max,
-            "members do not catch up: the log that they need is given up, and they will be sent \
-             another snapshot; write less for a while, or give them a faster network or disk"
+            "members do not catch up: the log that they need is being purged, and they will be \
+             sent another snapshot; reduce writes for a while, or give them a faster network or \
+             disk"
         );
         return Some(target);
     }

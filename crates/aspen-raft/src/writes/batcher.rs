@@ -222,7 +222,7 @@ fn write_error(
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => match forward.reason {
             ForwardReason::LeaseExpired => {
-                not_applied(WriteFailure::Unavailable("no quorum confirms this leader".into()))
+                not_applied(WriteFailure::Unavailable("no quorum has confirmed this leader".into()))
             }
             _ => WriteError::not_applied(redirect(replica, &forward)),
         },

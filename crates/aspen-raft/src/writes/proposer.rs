@@ -176,9 +176,9 @@ pub(crate) fn encode_batch(
 ) -> Result<crate::adapter::types::EncodedBatch, WriteError> {
     let batch = ProposalBatch { time_ms: runtime::unix_time_ms(), proposals };
     let bytes = LogBatch::new(batch, extended).encode();
-    bytes.map(crate::adapter::types::EncodedBatch::new).map_err(|error| {
-        not_applied(WriteFailure::Bug(format!("a batch does not encode: {error}")))
-    })
+    bytes
+        .map(crate::adapter::types::EncodedBatch::new)
+        .map_err(|error| not_applied(WriteFailure::Bug(format!("cannot encode a batch: {error}"))))
 }
 
 pub(crate) fn not_applied(failure: WriteFailure) -> WriteError {

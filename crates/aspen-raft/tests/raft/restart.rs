@@ -94,7 +94,7 @@ async fn a_restarted_node_holds_off_votes_for_a_lease() {
     cluster.stop(follower).await;
     cluster.start(follower).await;
     let refused = cluster.host(follower).handle(from, ask()).await;
-    assert!(matches!(&refused, Err(PeerRejection::Unavailable(why)) if why.contains("silent")));
+    assert!(matches!(&refused, Err(PeerRejection::Unavailable(why)) if why.contains("not voting")));
 
     let host = cluster.host(follower).clone();
     let votes = runtime::timeout(PATIENCE, async {

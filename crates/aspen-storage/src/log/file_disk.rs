@@ -45,7 +45,7 @@ impl FileDisk {
         if !is_redb_file {
             return Ok(Arc::new(disk));
         }
-        tracing::info!(path = %path.display(), "log gets a journal");
+        tracing::info!(path = %path.display(), "adding a journal to the log");
         let upgraded = Self::locked(&building)?;
         let upgraded = Arc::new(upgraded);
         let mut journal = Journal::open(upgraded.clone(), journal_bytes)?;

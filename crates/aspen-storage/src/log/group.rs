@@ -28,7 +28,7 @@ pub(super) async fn ask(
 ) -> Result<(), LogError> {
     let (responder, answer) = oneshot::channel();
     sender.send(request(Responder::Waiter(responder))).await.map_err(|_| closed())?;
-    answer.await.map_err(|_| LogError::Stopped("the log's writer has ended".to_owned()))?
+    answer.await.map_err(|_| LogError::Stopped("the log writer has stopped".to_owned()))?
 }
 
 impl RedbGroupLog {

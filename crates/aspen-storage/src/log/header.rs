@@ -50,7 +50,7 @@ impl FileOwner {
         }
         Err(LogError::Incompatible(format!(
             "the file belongs to node {} of cluster {}, not to node {} of cluster {}; start the \
-             node with the directory of its own data",
+             node with its own data directory",
             self.node, self.cluster, wanted.node, wanted.cluster
         )))
     }
@@ -78,8 +78,9 @@ pub(super) fn initialize(database: &Database, had_tables: bool) -> Result<(), Lo
 /// Checks the format and reads the owner.
 pub(super) fn read(transaction: &ReadTransaction) -> Result<Option<FileOwner>, LogError> {
     let corrupt = |what: &str| LogError::Corrupt(format!("header: {what}"));
-    let format = find(transaction, FORMAT_KEY)?.ok_or_else(|| corrupt("no format"))?;
-    let format = format.try_into().map(u32::from_be_bytes).map_err(|_| corrupt("bad format"))?;
+    let format = find(transaction, FORMAT_KEY)?.ok_or_else(|| corrupt("missing format version"))?;
+    let format =
+        format.try_into().map(u32::from_be_bytes).map_err(|_| corrupt("invalid format version"))?;
     if format != FORMAT {
         return Err(LogError::Incompatible(format!(
             "the file has log format {format} and this program reads format {FORMAT}; run the \
@@ -87,7 +88,7 @@ pub(super) fn read(transaction: &ReadTransaction) -> Result<Option<FileOwner>, L
         )));
     }
     let Some(owner) = find(transaction, OWNER_KEY)? else { return Ok(None) };
-    FileOwner::decode(&owner).map(Some).ok_or_else(|| corrupt("bad stamp"))
+    FileOwner::decode(&owner).map(Some).ok_or_else(|| corrupt("invalid owner stamp"))
 }
 
 /// Writes the owner.

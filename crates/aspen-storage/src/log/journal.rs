@@ -49,7 +49,7 @@ impl Journal {
             None => return Err(damaged("its journal has no header")),
         };
         if disk.len_bytes()? < header.data_start() {
-            return Err(damaged("it was cut short"));
+            return Err(damaged("it is truncated"));
         }
         Ok(Self { disk, header, is_sealed, pass: 0, records: 0, blocks: 0 })
     }
@@ -92,7 +92,7 @@ impl Journal {
         let expected = id(bodies.len() as u64);
         let is_later = |block: &[u8]| layout::id_of(block).is_some_and(|it| it.follows(expected));
         if rest.chunks(BLOCK_BYTES).any(is_later) {
-            return Err(damaged("a record of its journal cannot be read, and later ones can"));
+            return Err(damaged("a journal record is unreadable, but later records are intact"));
         }
         if layout::id_of(rest) == Some(expected) {
             tracing::warn!("the last write to the log is incomplete or damaged, and is dropped");

@@ -55,7 +55,9 @@ impl MemoryLog {
         for record in &records {
             let index = record.index.get();
             if next.is_some_and(|next| next != index) || record.payload.len() > RECORD_BYTES_MAX {
-                return Err(LogError::Misuse(format!("append of entry {index}, not of {next:?}")));
+                return Err(LogError::Misuse(format!(
+                    "cannot append entry {index}: expected {next:?}"
+                )));
             }
             next = Some(index + 1);
         }
@@ -115,7 +117,7 @@ impl GroupLog for MemoryGroupLog {
     async fn truncate(&self, from: LogIndex) -> Result<(), LogError> {
         let mut log = self.log.lock();
         if log.purged_upto().is_some_and(|upto| from.get() <= upto) {
-            return Err(LogError::Misuse(format!("truncate from {from}, which was purged")));
+            return Err(LogError::Misuse(format!("cannot truncate from {from}, which was purged")));
         }
         log.entries.split_off(&from.get());
         Ok(())

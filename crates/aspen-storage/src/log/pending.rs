@@ -75,7 +75,7 @@ impl Pending {
         while let Some((kind, rest)) = body.split_first() {
             body = rest;
             self.decode_one(*kind, &mut body)
-                .ok_or_else(|| LogError::Corrupt("a change in the journal is none".to_owned()))??;
+                .ok_or_else(|| LogError::Corrupt("invalid journal record".to_owned()))??;
         }
         Ok(())
     }

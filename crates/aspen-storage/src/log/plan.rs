@@ -159,12 +159,14 @@ fn check_append(next: Option<u64>, records: &[LogRecord]) -> Result<(), LogError
     for record in records {
         let index = record.index.get();
         if let Some(wanted) = next.filter(|&wanted| wanted != index) {
-            return Err(LogError::Misuse(format!("append of entry {index}, not of {wanted}")));
+            return Err(LogError::Misuse(format!(
+                "cannot append entry {index}: expected {wanted}"
+            )));
         }
         if record.payload.len() > RECORD_BYTES_MAX {
             let len = record.payload.len();
             return Err(LogError::Misuse(format!(
-                "entry {index} has {len} bytes; {RECORD_BYTES_MAX} are allowed"
+                "entry {index} has {len} bytes; the limit is {RECORD_BYTES_MAX}"
             )));
         }
         next = index.checked_add(1);
@@ -193,7 +195,9 @@ fn truncate(
 ) -> Result<(), LogError> {
     let view = change.group.view.lock();
     if let Some(upto) = view.purged_upto().filter(|&upto| from.get() <= upto) {
-        return Err(LogError::Misuse(format!("truncate from {from}, purged up to {upto}")));
+        return Err(LogError::Misuse(format!(
+            "cannot truncate from {from}: the log is purged up to {upto}"
+        )));
     }
     while let Some((_, slot)) = change.appended.pop_if(|(index, _)| *index >= from.get()) {
         inserts.remove(&slot.sequence);

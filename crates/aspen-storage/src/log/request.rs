@@ -71,7 +71,7 @@ impl CompletionGuard {
 
 impl Drop for CompletionGuard {
     fn drop(&mut self) {
-        self.complete(Err(LogError::Stopped("the log's writer has ended".to_owned())));
+        self.complete(Err(LogError::Stopped("the log writer has stopped".to_owned())));
     }
 }
 

@@ -72,7 +72,7 @@ impl RedbLogStore {
         match journal.is_sealed() {
             true if file.len()? == 0 => {
                 return Err(LogError::Corrupt(
-                    "the file was cut off behind its journal".to_owned(),
+                    "the file is truncated after its journal".to_owned(),
                 ));
             }
             true => {}

@@ -90,7 +90,9 @@ impl LogView {
         }
         if let Some(upto) = self.purged_upto().filter(|&upto| range.start <= upto) {
             let start = range.start;
-            return Err(LogError::Misuse(format!("entry {start} was purged, up to {upto}")));
+            return Err(LogError::Misuse(format!(
+                "entry {start} was purged (the log is purged up to {upto})"
+            )));
         }
         let mut bytes = 0;
         let fits = |&(index, slot): &(u64, Slot)| {

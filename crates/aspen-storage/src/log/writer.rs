@@ -76,7 +76,7 @@ impl Writer {
             let wanted = self.core.options.disk_reserve_bytes + 2 * (plan.bytes + bytes);
             if free < wanted {
                 return Err(LogError::DiskFull(format!(
-                    "{free} bytes are free and {wanted} needed; make room, then retry"
+                    "{free} bytes are free, but {wanted} are needed; free up disk space, then retry"
                 )));
             }
         }

@@ -132,7 +132,9 @@ fn show(status: &FollowStatus, output: &mut Output) -> Result<(), CliError> {
         }))?;
     } else {
         let time = utc(*time_ms);
-        output.line(format!("every moment from {time} on can be restored; Ctrl-C ends it"))?;
+        output.line(format!(
+            "any point in time from {time} onward can be restored; press Ctrl-C to stop"
+        ))?;
     }
     output.finish()
 }

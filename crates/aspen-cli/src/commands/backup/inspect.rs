@@ -62,8 +62,8 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
             "collections": collections, "etcd": etcd,
         }));
     }
-    let how = if header.is_stale { ", from single nodes without a majority" } else { "" };
-    output.line(format!("taken at {}{how}; the file is whole", utc(header.taken_ms)))?;
+    let how = if header.is_stale { ", from individual nodes without a majority" } else { "" };
+    output.line(format!("taken at {}{how}; the file is intact", utc(header.taken_ms)))?;
     let rows = shards.iter().map(|(shard, contents)| {
         let ShardContents { keys, bytes } = contents;
         let name = if *shard == ETCD_SHARD { "etcd".to_owned() } else { shard.to_string() };

@@ -23,8 +23,8 @@ pub(super) fn examine(directory: &Path) -> io::Result<Option<Finding>> {
             Some(etcd) => format!("{} is missing", etcd.display()),
             None => return Ok(None),
         },
-        Some(age_ms) => format!("the last restorable moment is {} s old", age_ms / 1_000),
-        None => format!("no moment has been recorded in {}", directory.display()),
+        Some(age_ms) => format!("the latest restore point is {} s old", age_ms / 1_000),
+        None => format!("no restore point has been recorded in {}", directory.display()),
     };
     let action = "check that `aspen backup --follow` is running, and read its log";
     Ok(Some(Critical.of("backup_stalled", problem, action)))

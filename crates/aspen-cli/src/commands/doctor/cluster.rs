@@ -80,8 +80,8 @@ fn checksums(sample: &ClusterSample) -> Option<Finding> {
     let waiting = sample.integrity.iter().filter(|it| !it.without_checksums.is_empty());
     let nodes: Vec<NodeId> = waiting.map(|it| it.node).collect();
     let problem = format!("these nodes have replicas without checksums: {}", ids(&nodes));
-    let action = "they are rewritten one at a time; if this lasts, start any nodes that are down, \
-                  and check the logs for a disk that has no room for a copy";
+    let action = "they are rewritten one at a time; if this persists, start any nodes that are \
+                  down, and check the logs for a disk that has no room for a copy";
     (!nodes.is_empty()).then(|| Note.of("no_checksums", problem, action))
 }
 
@@ -98,7 +98,7 @@ pub(super) fn etcd_alarm((member, kind): (u64, i32)) -> Finding {
         _ => ("CORRUPT", "reads and writes"),
     };
     let problem = format!("etcd's alarm {name} is raised for member {member}, so {refused} fail");
-    Critical.of("etcd_alarm", problem, "once its cause is gone, run `etcdctl alarm disarm`")
+    Critical.of("etcd_alarm", problem, "fix the cause, then run `etcdctl alarm disarm`")
 }
 
 fn node(sample: &ClusterSample, id: NodeId) -> Option<&NodeStatus> {
@@ -130,7 +130,7 @@ fn majorities(sample: &ClusterSample) -> Option<Finding> {
         true => "all nodes are up; see their damaged replicas",
         false => "start the nodes that are down; if they are lost, see `aspen-node recover --help`",
     };
-    Some(Critical.of("no_majority", format!("no majority of {groups} answers"), action))
+    Some(Critical.of("no_majority", format!("no majority is responding in {groups}"), action))
 }
 
 fn leaders(sample: &ClusterSample) -> Option<Finding> {
@@ -138,8 +138,8 @@ fn leaders(sample: &ClusterSample) -> Option<Finding> {
         group.role != GroupRole::Leader && has_majority(group, |id| is_online(&sample.status, id))
     };
     let groups = groups_where(sample, |group| group.is_some_and(could_elect))?;
-    let action = "an election takes seconds; if this lasts, read the logs of the voters";
-    Some(Critical.of("no_leader", format!("nobody leads {groups}"), action))
+    let action = "an election takes a few seconds; if this persists, check the voters' logs";
+    Some(Critical.of("no_leader", format!("no leader in {groups}"), action))
 }
 
 fn offline(sample: &ClusterSample, node: &NodeStatus) -> Finding {
@@ -171,7 +171,7 @@ fn versions(sample: &ClusterSample) -> Option<Finding> {
             action,
         ));
     }
-    let problem = "no node gives a report, so syncs, clocks and paths were not examined";
+    let problem = "no node returned a report, so syncs, clocks and network paths were not checked";
     sample.reports.is_empty().then(|| Note.of("no_reports", problem, "upgrade the nodes"))
 }
 
@@ -195,8 +195,8 @@ fn resize(sample: &ClusterSample) -> Option<Finding> {
     let status = sample.resize.as_ref()?;
     let problem = format!("resize {}: {}", sentence(status), status.problem.as_ref()?);
     Some(match has_ended(status) {
-        true => Note.of("resize_cancelled", problem, "remove the cause, and resize again"),
-        false => Warning.of("resize_stuck", problem, "remove the cause, or `aspen shard cancel`"),
+        true => Note.of("resize_cancelled", problem, "fix the cause, then resize again"),
+        false => Warning.of("resize_stuck", problem, "fix the cause, or run `aspen shard cancel`"),
     })
 }
 
@@ -206,7 +206,8 @@ fn clocks(sample: &ClusterSample) -> Option<Finding> {
     let (apart_ms, fast, slow) =
         (fast.clock_offset_ms.abs_diff(slow.clock_offset_ms), fast.node, slow.node);
     let problem = format!("the clock of node {fast} is {apart_ms} ms ahead of node {slow}'s");
-    let action = "synchronize the clocks (NTP): tickets, sessions and history expire by them";
+    let action =
+        "synchronize the clocks (NTP): the expiry of tickets, sessions and history depends on them";
     (apart_ms > CLOCKS_APART_MS_TOLERATED).then(|| Warning.of("clocks", problem, action))
 }
 
@@ -219,28 +220,28 @@ fn zones(sample: &ClusterSample) -> Option<Finding> {
         };
         let groups = groups_where(sample, |group| group.is_some_and(needs_it))?;
         let problem = format!("the loss of the zone {zone} would stop {groups}");
-        Some(Warning.of("zones", problem, "spread the nodes evenly over three zones or more"))
+        Some(Warning.of("zones", problem, "spread the nodes evenly over at least three zones"))
     })
 }
 
 fn voters(sample: &ClusterSample) -> Option<Finding> {
     let groups = groups_where(sample, |group| group.is_some_and(|it| it.voters.len() < 3))?;
-    let action = "for production use three nodes or more, and a `replication` of 3 or 5";
+    let action = "in production, use at least three nodes and a `replication` of 3 or 5";
     Some(Note.of("few_voters", format!("the loss of one node would stop {groups}"), action))
 }
 
 fn growth(sample: &ClusterSample) -> Option<Finding> {
-    let action = "a resize runs while the store serves, and needs up to twice the disk space";
+    let action = "a resize runs online, and needs up to twice the disk space";
     Some(Note.of("growth", sample.growth()?, action))
 }
 
 fn lag(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {
     let (before, now) = (earlier.lag_entries(id), sample.lag_entries(id));
     let action = match now < before {
-        true => "it is catching up; restart no other node until it has",
-        false => "unless it receives a snapshot, look at its disk and its link to the leader",
+        true => "it is catching up; do not restart another node until it has caught up",
+        false => "unless it is receiving a snapshot, check its disk and its link to the leader",
     };
-    let problem = format!("node {id} lacks {now} log entries");
+    let problem = format!("node {id} is {now} log entries behind");
     (before.min(now) > LAG_ENTRIES_TOLERATED).then(|| Warning.of("lag", problem, action))
 }
 
@@ -256,13 +257,14 @@ fn disconnected(sample: &ClusterSample, report: &NodeReport) -> Option<Finding> 
     let peers = report.disconnected_peers.iter().copied();
     let running: Vec<NodeId> = peers.filter(|id| is_online(&sample.status, *id)).collect();
     let problem = format!("node {} cannot reach running nodes: {}", report.node, ids(&running));
-    let action = "let UDP pass between them, and check their setting `advertise`";
+    let action = "allow UDP traffic between them, and check their `advertise` setting";
     (!running.is_empty()).then(|| Warning.of("disconnected", problem, action))
 }
 
 fn relayed(report: &NodeReport) -> Option<Finding> {
     let peers = &report.relayed_peers;
     let problem = format!("node {} needs a relay to reach nodes: {}", report.node, ids(peers));
-    let action = "writes wait for that detour; open the UDP port of `listen` for a direct path";
+    let action =
+        "the relay slows down writes; open the UDP port of `listen` to allow a direct path";
     (!peers.is_empty()).then(|| Warning.of("relayed", problem, action))
 }

@@ -30,8 +30,8 @@ pub(super) fn examine(dir: &Path) -> io::Result<Vec<Finding>> {
     findings.extend(match sync_p99(dir) {
         Ok(p99) => judge_syncs(&name, p99),
         Err(error) => {
-            let action = "run this as the node's user; if it is that, repair the disk";
-            Some(Critical.of("unwritable", format!("{name} takes no write: {error}"), action))
+            let action = "run this as the node's user; if you already are, repair the disk";
+            Some(Critical.of("unwritable", format!("{name} is not writable: {error}"), action))
         }
     });
     Ok(findings)
@@ -44,7 +44,7 @@ fn files(dir: &Path) -> io::Result<Option<Finding>> {
     let is_json = |text: Vec<u8>| serde_json::from_slice::<serde_json::Value>(&text).is_ok();
     let replace = "remove the node from the cluster, and join a new one with a new id";
     Ok(Some(if missing == ESSENTIAL {
-        Note.of("no_node", "no node has its data here", "only the disk was examined")
+        Note.of("no_node", "this directory contains no node data", "only the disk was examined")
     } else if !missing.is_empty() {
         Critical.of("files", format!("files are missing: {}", missing.join(", ")), replace)
     } else if !is_json(fs::read(dir.join("identity.json"))?) {
@@ -97,7 +97,7 @@ fn children(dir: PathBuf) -> impl Iterator<Item = PathBuf> {
 fn failed_sync(dir: &Path) -> Option<Finding> {
     let mut paths = children(dir.into()).chain(children(dir.into()).flat_map(children));
     let mark = paths.find(|path| path.extension().is_some_and(|it| it == "unsynced"))?;
-    let action = "the next start writes the data again; look for disk errors in the kernel's log";
+    let action = "the next start rewrites the data; check the kernel log for disk errors";
     Some(Warning.of("failed_sync", format!("a sync has failed: {}", mark.display()), action))
 }
 
@@ -111,15 +111,15 @@ fn quarantine(group_dir: &Path) -> Option<Finding> {
 fn exposed(secret: &Path) -> Option<Finding> {
     let problem = format!("other users may read {}", secret.display());
     let is_open = fs::metadata(secret).ok()?.mode() & 0o004 != 0;
-    is_open.then(|| Warning.of("secrets", problem, "it is a secret: give it mode 600"))
+    is_open.then(|| Warning.of("secrets", problem, "it contains a secret; set its mode to 600"))
 }
 
 /// Judges the type of the file system, by the numbers of statfs(2) on Linux.
 fn file_system(dir: &Path) -> io::Result<Option<Finding>> {
     let (severity, kind) = match rustix::fs::statfs(dir)?.f_type {
-        0x0102_1994 => (Critical, "in memory (tmpfs), and is lost with the next boot"),
-        0x6969 => (Warning, "on NFS, whose locks and syncs may not hold"),
-        0x794c_7630 => (Warning, "on an overlay, which is lost with its container"),
+        0x0102_1994 => (Critical, "in memory (tmpfs), and will be lost on reboot"),
+        0x6969 => (Warning, "on NFS, where locks and syncs may be unreliable"),
+        0x794c_7630 => (Warning, "on an overlay file system, and will be lost with its container"),
         _ => return Ok(None),
     };
     Ok(Some(severity.of(

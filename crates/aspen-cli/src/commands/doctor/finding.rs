@@ -62,6 +62,7 @@ pub(super) fn judge_disk(subject: &str, used_percent: u64) -> Option<Finding> {
         80..95 => Severity::Warning,
         95.. => Severity::Critical,
     };
-    let action = "free space or enlarge the disk; from `disk_refuse_percent` on, puts are refused";
+    let action = "free up space or enlarge the disk; puts are refused once usage reaches \
+                  `disk_refuse_percent`";
     Some(severity.of("disk", format!("the disk of {subject} is {used_percent} % full"), action))
 }

@@ -31,7 +31,7 @@ pub(super) fn open(
     if (args.separator.is_some() || args.trim || has_columns) && !format.is_table() {
         let flags =
             if has_columns { "--key-column and --value-column" } else { "--separator and --trim" };
-        return Err(CliError::Invalid(format!("{flags} go with --format csv and tsv")));
+        return Err(CliError::Invalid(format!("{flags} require --format csv or tsv")));
     }
     let input = input(args)?;
     let layout = format.layout(&input, args.separator, args.trim);
@@ -66,7 +66,7 @@ fn without_habits(
             let warning = if args.header {
                 "every separator is followed by a space, so spaces around cells are removed"
             } else {
-                "every value begins with a space, and keeps it without --trim"
+                "every value begins with a space, which is kept unless you pass --trim"
             };
             (Layout::Table(ends, TableStyle { is_trimmed: args.header, ..style }), Some(warning))
         }

@@ -72,7 +72,11 @@ async fn what_cannot_be_told_is_refused_before_anything_is_written() {
     for (saved, rest, problem) in [
         (&b"M4;0,05\nM5;0,08\n"[..], "--format csv", "commas and semicolons"),
         (b"a,1\nb,gr\xfcn\n", "--format csv", "line 2: not UTF-8 text (byte 0xfc)"),
-        (b"a\t1\nb 2\n", "--format tsv", "line 2: missing column: one cell alone, \"b 2\""),
+        (
+            b"a\t1\nb 2\n",
+            "--format tsv",
+            "line 2: missing column: the row has only one cell, \"b 2\"",
+        ),
         (b"PK\x03\x04", "--format csv", "save the table as CSV"),
         (b"a,{\"x\":1,\"y\":2}\n", "--format csv", "--format csv-raw"),
         (
@@ -80,7 +84,7 @@ async fn what_cannot_be_told_is_refused_before_anything_is_written() {
             "--format csv --header",
             "has only \"Stock in March\"",
         ),
-        (b"a,1\n", "--format jsonl --trim", "go with --format csv"),
+        (b"a,1\n", "--format jsonl --trim", "require --format csv"),
     ] {
         let store = Arc::new(MemoryStore::new());
         let refused = import_into(&store, 1, file(saved).path(), rest).await.unwrap_err();
@@ -126,7 +130,7 @@ async fn a_finished_state_file_belongs_to_its_store() {
     assert!(elsewhere.unwrap_err().contains("into another cluster; remove it"));
     store.write(WriteCommand::DeleteRange { range: KeyRange::all() }).await.unwrap();
     let emptied = import_into(&store, 1, input.path(), &rest).await.unwrap_err();
-    assert!(emptied.contains("says that b was imported, but the store does not"), "{emptied}");
+    assert!(emptied.contains("records b as imported, but the store does not"), "{emptied}");
 }
 
 /// The last batch is empty then, and saved that the input ends in nothing.

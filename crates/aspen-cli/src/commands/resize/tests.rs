@@ -60,7 +60,7 @@ async fn it_waits_for_the_end_and_tells_the_time_that_is_left() {
 async fn an_interrupt_ends_only_the_waiting() {
     let (ended, remarks) = waited(vec![unavailable()], Some(Signal::INT)).await;
     assert_eq!(ended.unwrap_err().status().code(), 130);
-    assert!(remarks.contains("the change goes on"), "{remarks}");
+    assert!(remarks.contains("the resize continues"), "{remarks}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,7 +70,7 @@ async fn what_is_not_done_is_an_error() {
     assert!(error.to_string().contains("still has 2 shards"), "{error}");
     let other = ResizeStatus { begun_ms: 2_000, ..at(ResizePhase::Copying, 0) };
     let error = waited(vec![Ok(other), unavailable()], None).await.0.unwrap_err();
-    assert!(error.to_string().contains("another change"), "{error}");
+    assert!(error.to_string().contains("another resize"), "{error}");
     let error = waited(vec![unavailable()], None).await.0.unwrap_err();
     assert_eq!(error.status().code(), 1);
 }

@@ -32,7 +32,8 @@ pub(super) async fn restore_at(
     options: &RestoreOptions,
 ) -> Result<(RestoreSummary, RestoredMoment), CliError> {
     if args.collection.is_some() {
-        let detail = "--collection takes a single backup: name one of the bases in the directory";
+        let detail = "--collection requires a single backup: specify one of the base backups in \
+                      the directory";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     if is_etcd_directory(directory) {

@@ -37,7 +37,7 @@ pub(in crate::commands) fn open(path: &Path) -> Result<OpenBackup, CliError> {
             let metadata = file.metadata().map_err(failed_to_open())?;
             if metadata.is_dir() {
                 let path = path.display();
-                let detail = format!("{path} is a directory: name one of the backups in it");
+                let detail = format!("{path} is a directory: specify one of the backups in it");
                 return Err(CliError::Invalid(detail));
             }
             let total = metadata.is_file().then_some(metadata.len());

@@ -111,7 +111,7 @@ impl App {
 
 fn edit(entry: KeyValue) -> Result<Mode, &'static str> {
     if entry.lease.is_some() {
-        return Err("the key has a lease, which an edit would take away: use `aspen kv set`");
+        return Err("editing would detach the key from its lease: use `aspen kv set`");
     }
     let text = String::from_utf8(entry.value.as_bytes().to_vec()).ok();
     let line = text.filter(|it| it.len() <= EDITED_BYTES_MAX && !it.chars().any(char::is_control));

@@ -237,7 +237,7 @@ pub(super) async fn load_keys(store: &dyn KeyValueStore, app: &mut App) -> Resul
 pub(super) async fn write(store: &dyn KeyValueStore, command: WriteCommand) -> Message {
     match store.write(command).await {
         Ok(outcome) if outcome.succeeded => notice("done"),
-        Ok(_) => notice("not done: somebody else has changed the key meanwhile"),
+        Ok(_) => notice("not applied: another client changed the key in the meantime"),
         Err(error) => notice(error),
     }
 }

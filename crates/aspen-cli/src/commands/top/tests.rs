@@ -96,7 +96,7 @@ async fn keys_change_only_with_the_flag_a_confirmation_and_as_they_were_shown() 
     assert_eq!(tested.motd().await.unwrap(), "hello");
     tested.press("e!").await;
     tested.set("motd", "theirs").await;
-    assert!(tested.press("\n").await.contains("somebody else has changed"));
+    assert!(tested.press("\n").await.contains("another client changed"));
     assert_eq!(tested.motd().await.unwrap(), "theirs");
     tested.press("dy").await;
     assert_eq!(tested.motd().await, None);

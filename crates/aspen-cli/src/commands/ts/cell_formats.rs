@@ -51,7 +51,7 @@ impl CellFormats {
             (is_doubtful, "values like 1.250 as 1.25; for 1250, pass --decimal-comma"),
             (mark.is_none() && numbers == NumberFormat::Comma, "values with a decimal comma"),
             (mark.is_none() && numbers == NumberFormat::Point && has_groups, {
-                "commas in values as separators of thousands"
+                "commas in values as thousands separators"
             }),
             (args.date_order.is_none() && is_compact, "times as dates like 20240304"),
             (args.date_order.is_none() && order == Some(DateOrder::Dmy), "dates day first"),
@@ -95,7 +95,7 @@ impl CellFormats {
         });
         let warning = match (doubt, self.unit) {
             (Some(doubt), None) => {
-                return Err(format!("{doubt} With --unit ns it is taken as it is"));
+                return Err(format!("{doubt} Pass --unit ns to accept it as is"));
             }
             (Some(doubt), Some(_)) => doubt,
             (None, None) if cell.parse::<f64>().is_ok() => {

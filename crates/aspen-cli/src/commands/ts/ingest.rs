@@ -187,7 +187,7 @@ fn summary(done: &IngestTotals, output: &mut Output) -> Result<(), CliError> {
         text += &format!(", {replaced} lines overwritten by a later one");
     }
     if *too_old > 0 {
-        text += &format!(", left out {too_old} whose time was deleted by its age");
+        text += &format!(", left out {too_old} in time ranges that have already expired");
     }
     if *skipped > 0 {
         text += &format!(", {skipped} bad lines left out");

@@ -129,7 +129,7 @@ async fn change(
         let width = time::width(Some(*width_ns));
         let none = || CliError::Invalid(format!("there is no roll-up of {width}"));
         let kept = retention_ns.ok_or_else(|| {
-            CliError::Invalid(format!("say how long the roll-up of {width} is kept: WIDTH=TIME"))
+            CliError::Invalid(format!("specify the retention of the {width} roll-up as WIDTH=TIME"))
         })?;
         rollups[place.ok_or_else(none)?] = kept;
     }

@@ -61,7 +61,7 @@ impl NumberFormat {
 
     fn problem(self, cell: &str, point: Option<f64>, comma: Option<f64>) -> String {
         let problem = match (self, point, comma) {
-            _ if cell.is_empty() => return "there is no value".to_owned(),
+            _ if cell.is_empty() => return "the value is missing".to_owned(),
             (_, None, None) => "is not a number".to_owned(),
             (Self::CommaAndPoint, Some(point), Some(comma)) => format!(
                 "is {comma} with --decimal-comma, but other values have a decimal point; for \
@@ -70,8 +70,12 @@ impl NumberFormat {
             (_, Some(point), Some(comma)) => {
                 format!("is ambiguous: {point} with --decimal-point, {comma} with --decimal-comma")
             }
-            (_, Some(_), None) => "needs --decimal-point, and so must the whole column".to_owned(),
-            (_, None, Some(_)) => "needs --decimal-comma, and so must the whole column".to_owned(),
+            (_, Some(_), None) => {
+                "needs --decimal-point, which applies to the whole column".to_owned()
+            }
+            (_, None, Some(_)) => {
+                "needs --decimal-comma, which applies to the whole column".to_owned()
+            }
         };
         format!("value {cell:?} {problem}")
     }

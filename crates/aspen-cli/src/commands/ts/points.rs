@@ -51,7 +51,9 @@ fn format_of(file: &Path) -> Result<PointFormat, CliError> {
     match extension.map(str::to_ascii_lowercase).as_deref() {
         Some("csv" | "tsv") => Ok(PointFormat::Csv),
         Some("jsonl" | "ndjson") => Ok(PointFormat::Jsonl),
-        _ => Err(CliError::Invalid("name the file's --format: csv or jsonl".to_owned())),
+        _ => Err(CliError::Invalid(
+            "specify the file's format with --format csv or jsonl".to_owned(),
+        )),
     }
 }
 
@@ -136,7 +138,8 @@ impl PointReader {
             return Ok(Some(PointLine { line, point }));
         }
         if self.is_table && self.columns.is_none() {
-            let detail = "the input is empty; its first row names the columns: time, value, metric";
+            let detail =
+                "the input is empty; its first row must name the columns: time, value, metric";
             return Err(CliError::Invalid(detail.to_owned()));
         }
         Ok(None)
@@ -199,7 +202,7 @@ fn series<'a>(
     metric: Option<&str>,
     tags: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> Result<Series, String> {
-    let metric = metric.ok_or("there is no metric; give --metric")?;
+    let metric = metric.ok_or("the metric is missing; pass --metric")?;
     Series::new(metric, tags).map_err(|error| error.to_string())
 }
 

@@ -113,8 +113,8 @@ async fn lines_that_are_no_points_are_named() {
         ("metric,time,value\ncpu,1\n", "line 2: 2 fields instead of 3"),
         ("metric,time,value\ncpu,1,1\ncpu,1,NaN\n", "line 3: value NaN is not a finite number"),
         ("metric,time,value\ncpu,noon,1\n", "line 2: time \"noon\" is neither"),
-        ("metric,time,value\n,1,1\n", "line 2: there is no metric"),
-        ("metric,time,value\ncpu,1,\n", "line 2: there is no value"),
+        ("metric,time,value\n,1,1\n", "line 2: the metric is missing"),
+        ("metric,time,value\ncpu,1,\n", "line 2: the value is missing"),
         ("metric,time,value\ncpu,1,\"1,250\"\n", "1250 with --decimal-point, 1.25 with"),
         ("metric,time,value\ncpu,01/02/2024,1\n", "--date-order dmy"),
         ("metric,time,value\ncpu,2024-03-04,1\ncpu,1772434800,1\n", "line 3: time 1772434800"),
@@ -149,7 +149,7 @@ async fn retention_is_shown_changed_and_enforced() {
     assert_eq!(again, json!({"series": 0, "keys": 0}));
     let (_dir, path) = file("late.csv", CSV);
     let late = text(&store, &format!("ts ingest m {path} --unit s")).await;
-    assert_eq!(late, "stored 0 points, left out 4 whose time was deleted by its age\n");
+    assert_eq!(late, "stored 0 points, left out 4 in time ranges that have already expired\n");
 }
 
 /// The points of a file, as `ts query --points` prints them.

@@ -63,7 +63,7 @@ pub(super) fn of_point(text: &str, unit: TimeUnit) -> Result<i64, String> {
         return Time::parse(text).and_then(Time::unix_ns).ok_or_else(|| unknown(text));
     };
     if number.is_rounded(text) {
-        let hint = "show the column as whole numbers before you save it";
+        let hint = "format the column as whole numbers before saving it";
         return Err(format!("time {text} was rounded, perhaps by a spreadsheet: {hint}"));
     }
     let (name, power) = unit.name_and_power();

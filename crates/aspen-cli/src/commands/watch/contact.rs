@@ -38,7 +38,7 @@ impl<'a, S: KeyValueStore + ?Sized> Contact<'a, S> {
     pub(super) fn heard(&mut self, output: &mut Output) {
         self.heard = runtime::now();
         if std::mem::take(&mut self.is_lost) {
-            output.remark("the cluster answers again");
+            output.remark("the cluster is responding again");
         }
     }
 
@@ -53,11 +53,11 @@ impl<'a, S: KeyValueStore + ?Sized> Contact<'a, S> {
                 continue;
             }
             if !std::mem::replace(&mut self.is_lost, true) {
-                output.remark("the cluster does not answer; waiting for it");
+                output.remark("the cluster is not responding; waiting for it");
             }
             if self.left().is_zero() {
                 let silent = runtime::now().saturating_duration_since(self.heard).as_secs_f64();
-                let detail = format!("the cluster has not answered for {silent:.1} s");
+                let detail = format!("the cluster has not responded for {silent:.1} s");
                 return CliError::Failed(detail);
             }
         }

@@ -125,8 +125,8 @@ async fn an_outage_is_told_and_outlasted() {
         cluster.store.set(Key::try_from("k").unwrap(), Value::default()).await.unwrap();
     };
     let (told, ()) = tokio::join!(remarks(&cluster, "--events 1"), outage);
-    let expected = "aspen: the cluster does not answer; waiting for it\n\
-                    aspen: the cluster answers again\n";
+    let expected = "aspen: the cluster is not responding; waiting for it\n\
+                    aspen: the cluster is responding again\n";
     assert_eq!(told, (expected.to_owned(), 0));
 }
 
@@ -159,5 +159,5 @@ async fn a_revision_of_the_future_is_told() {
         put().await;
     };
     let ((told, _), ()) = tokio::join!(remarks(&cluster, "--rev 4 --events 1"), later);
-    assert!(told.contains("revision 4 is in the future, the newest is 2"), "{told}");
+    assert!(told.contains("revision 4 is in the future (the newest is 2)"), "{told}");
 }

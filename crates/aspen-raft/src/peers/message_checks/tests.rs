@@ -49,12 +49,12 @@ fn entries_that_do_not_follow_each_other_are_refused() {
 
 #[test]
 fn entries_and_commits_of_later_leaders_or_other_logs_are_refused() {
-    refused(check_append(&append(None, &[id(4, 0)], None)), "a leader after");
-    refused(check_append(&append(None, &[], Some(id(4, 0)))), "a leader after");
-    refused(check_append(&append(None, &[id(1, 0)], Some(id(2, 0)))), "of another log");
-    refused(check_append(&append(Some(id(2, 4)), &[], Some(id(1, 5)))), "of another log");
+    refused(check_append(&append(None, &[id(4, 0)], None)), "a leader later than");
+    refused(check_append(&append(None, &[], Some(id(4, 0)))), "a leader later than");
+    refused(check_append(&append(None, &[id(1, 0)], Some(id(2, 0)))), "belongs to another log");
+    refused(check_append(&append(Some(id(2, 4)), &[], Some(id(1, 5)))), "belongs to another log");
     let uncommitted = AppendRequest { vote: vote(3, 2, false), ..append(None, &[], None) };
-    refused(check_append(&uncommitted), "of a candidate");
+    refused(check_append(&uncommitted), "sent by a candidate");
 }
 
 #[test]
@@ -76,13 +76,13 @@ fn what_is_committed_is_not_contradicted() {
 fn a_node_sends_only_its_own_vote() {
     let (two, one) = (NodeId::new(2), NodeId::new(1));
     check_sender(&vote(3, 2, true), two, one).unwrap();
-    refused(check_sender(&vote(3, 3, true), two, one), "speaks for");
-    refused(check_sender(&vote(3, 1, true), two, one), "speaks for");
-    refused(check_sender(&vote(3, 1, true), one, one), "its receiver");
+    refused(check_sender(&vote(3, 3, true), two, one), "sent a vote that belongs to");
+    refused(check_sender(&vote(3, 1, true), two, one), "sent a vote that belongs to");
+    refused(check_sender(&vote(3, 1, true), one, one), "is also the receiver");
     refused(check_sender(&vote(u64::MAX, 2, true), two, one), "TERM_MAX");
     check_candidate(&vote(3, 2, false), Some(id(2, 9))).unwrap();
-    refused(check_candidate(&vote(3, 2, true), None), "granted already");
-    refused(check_candidate(&vote(3, 2, false), Some(id(4, 9))), "a leader after");
+    refused(check_candidate(&vote(3, 2, true), None), "already granted");
+    refused(check_candidate(&vote(3, 2, false), Some(id(4, 9))), "a leader later than");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn answers_are_about_what_was_sent() {
     check(AppendResponse::HigherVote(vote(4, 1, false))).unwrap();
     refused(check(AppendResponse::PartialSuccess(Some(id(3, 8)))), "not sent");
     refused(check(AppendResponse::PartialSuccess(None)), "not sent");
-    refused(check(AppendResponse::HigherVote(vote(9, 2, true))), "a vote of mine");
+    refused(check(AppendResponse::HigherVote(vote(9, 2, true))), "this node's own vote");
     let conflict = check_answer(&AppendResponse::Conflict, &sent, (None, None));
-    refused(conflict, "the log's beginning");
+    refused(conflict, "the start of the log");
 }

@@ -132,7 +132,7 @@ impl SnapshotReader {
         let crc = self.u32()?;
         let compressed_max = lz4_flex::block::get_maximum_output_size(SNAPSHOT_BLOCK_BYTES_MAX);
         if raw_len > SNAPSHOT_BLOCK_BYTES_MAX || compressed_len > compressed_max {
-            return Err(self.corrupt("a block's length is beyond its limit"));
+            return Err(self.corrupt("a block's length exceeds the limit"));
         }
         let mut compressed = std::mem::take(&mut self.compressed);
         compressed.resize(compressed_len, 0);
@@ -146,7 +146,7 @@ impl SnapshotReader {
         self.raw_at = 0;
         match decoded {
             Ok(len) if len == raw_len => Ok(true),
-            _ => Err(self.corrupt("a block does not decompress to its length")),
+            _ => Err(self.corrupt("a block does not decompress to its recorded length")),
         }
     }
 
@@ -164,7 +164,7 @@ impl SnapshotReader {
         }
         let rest = self.file.read(&mut [0]).map_err(|error| from_io(&self.path, &error))?;
         if rest != 0 {
-            return Err(self.corrupt("bytes follow the digest"));
+            return Err(self.corrupt("unexpected bytes after the digest"));
         }
         self.ended = true;
         Ok(())
@@ -207,7 +207,7 @@ fn read_header(
         )));
     }
     if len > SNAPSHOT_HEADER_BYTES_MAX {
-        return Err(corrupt(path, "its header's length is beyond the limit"));
+        return Err(corrupt(path, "its header length exceeds the limit"));
     }
     let mut encoded = vec![0; len];
     read_exact(file, path, &mut encoded)?;
@@ -225,7 +225,7 @@ fn read_header(
 
 fn read_exact(file: &mut impl Read, path: &Path, bytes: &mut [u8]) -> Result<(), StateError> {
     file.read_exact(bytes).map_err(|error| match error.kind() {
-        ErrorKind::UnexpectedEof => corrupt(path, "it ends early"),
+        ErrorKind::UnexpectedEof => corrupt(path, "it is truncated"),
         _ => from_io(path, &error),
     })
 }

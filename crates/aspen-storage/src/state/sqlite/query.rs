@@ -72,7 +72,7 @@ impl QueryPermits {
     ) -> Result<SqlReply, SqlError> {
         let _waiting = self.waiting.try_acquire().map_err(|_| {
             let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
-            ReadError::Overloaded(format!("{limit} SQL queries wait or run"))
+            ReadError::Overloaded(format!("{limit} SQL queries are already running or waiting"))
         })?;
         // However this future ends, the query does not outlive it for long.
         let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));

@@ -94,12 +94,12 @@ async fn tables_that_would_lose_cells_are_refused() {
         ("k,v,v\na,1,2\n", "csv --header --value-column v", "several columns have this name"),
         ("k,v\na,1\n", "csv --key-column v", "or a name with --header"),
         ("k,v\na,1\n", "csv --header --value-column k", "choose another with --key-column"),
-        ("k,v,\na,1,x\n", "csv --header", "give --value-column its number"),
+        ("k,v,\na,1,x\n", "csv --header", "pass its number to --value-column"),
         ("a,1\n", "csv --value-column 3", "line 1: there is no column 3"),
         // The exports of etcd and Consul, without the guide's conversion.
         (r#"{"header":{},"kvs":[{"key":"YQ=="}]}"#, "jsonl", "field \"key\": missing"),
         ("[\n{\"key\": \"a\", \"flags\": 0, \"value\": \"\"}\n]\n", "jsonl", "jq -c '.[]'"),
-        ("{}", "jsonl --key-column id", "go with --format csv"),
+        ("{}", "jsonl --key-column id", "require --format csv"),
     ] {
         let refused = imported(content.as_bytes(), flags).await.unwrap_err();
         assert!(refused.contains(problem), "{refused}");

@@ -91,7 +91,7 @@ impl Applier {
         entries: Vec<Entry>,
     ) -> Result<Vec<Vec<Reply>>, StateError> {
         self.check_running()?;
-        self.failed = Some("applying an entry failed or never ended".to_owned());
+        self.failed = Some("applying an entry failed or did not complete".to_owned());
         let result = self.apply(core, entries);
         self.failed = result.as_ref().err().map(ToString::to_string);
         result

@@ -95,7 +95,7 @@ const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "SELECT key FROM current WHERE version > 0 AND (value IS NULL) = (large IS NULL) LIMIT ?3",
-        "a key has no value, or two",
+        "a key has either no value or two values",
     ),
     (
         "SELECT key FROM current WHERE large IS NOT NULL AND large NOT IN \
@@ -115,11 +115,11 @@ const INVARIANTS: &[(&str, &str)] = &[
     (
         "SELECT a.key FROM undo a WHERE a.revision > ?2 AND a.mod_revision > ?2 AND NOT EXISTS \
          (SELECT 1 FROM undo b WHERE b.revision = a.mod_revision AND b.key = a.key) LIMIT ?3",
-        "a key's history breaks",
+        "a key's history has a gap",
     ),
     (
         "SELECT key FROM undo WHERE mod_revision >= revision OR revision > ?1 LIMIT ?3",
-        "a key's history runs backwards or ahead",
+        "a key's history is out of order or ahead of the current revision",
     ),
     (
         "SELECT key FROM current WHERE lease IS NOT NULL AND lease NOT IN \
@@ -129,27 +129,27 @@ const INVARIANTS: &[(&str, &str)] = &[
     (
         "SELECT c.key FROM current c WHERE c.lease IS NOT NULL AND NOT EXISTS \
          (SELECT 1 FROM leased l WHERE l.lease = c.lease AND l.key = c.key) LIMIT ?3",
-        "a lease does not name its key",
+        "a lease does not list a key that is attached to it",
     ),
     (
         "SELECT l.key FROM leased l WHERE NOT EXISTS \
          (SELECT 1 FROM current c WHERE c.key = l.key AND c.lease = l.lease) LIMIT ?3",
-        "a lease names a key that it does not have",
+        "a lease lists a key that is not attached to it",
     ),
     (
         "SELECT CAST(revision AS BLOB) FROM pin WHERE revision > ?1 OR lease NOT IN \
          (SELECT lease FROM lease) LIMIT ?3",
-        "a pin has no lease, or is ahead",
+        "a pin has no lease, or is ahead of the current revision",
     ),
     (
         "SELECT key FROM pinned WHERE mod_revision < 1 OR mod_revision >= revision \
          OR revision > ?2 OR version < 1 LIMIT ?3",
-        "a version kept for pins is out of place",
+        "a version kept for pins has an invalid revision or version number",
     ),
     (
         "SELECT key FROM pinned WHERE (value IS NULL) = (large IS NULL) OR (large IS NOT NULL \
          AND large NOT IN (SELECT id FROM large_value)) LIMIT ?3",
-        "a version kept for pins has no value, or two",
+        "a version kept for pins has either no value or two values",
     ),
 ];
 

@@ -52,7 +52,9 @@ pub(crate) fn load_leases(connection: &Connection, grants: u64) -> Result<LeaseT
         leases.push((lease, terms));
         match terms.grant < grants {
             true => Ok(()),
-            false => Err(StateError::Corrupt(format!("lease {lease} is of a later grant"))),
+            false => Err(StateError::Corrupt(format!(
+                "lease {lease} has a grant number beyond the grant counter"
+            ))),
         }
     })?;
     let mut table = LeaseTable::load(grants, leases);
@@ -64,7 +66,7 @@ pub(crate) fn load_leases(connection: &Connection, grants: u64) -> Result<LeaseT
         let lease = lease_out(row.get(0).map_err(from_sql)?).unwrap_or_default();
         let keys: i64 = row.get(1).map_err(from_sql)?;
         if !table.attach(lease, usize::try_from(keys).unwrap_or(usize::MAX)) {
-            return Err(StateError::Corrupt(format!("keys are attached to no lease: {lease}")));
+            return Err(StateError::Corrupt(format!("keys are attached to unknown lease {lease}")));
         }
     }
     Ok(table)

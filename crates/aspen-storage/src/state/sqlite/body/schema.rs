@@ -238,7 +238,8 @@ pub(crate) fn check_identity(
     let owner = GroupId::from_raw(owner);
     if group.is_some_and(|group| group != owner) {
         return Err(StateError::Incompatible(format!(
-            "{} belongs to group {owner}, not to {}: the data directory is mixed up",
+            "{} belongs to group {owner}, not to {}: the data directory mixes files of different \
+             groups",
             path.display(),
             group.unwrap_or(owner)
         )));

@@ -186,8 +186,9 @@ fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
                 || views.is_inner(table_name)
                 // SQLite reports a table expression of which no column is used this way.
                 || column_name.is_empty() && !views.is_table(table_name);
-            (!readable && !by_us)
-                .then(|| format!("table {table_name}; there are {}", VIEWS.join(", ")))
+            (!readable && !by_us).then(|| {
+                format!("table {table_name}; the available tables are {}", VIEWS.join(", "))
+            })
         }
         AuthAction::Function { function_name } => {
             let known = FUNCTIONS.iter().any(|name| name.eq_ignore_ascii_case(function_name));
@@ -197,10 +198,10 @@ fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
         AuthAction::Attach { .. } => Some("ATTACH".to_owned()),
         AuthAction::Detach { .. } => Some("DETACH".to_owned()),
         AuthAction::Transaction { .. } | AuthAction::Savepoint { .. } => {
-            Some("transactions; every query is one".to_owned())
+            Some("transactions; each query already runs in its own".to_owned())
         }
         AuthAction::Insert { .. } | AuthAction::Update { .. } | AuthAction::Delete { .. } => {
-            Some("writing; SQL only reads".to_owned())
+            Some("writing; SQL is read-only".to_owned())
         }
         _ => Some("anything but SELECT".to_owned()),
     }

@@ -15,7 +15,7 @@ pub(super) fn query_error(error: Error, refused: &Refused, stop: &StopSignal) ->
     }
     match code(&error) {
         Some(ErrorCode::OperationInterrupted) => stop.error(),
-        Some(ErrorCode::ReadOnly) => SqlError::NotAllowed("writing; SQL only reads".to_owned()),
+        Some(ErrorCode::ReadOnly) => SqlError::NotAllowed("writing; SQL is read-only".to_owned()),
         Some(code) if !is_of_the_store(code) => SqlError::InvalidSql(words(&error)),
         None => match error {
             Error::MultipleStatement => SqlError::InvalidSql("more than one statement".to_owned()),

@@ -157,13 +157,13 @@ fn begin_answer(
 ) -> Result<SqlRows, SqlError> {
     let columns: Vec<String> = statement.column_names().map(ToOwned::to_owned).collect();
     if !statement.readonly() {
-        return Err(SqlError::NotAllowed("writing; SQL only reads".to_owned()));
+        return Err(SqlError::NotAllowed("writing; SQL is read-only".to_owned()));
     }
     if columns.is_empty() {
-        return Err(SqlError::InvalidSql("there is no SELECT".to_owned()));
+        return Err(SqlError::InvalidSql("expected a SELECT statement".to_owned()));
     }
     if statement.parameter_count() > 0 {
-        let detail = "parameters (?, :name) have no values here; write the values into the query";
+        let detail = "parameters (?, :name) are not supported; write the values into the query";
         return Err(SqlError::InvalidSql(detail.to_owned()));
     }
     SqlRows::new(revision, columns, rows_max)

@@ -84,7 +84,7 @@ impl ShardedSql {
     ) -> Result<SqlReply, SqlError> {
         request.validate()?;
         if cfg!(madsim) {
-            let detail = "SQL over several shards needs a thread, which a simulation has not";
+            let detail = "cross-shard SQL needs a thread, which is not available in a simulation";
             return Err(SqlError::Unsupported(detail.to_owned()));
         }
         let limit_ms = request.timeout_ms;

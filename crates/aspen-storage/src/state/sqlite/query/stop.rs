@@ -75,7 +75,7 @@ impl StopSignal {
     /// The error of a query that was stopped.
     pub(super) fn error(&self) -> SqlError {
         match self.is_alone() {
-            true => ReadError::Timeout("the caller of the query is gone".to_owned()).into(),
+            true => ReadError::Timeout("the query was abandoned by its caller".to_owned()).into(),
             false => {
                 let limit_ms = u64::try_from(self.limit.as_millis()).unwrap_or(u64::MAX);
                 SqlError::TimedOut { limit_ms }

@@ -293,7 +293,7 @@ pub(super) fn range_sql(range: &KeyRange, order: ScanOrder, with_values: bool) -
 }
 
 fn broken_history(key: &[u8], at: Revision) -> StateError {
-    StateError::Corrupt(format!("history of {} breaks at revision {at}", key.escape_ascii()))
+    StateError::Corrupt(format!("history of {} has a gap at revision {at}", key.escape_ascii()))
 }
 
 /// A key from the database, which holds only keys that passed the checks of [`Key`].

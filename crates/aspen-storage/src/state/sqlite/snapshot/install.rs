@@ -178,7 +178,9 @@ pub(crate) fn group_state(
 ) -> Result<GroupState, StateError> {
     let leases = load_leases(connection, registers.lease_grants)?;
     if let Some((pin, lease)) = registers.pins.iter().find(|it| !leases.contains_key(&it.1)) {
-        return Err(StateError::Corrupt(format!("revision {pin} is pinned to no lease: {lease}")));
+        return Err(StateError::Corrupt(format!(
+            "revision {pin} is pinned to unknown lease {lease}"
+        )));
     }
     Ok(GroupState {
         revision: registers.revision,
@@ -260,7 +262,7 @@ impl<'c> Loader<'c> {
             }
             SnapshotRow::Undo { revision, key, deletes, before } => {
                 if before.as_ref().is_some_and(|before| before.mod_revision() >= revision) {
-                    return Err(malformed("history runs backwards"));
+                    return Err(malformed("history is out of order"));
                 }
                 let before = before.map(|before| self.store(&key, before)).transpose()?;
                 self.rows.undo(revision, &key, deletes, before.as_ref())
@@ -275,7 +277,7 @@ impl<'c> Loader<'c> {
             }
             SnapshotRow::Pinned { revision, key, state } => {
                 if state.mod_revision() >= revision {
-                    return Err(malformed("a pinned version runs backwards"));
+                    return Err(malformed("a pinned version is out of order"));
                 }
                 let stored = self.store(&key, state)?;
                 self.rows.pinned(revision, &key, &stored)

@@ -142,14 +142,14 @@ impl QuerySession {
     pub(super) fn unanswered(&self) -> Failure {
         Failure::Error(match self.stop.is_due() {
             true => self.stop.error(),
-            false => ReadError::Bug("a task of a query has ended early".to_owned()).into(),
+            false => ReadError::Bug("a query task stopped unexpectedly".to_owned()).into(),
         })
     }
 
     /// Keeps the first failure, and gives SQLite an error to stop with.
     pub(super) fn fail(&self, failure: Failure) -> rusqlite::Error {
         self.failure.lock().get_or_insert(failure);
-        rusqlite::Error::ModuleError("the shards have not answered".to_owned())
+        rusqlite::Error::ModuleError("the shards have not responded".to_owned())
     }
 
     /// The first failure.
