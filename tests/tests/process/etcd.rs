@@ -8,5 +8,6 @@ mod keyspace;
 mod limits;
 mod programs;
 mod protocol;
+mod released;
 mod requests;
 mod stalled_client;

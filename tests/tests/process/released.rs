@@ -3,8 +3,9 @@
 //! An archive in `released` is the directory of a node of that release, with something of every
 //! kind in it: 3,000 users, a counter, a key with a TTL, 60 documents with two indexes, and 600
 //! points in two series. Formats (`docs/format.md`): directory 1 and log 1; state 4 for 5435214;
-//! state 5 and the first backup formats for a200506. A new format gets its own archive, and the
-//! earlier ones stay.
+//! state 5 and the first backup formats for a200506; directory 3, state 6 and backup file 2 for
+//! da86474, whose archives with an etcd keyspace are tested in `etcd::released`. A new format gets
+//! its own archive, and the earlier ones stay.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +26,7 @@ use aspen_txn::Database;
 use futures_util::TryStreamExt;
 
 /// The cookie of the archived nodes.
-const COOKIE: &str = "released-data-cookie-0123456789abcdef";
+pub(crate) const COOKIE: &str = "released-data-cookie-0123456789abcdef";
 
 const HOUR_NS: i64 = 3_600_000_000_000;
 
@@ -57,6 +58,11 @@ async fn a_resized_node_of_a200506_opens_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn four_shards_of_da86474_open_whole() {
+    opens_whole("da86474-four-shards.tar.gz", [(2, 11, 6), (9, 10, 2)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn backups_of_a200506_are_restored_whole() {
     let dir = tempfile::tempdir().unwrap();
     unpack("a200506-backups.tar.gz", dir.path());
@@ -75,7 +81,7 @@ async fn backups_of_a200506_are_restored_whole() {
             let file = std::fs::File::open(dir.path().join("file")).unwrap();
             restore(&store, BackupReader::open(file).unwrap(), &options, &progress).await.unwrap();
         }
-        is_whole(&node, [(1, 11, 6), (14, 15, 2)], 3_000).await;
+        is_whole(node.store(), [(1, 11, 6), (14, 15, 2)], 3_000).await;
         let later = node.store().get(Key::try_from("after-base").unwrap()).await.unwrap();
         assert_eq!(later.is_some(), is_continuous);
         node.shutdown().await;
@@ -90,10 +96,10 @@ async fn one_shard_of_5435214_grows_to_four() {
     let path = dir.path().join("node");
     let node = start(&path).await;
     resize(&node, 4).await;
-    is_whole(&node, [(2, 11, 6), (14, 15, 2)], 3_000).await;
+    is_whole(node.store(), [(2, 11, 6), (14, 15, 2)], 3_000).await;
     node.shutdown().await;
     let node = start(&path).await;
-    is_whole(&node, [(2, 11, 6), (14, 15, 2)], 3_000).await;
+    is_whole(node.store(), [(2, 11, 6), (14, 15, 2)], 3_000).await;
     assert_eq!(node.status().await.unwrap().shards.unwrap().shards.len(), 4);
     node.shutdown().await;
 }
@@ -119,15 +125,19 @@ async fn opens_whole(archive: &str, [user, counter]: [(u64, u64, u64); 2]) {
     unpack(archive, dir.path());
     for round in 0..2 {
         let node = start(&dir.path().join("node")).await;
-        is_whole(&node, [user, counter], 3_000 + round).await;
+        is_whole(node.store(), [user, counter], 3_000 + round).await;
         let store = node.store();
         store.set(Key::try_from("user/new").unwrap(), Value::default()).await.unwrap();
         node.shutdown().await;
     }
 }
 
-async fn is_whole(node: &Node, [user, counter]: [(u64, u64, u64); 2], count: u64) {
-    let store = node.store();
+/// Checks the data that every archive has. `count` is the number of users.
+pub(crate) async fn is_whole(
+    store: Arc<dyn KeyValueStore>,
+    [user, counter]: [(u64, u64, u64); 2],
+    count: u64,
+) {
     assert_eq!(meta(&store, "user/00001", "change 5").await, user);
     assert_eq!(meta(&store, "counter", "42").await, counter);
     assert_eq!(meta(&store, "session/long", "lives").await.2, 1);
@@ -138,7 +148,7 @@ async fn is_whole(node: &Node, [user, counter]: [(u64, u64, u64); 2], count: u64
     points_are_whole(&Database::new(store.clone())).await;
 }
 
-fn unpack(archive: &str, into: &Path) {
+pub(crate) fn unpack(archive: &str, into: &Path) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/process/released");
     let mut tar = Command::new("tar");
     let status = tar.arg("-xzf").arg(released.join(archive)).arg("-C").arg(into).status();

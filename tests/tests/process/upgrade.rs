@@ -6,7 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use aspen_core::capability::Capabilities;
 use aspen_tests::{ProcessCluster, skip};
+use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use crate::load::Load;
@@ -14,6 +16,14 @@ use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
 /// The binaries of earlier releases, beside the repository: one directory for each commit.
 const RELEASED: &str = "../../shared/released";
+
+/// The directory of the last release in [`RELEASED`].
+pub(crate) const LAST_RELEASE: &str = "da86474a";
+
+/// The version that the last release reports.
+const LAST_VERSION: &str = "0.1.2";
+
+const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Unpacks the binaries of a release and returns its `aspen-node`; skips the test without them.
 pub(crate) fn released(commit: &str, into: &Path) -> Option<PathBuf> {
@@ -61,6 +71,66 @@ fn wait_for_status(cluster: &ProcessCluster, holds: impl Fn(&Json) -> bool) -> J
 fn finishes_at_ms(cluster: &ProcessCluster) -> u64 {
     let status = wait_for_status(cluster, |status| status["finishes_at_ms"].is_u64());
     status["finishes_at_ms"].as_u64().unwrap()
+}
+
+/// Waits until the nodes, in the order of their ids, are online and run these versions.
+fn wait_for_versions(cluster: &ProcessCluster, versions: [&str; 3]) -> Json {
+    wait_for_status(cluster, |status| {
+        let runs = |(node, version): (&Json, &str)| {
+            node["state"] == "online" && node["version"] == version
+        };
+        status["nodes"].as_array().is_some_and(|nodes| {
+            nodes.len() == versions.len() && nodes.iter().zip(versions).all(runs)
+        })
+    })
+}
+
+/// Finishing the upgrade enables the capabilities that were added since the last release. If there
+/// are none, the upgrade counts as finished throughout, and a downgrade remains possible.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(program) = released(LAST_RELEASE, directory.path()) else { return };
+    let mut cluster = ProcessCluster::of_program(program.clone());
+    cluster.launch(3).await;
+    let load = Load::start(&cluster, &["transactions", "leases"], 7).await;
+    let mut versions = [LAST_VERSION; 3];
+    let enabled = wait_for_versions(&cluster, versions)["enabled"].clone();
+    let added = Capabilities::supported().without(&Capabilities::deserialize(&enabled).unwrap());
+
+    let (old, new) = (LAST_VERSION, THIS_VERSION);
+    for (id, version) in [(1, new), (2, new), (1, old), (3, new), (1, new)] {
+        match version {
+            LAST_VERSION => cluster.downgrade(id).await,
+            _ => cluster.upgrade(id).await,
+        }
+        cluster.wait_converged().await;
+        load.more_writes(50, &cluster).await;
+        versions[id as usize - 1] = version;
+        let status = wait_for_versions(&cluster, versions);
+        assert_eq!((&status["enabled"], &status["pending"]), (&enabled, &json!(added)));
+        assert_eq!(status["finished"], added.is_empty());
+        if !added.is_empty() && versions.contains(&LAST_VERSION) {
+            let reason = format!("runs {LAST_VERSION} without {added}");
+            assert_refused(&cluster, "cluster upgrade finish", &reason);
+        }
+    }
+
+    eventually(|| run(&cluster, "cluster upgrade finish"));
+    let all = json!(Capabilities::supported());
+    wait_for_status(&cluster, |it| it["finished"] == true && it["enabled"] == all);
+    load.more_writes(50, &cluster).await;
+    load.finish(&cluster).await;
+    released_client_works(&cluster, LAST_RELEASE, &program);
+
+    cluster.downgrade(3).await;
+    if added.is_empty() {
+        cluster.wait_converged().await;
+        wait_for_versions(&cluster, [new, new, old]);
+    } else {
+        let log = cluster.node_directory(3).join("log");
+        eventually(|| with(&format!("the cluster has enabled {added}"), read(&log)?));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,14 +196,19 @@ fn released_clients_work(cluster: &ProcessCluster) {
     for commit in ["5435214", "a200506"] {
         let directory = tempfile::tempdir().unwrap();
         let Some(node) = released(commit, directory.path()) else { continue };
-        let run = |command: &str| {
-            let mut client = Command::new(node.with_file_name("aspen"));
-            output(client.env("ASPEN_TICKET", cluster.ticket()).args(command.split(' '))).unwrap()
-        };
-        run(&format!("kv set client {commit}"));
-        assert_eq!(run("kv get client").trim(), commit);
-        with(env!("CARGO_PKG_VERSION"), run("cluster status")).unwrap();
+        released_client_works(cluster, commit, &node);
     }
+}
+
+/// Uses the `aspen` that was unpacked beside `node`.
+fn released_client_works(cluster: &ProcessCluster, commit: &str, node: &Path) {
+    let run = |command: &str| {
+        let mut client = Command::new(node.with_file_name("aspen"));
+        output(client.env("ASPEN_TICKET", cluster.ticket()).args(command.split(' '))).unwrap()
+    };
+    run(&format!("kv set client {commit}"));
+    assert_eq!(run("kv get client").trim(), commit);
+    with(THIS_VERSION, run("cluster status")).unwrap();
 }
 
 async fn old_nodes_are_refused(cluster: &mut ProcessCluster, program: &Path) {
