@@ -20,20 +20,23 @@
 //!
 //! [`Transport`]: aspen_core::Transport
 
+mod bootstrap;
+mod bootstrap_options;
 mod composed_node;
-mod founding;
 mod group_source;
+mod lease_homes;
 mod links;
+mod local_channel;
 #[cfg(not(madsim))]
 mod node_net;
 mod open_node;
 mod peer_sink;
 mod running;
 
-pub use composed_node::ComposedNode;
-pub use founding::{Founding, InvalidReplication};
+pub use bootstrap_options::{Founding, InvalidReplication};
 #[allow(deprecated, reason = "deprecated names stay exported")]
-pub use founding::{REPLICATION_DEFAULT, REPLICATIONS};
+pub use bootstrap_options::{REPLICATION_DEFAULT, REPLICATIONS};
+pub use composed_node::ComposedNode;
 pub use group_source::{GroupParts, GroupSource};
 pub use links::Links;
 pub use open_node::{Entry, OpenNode, Parts, Settings};
@@ -41,7 +44,7 @@ pub use peer_sink::PeerSink;
 
 pub use crate::disk_guard::{DiskLimits, DiskProbe, DiskUsage};
 pub use crate::integrity::rebuild_state;
-pub use crate::join::{JoinFailure, ask_to_join};
+pub use crate::peers::join::{JoinFailure, ask_to_join};
 pub use crate::placement::PlacementSettings;
 
 pub(crate) use open_node::open_group;

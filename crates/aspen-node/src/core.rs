@@ -1,7 +1,6 @@
 //! State that the services and tasks of a running node share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -21,18 +20,18 @@ use tokio::sync::Notify;
 
 use crate::audit::AuditLog;
 use crate::compose::{GroupSource, Links};
-use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::IntegrityState;
-use crate::placement::{Downtime, PlacementResult, PlacementSettings};
-use crate::proposal_counters::ProposalCounters;
+use crate::metrics::proposals::ProposalCounters;
+use crate::metrics::requests::RequestMetrics;
+use crate::peers::directory::Directory;
+use crate::placement::PlacementState;
 use crate::registry::Registry;
 use crate::registry::etcd::GatewayRecord;
 use crate::registry::freshness::Freshness;
-use crate::request_metrics::RequestMetrics;
 use crate::resize::ResizeProgress;
+use crate::service::waiting_snapshots::WaitingSnapshots;
 use crate::upgrade::UpgradeState;
-use crate::waiting_snapshots::WaitingSnapshots;
 use crate::watches::Watches;
 
 /// The parts of a running node.
@@ -64,16 +63,9 @@ pub(crate) struct Core {
     pub(crate) waiting_snapshots: WaitingSnapshots,
     pub(crate) watches: Watches,
     pub(crate) requests: RequestMetrics,
-    /// How many replicas this node has added or removed as leader of the meta group.
-    pub(crate) placement_changes: AtomicU64,
     /// The zone of this node.
     pub(crate) zone: Option<Zone>,
-    /// How placement is done when this node leads the meta group.
-    pub(crate) placement: PlacementSettings,
-    /// The results of placement, while this node leads the meta group.
-    pub(crate) placement_result: Mutex<PlacementResult>,
-    /// The nodes that do not answer, while this node leads the meta group.
-    pub(crate) downtime: Mutex<Downtime>,
+    pub(crate) placement: PlacementState,
     /// The progress of the resize that this node coordinates.
     pub(crate) resize: ResizeProgress,
     /// This node's part in rolling upgrades.
@@ -92,6 +84,16 @@ impl Core {
     pub(crate) async fn close_group(&self, group: GroupId) {
         self.host.close_group(group).await;
         self.watches.close_group(group);
+    }
+
+    /// Returns whether the cluster accepts this node as a member, as far as the node knows.
+    pub(crate) fn is_member(&self) -> bool {
+        self.refusal.lock().is_none()
+    }
+
+    /// Returns why the cluster does not accept this node, or `None` if it does.
+    pub(crate) fn rejection(&self) -> Option<String> {
+        self.refusal.lock().clone()
     }
 
     /// This node as others reach it.
@@ -158,7 +160,7 @@ impl Core {
         if self.meta().state().revision() != self.registry().revision {
             match Registry::load(&self.meta(), Consistency::Stale).await {
                 Ok(current) => self.keep_newer(current),
-                Err(error) => tracing::debug!(%error, "registry cannot be read"),
+                Err(error) => tracing::debug!(%error, "failed to read the registry"),
             }
         }
         self.registry()

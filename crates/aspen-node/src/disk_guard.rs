@@ -137,7 +137,7 @@ impl DiskGuard {
         let before = self.level();
         match self.probe.used_percent() {
             Ok(percent) => self.used_percent.store(percent, Ordering::Relaxed),
-            Err(error) => return tracing::warn!(%error, "cannot ask the disk for its free space"),
+            Err(error) => return tracing::warn!(%error, "failed to query free disk space"),
         }
         let (level, percent) = (self.level(), self.used_percent());
         match level {

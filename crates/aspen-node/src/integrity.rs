@@ -25,8 +25,8 @@ pub(crate) use self::verification::{
     request_comparison, verify_doubtful, verify_group, verify_on_schedule,
 };
 use crate::core::Core;
+use crate::peers::remote;
 use crate::registry::Registry;
-use crate::remote;
 
 /// How often each group's replicas are compared, by default.
 pub(crate) const VERIFY_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);

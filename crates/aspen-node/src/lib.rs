@@ -55,48 +55,36 @@
 pub mod compose;
 
 mod audit;
-mod bootstrap;
-mod check;
 mod core;
 #[cfg_attr(madsim, allow(dead_code, reason = "a simulation only recovers directories"))]
 mod data_dir;
-mod directory;
 mod disk_guard;
-mod embedded;
 mod error;
 mod etcd;
 mod integrity;
-mod join;
-mod lease_homes;
+mod metrics;
+mod peers;
 mod placement;
-mod proposal_counters;
 mod recovery;
 mod registry;
-mod remote;
-mod request_metrics;
 mod resize;
+mod retry;
 mod service;
 mod tasks;
 mod upgrade;
-mod waiting_snapshots;
+mod watches;
 
-pub use check::{Findings, check_dir};
 pub use data_dir::DataDirError;
 pub use error::StartError;
-pub use join::JoinFailure;
+pub use peers::join::JoinFailure;
+pub use recovery::check::{Findings, check_dir};
 pub use recovery::{
     FillReport, GroupReport, Recovery, RecoveryError, RecoveryOutcome, RecoveryReport,
 };
 
 // Everything below is about processes and sockets, which a simulation replaces.
 #[cfg(not(madsim))]
-mod builder;
-#[cfg(not(madsim))]
 mod config;
-#[cfg(not(madsim))]
-mod init;
-#[cfg(not(madsim))]
-mod memory_node;
 #[cfg(not(madsim))]
 mod node;
 #[cfg(not(madsim))]
@@ -105,10 +93,7 @@ mod ops;
 mod start;
 #[cfg(all(feature = "program", not(madsim)))]
 mod telemetry;
-mod watches;
 
-#[cfg(not(madsim))]
-pub use builder::NodeBuilder;
 #[cfg(all(feature = "program", not(madsim)))]
 pub use config::Layers;
 #[cfg(not(madsim))]
@@ -117,13 +102,9 @@ pub use config::{
     ReachSetting, SecretText, Setting, settings,
 };
 #[cfg(not(madsim))]
-pub use init::init_cluster;
+pub use node::{MemoryNode, Node, NodeBuilder};
 #[cfg(not(madsim))]
-pub use memory_node::MemoryNode;
-#[cfg(not(madsim))]
-pub use node::Node;
-#[cfg(not(madsim))]
-pub use start::Firewall;
+pub use start::{Firewall, init_cluster};
 #[cfg(all(feature = "program", not(madsim)))]
 pub use telemetry::{flush_traces, start_logging};
 

@@ -1,15 +1,7 @@
 //! `aspen-node`: one node of an Aspen cluster as a process.
 
 #[cfg(not(madsim))]
-mod flags;
-#[cfg(not(madsim))]
 mod program;
-#[cfg(not(madsim))]
-mod recover_command;
-#[cfg(not(madsim))]
-mod serve;
-#[cfg(not(madsim))]
-mod signals;
 
 #[cfg(not(madsim))]
 #[global_allocator]

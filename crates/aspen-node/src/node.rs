@@ -1,5 +1,7 @@
 //! A running node.
 
+mod builder;
+mod memory_node;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +16,10 @@ use aspen_core::{
 
 use crate::compose::{ComposedNode, DiskProbe};
 use crate::start::Started;
-use crate::{Config, NodeBuilder, StartError};
+use crate::{Config, StartError};
+
+pub use builder::NodeBuilder;
+pub use memory_node::MemoryNode;
 
 /// A node that serves. End it with [`Node::shutdown`]: dropping it leaves its network endpoint and
 /// files open until the process ends, as a crash would find them.

@@ -11,6 +11,7 @@ mod report;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
@@ -20,6 +21,7 @@ use aspen_sharding::placement::{
     is_exempt, placed_members,
 };
 use aspen_sharding::{SHARD_REPLICAS_MAX, ShardCount, ShardPlacement, Topology};
+use parking_lot::Mutex;
 
 use crate::registry::Registry;
 
@@ -40,6 +42,24 @@ impl Default for PlacementSettings {
     fn default() -> Self {
         let PlacementPolicy { moves_at_once, replace_after, .. } = PlacementPolicy::default();
         Self { moves_at_once, replace_after }
+    }
+}
+
+/// The placement state that a node keeps for when it leads the meta group.
+pub(crate) struct PlacementState {
+    pub(crate) settings: PlacementSettings,
+    /// The latest result of planning, while this node leads.
+    pub(crate) result: Mutex<PlacementResult>,
+    /// The unreachable nodes, while this node leads.
+    pub(crate) downtime: Mutex<Downtime>,
+    /// How many replicas this node has added or removed as leader.
+    pub(crate) changes: AtomicU64,
+}
+
+impl PlacementState {
+    pub(crate) fn new(settings: PlacementSettings) -> Self {
+        let changes = AtomicU64::new(0);
+        Self { settings, result: Mutex::default(), downtime: Mutex::default(), changes }
     }
 }
 

@@ -1,5 +1,10 @@
 //! Commands of the program `aspen-node`.
 
+mod flags;
+mod recover;
+mod serve;
+mod signals;
+
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
@@ -10,9 +15,9 @@ use aspen_net::Ticket;
 use aspen_node::{Layers, NodeOptions, check_dir, flush_traces, init_cluster};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::flags::{Command, Flags, program};
-use crate::recover_command::recover;
-use crate::serve::serve;
+use self::flags::{Command, Flags, program};
+use self::recover::recover;
+use self::serve::serve;
 
 /// The exit code of a node that could not start, and of a check that found something.
 pub(crate) const FAILED: u8 = 1;

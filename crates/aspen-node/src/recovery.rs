@@ -19,6 +19,7 @@
 //! Since the cluster has a new id, old nodes and old tickets are refused, whatever the cookie: both
 //! name their cluster when they connect, and the secret of a ticket depends on it.
 
+pub(crate) mod check;
 mod error;
 mod fill;
 mod generations;
@@ -46,9 +47,9 @@ pub use error::RecoveryError;
 pub use report::{FillReport, GroupReport, RecoveryOutcome, RecoveryReport};
 
 use crate::StartError;
-use crate::check::check_owner;
 use crate::data_dir::{DataDir, Stage};
 use crate::registry;
+use check::check_owner;
 use generations::{Generations, groups};
 use offline_shard::OfflineShard;
 use survey::Survey;

@@ -6,7 +6,7 @@
 
 mod catch_up;
 mod coordinator;
-mod founding;
+mod create_groups;
 mod next_groups;
 mod open_shards;
 mod past;

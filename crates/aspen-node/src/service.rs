@@ -3,6 +3,7 @@
 mod admission;
 pub(crate) mod all_shards_sql;
 pub(crate) mod backup;
+pub(crate) mod checks;
 mod closed_shard;
 mod connect_peer;
 mod control;
@@ -24,6 +25,7 @@ mod stranded_watches;
 mod tests;
 mod tickets;
 mod wait_for_members;
+pub(crate) mod waiting_snapshots;
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -72,10 +74,8 @@ impl Service {
         let restore = closed_shard::RestoreGuard::new(&group);
         let reply = group.read_now(request)?;
         let counts = closed_shard::refuse_read(core, &group).is_none()
-            && !group.is_disputed()
             && restore.check(request.consistency).is_ok()
-            && owners::owns_keys(&core.registry.read(), id, &request.keys)
-            && core.refusal.lock().is_none();
+            && checks::allows_read(core, &group, request);
         counts.then_some(reply).inspect(|_| core.requests.record_read(began))
     }
 
@@ -100,16 +100,13 @@ impl Service {
         let began = runtime::now();
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
-        let (mut others, mut disputes) = (Vec::new(), damage::DisputeGuard::default());
-        let registry = self.core.registry();
+        let mut others = Vec::new();
+        let mut checks = checks::BatchChecks::new(&self.core);
         let who = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
-        let no_member = self.core.refusal.lock().clone();
         for (position, request) in requests.into_iter().enumerate() {
-            let checked = rights::check(&registry, &self.core.audit, who, caller.rights, request);
-            let checked = checked.and_then(|it| refusal::check(no_member.as_deref(), it));
-            let checked = checked.and_then(|request| owners::check(&registry, request));
-            let checked = checked.and_then(|request| disputes.check(&self.core, position, request));
-            let request = match checked {
+            let permitted =
+                rights::check(&checks.registry, &self.core.audit, who, caller.rights, request);
+            let request = match permitted.and_then(|request| checks.check(position, request)) {
                 Ok(request) => request,
                 Err(refusal) => {
                     batch.answer(position, refusal);
@@ -134,7 +131,7 @@ impl Service {
             }
         }
         let mut responses = timer.timeline.scope(batch.run(self, caller, others)).await;
-        disputes.recheck(&mut responses);
+        checks.recheck(&mut responses);
         self.core.requests.record(began, &responses);
         responses
     }

@@ -6,6 +6,7 @@ mod discovery;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod ignored_settings;
+mod init;
 mod network;
 mod peer_files;
 mod restricted;
@@ -32,10 +33,12 @@ use crate::compose::{
 use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, DataDirError, Stage};
 use crate::disk_guard::FileSystemProbe;
-use crate::join::{Backoff, succeeds};
+use crate::peers::join::succeeds;
+use crate::retry::RetryTimer;
 use crate::tasks::save_ticket;
 use crate::{Config, NodeBuilder, NodeOptions, StartError, ops, recovery};
 
+pub use init::init_cluster;
 use peer_files::PeerFiles;
 pub use restricted::Firewall;
 pub(crate) use restricted::{NetworkMode, RestrictedNet};
@@ -172,10 +175,10 @@ impl Started {
         self.config.id = id;
         drop(network);
         self.close_network().await;
-        let mut backoff = Backoff::new(REBIND_TIMEOUT);
+        let mut retry = RetryTimer::new(REBIND_TIMEOUT);
         loop {
             match self.open_network().await {
-                Err(StartError::Bind(_)) if backoff.pause().await => {}
+                Err(StartError::Bind(_)) if retry.pause().await => {}
                 opened => return opened,
             }
         }
@@ -275,7 +278,10 @@ impl Started {
     pub(crate) async fn stop(mut self) {
         let limit = Duration::from_millis(self.config.drain_ms);
         if runtime::timeout(limit, self.stop_in_order()).await.is_err() {
-            tracing::warn!(drain_ms = self.config.drain_ms, "stopped before everything had ended");
+            tracing::warn!(
+                drain_ms = self.config.drain_ms,
+                "stopped before all tasks had finished"
+            );
         }
     }
 

@@ -24,8 +24,8 @@ pub(crate) use self::progress::finishes_at_ms;
 use self::progress::{Responses, progress};
 use crate::compose::PeerSink;
 use crate::core::Core;
+use crate::peers::remote;
 use crate::registry::{self, Registry};
-use crate::remote;
 
 /// How long a node can still be downgraded after the last member was upgraded, by default.
 pub(crate) const FINISH_AFTER_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);

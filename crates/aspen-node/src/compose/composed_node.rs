@@ -12,12 +12,12 @@ use aspen_core::{
 use aspen_net::{ClusterUnknown, PeerAddress, Ticket};
 use aspen_raft::{Group, LeaseHomes};
 
+use super::bootstrap;
+use super::lease_homes::ShardLeaseHomes;
+use super::local_channel::LocalChannel;
 use super::running::Running;
 use super::{Founding, PeerSink};
-use crate::bootstrap;
 use crate::core::Core;
-use crate::embedded::LocalChannel;
-use crate::lease_homes::ShardLeaseHomes;
 use crate::service::Service;
 use crate::service::all_shards_sql::AllShardsSql;
 

@@ -1,7 +1,6 @@
 //! A node that is open and in no cluster yet, and the parts that it is composed of.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use aspen_core::request::integrity::Quarantine;
@@ -15,12 +14,12 @@ use tokio::sync::Notify;
 use super::running::Running;
 use super::{ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, Links};
 use crate::core::Core;
-use crate::directory::Directory;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::{self, IntegrityState};
-use crate::placement::PlacementSettings;
-use crate::proposal_counters::ProposalCounters;
-use crate::request_metrics::RequestMetrics;
+use crate::metrics::proposals::ProposalCounters;
+use crate::metrics::requests::RequestMetrics;
+use crate::peers::directory::Directory;
+use crate::placement::{PlacementSettings, PlacementState};
 use crate::resize::ResizeProgress;
 use crate::upgrade::{self, UpgradeState};
 use crate::watches::Watches;
@@ -161,11 +160,8 @@ impl OpenNode {
             waiting_snapshots: Default::default(),
             watches: Watches::default(),
             requests: RequestMetrics::default(),
-            placement_changes: AtomicU64::new(0),
             zone: self.settings.zone,
-            placement: self.settings.placement,
-            placement_result: Mutex::default(),
-            downtime: Mutex::default(),
+            placement: PlacementState::new(self.settings.placement),
             resize: ResizeProgress::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),

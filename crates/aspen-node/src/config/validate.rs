@@ -59,7 +59,7 @@ impl Config {
             return Err(ConfigError::invalid("dir", detail));
         }
         if self.dir.join("member/wal").is_dir() && !self.dir.join("identity.json").exists() {
-            let detail = "holds the data of an etcd; choose another directory, and move the data \
+            let detail = "holds etcd data; choose another directory, and move the data \
                           with `aspen import --format etcd-snapshot`";
             return Err(ConfigError::invalid("dir", detail));
         }
@@ -118,7 +118,7 @@ impl Config {
         let unusable = |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
         if let Some(address) = self.advertise.0.iter().find(unusable) {
             let detail =
-                format!("has {address}, which nobody can call; name an address and a port");
+                format!("has {address}, which is not reachable; give an address and a port");
             return Err(ConfigError::invalid("advertise", detail));
         }
         if self.relay_url.is_some() && self.reach != ReachSetting::Relay {

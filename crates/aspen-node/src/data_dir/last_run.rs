@@ -32,7 +32,7 @@ pub(super) fn record(dir: &Path, lock: &DirLock) -> u64 {
         && let Err(error) = write_atomically(&path, &json)
     {
         // A node must start on a full disk.
-        tracing::debug!(%error, "this run is not recorded");
+        tracing::debug!(%error, "failed to record this run");
     }
     upgraded_ms
 }

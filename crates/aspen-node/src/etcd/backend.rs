@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
-use aspen_core::capability::Capability;
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::{
@@ -22,9 +21,10 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::disk_guard::DiskLevel;
+use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
 use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
-use crate::remote::write_registry;
+use crate::service::checks;
 
 /// How soon a new or rebuilt replica is noticed.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ impl NodeBackend {
                 && (error.is_not_enabled() || error.is_unsupported())
                 && !std::mem::replace(&mut has_warned, true)
             {
-                tracing::warn!(%error, "the etcd gateway waits for the upgrade to be finished");
+                tracing::warn!(%error, "the etcd gateway is waiting for the upgrade to finish");
             }
             runtime::sleep(REPLICA_CHECK_INTERVAL * if has_warned { 10 } else { 1 }).await;
         }
@@ -63,18 +63,7 @@ impl NodeBackend {
     }
 
     fn replica(&self) -> Result<Arc<Group>, ReadError> {
-        if let Some(refusal) = self.core.refusal.lock().clone() {
-            return Err(ReadError::Unavailable(refusal));
-        }
-        let problem = match self.core.host.group(GroupId::ETCD) {
-            Some(group) if !group.is_disputed() => return Ok(group),
-            Some(_) => "the replicas of the etcd keyspace differ; see `aspen doctor`",
-            None if self.core.registry().enabled.contains(Capability::ETCD_KEYSPACE) => {
-                "this node's replica of the etcd keyspace is being created or rebuilt"
-            }
-            None => "the etcd keyspace is not enabled; see `aspen cluster upgrade status`",
-        };
-        Err(ReadError::Unavailable(problem.to_owned()))
+        checks::etcd_replica(&self.core)
     }
 }
 

@@ -11,10 +11,10 @@ use aspen_sharding::{Epoch, ShardCount, ShardPlacement, Topology};
 use bytes::Bytes;
 
 use crate::core::Core;
+use crate::peers::remote;
+use crate::peers::remote::write_registry;
 use crate::placement::{node_views, replication};
 use crate::registry::{self, Registry, etcd};
-use crate::remote;
-use crate::remote::write_registry;
 
 /// After this long without a quorum, the reachable nodes decide whether the keyspace exists. A
 /// backup must be possible without the meta group.
@@ -104,7 +104,7 @@ pub(crate) async fn maintain(core: &Core, registry: &Registry) {
         && core.host.group(GroupId::ETCD).is_some_and(|group| !group.is_initialized())
         && let Err(error) = core.host.init(GroupId::ETCD, founders.clone()).await
     {
-        tracing::debug!(%error, "cannot found the etcd keyspace");
+        tracing::debug!(%error, "failed to create the etcd keyspace");
     }
     let gateway = core.gateway.get();
     if registry.etcd.gateways.get(&core.node) != gateway

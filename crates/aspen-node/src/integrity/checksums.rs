@@ -64,10 +64,10 @@ async fn migrate_next(core: &Core, client: &Client) -> Duration {
             Err(error) => (Err(error), ROOM_RETRY_AFTER),
         };
         match migrated {
-            Ok(true) => tracing::info!(%group, "a replica has checksums now"),
+            Ok(true) => tracing::info!(%group, "added checksums to a replica"),
             Ok(false) => {}
             Err(error) => {
-                tracing::warn!(%group, error, "a replica gets no checksums yet");
+                tracing::warn!(%group, error, "cannot add checksums to a replica yet");
                 pause = pause.max(retry_after);
             }
         }
@@ -84,7 +84,7 @@ async fn migrate_new_meta(core: &Core) {
     if enable_for_new_states(core, &core.registry()).await
         && let Err(error) = core.meta().state().add_checksums().await
     {
-        tracing::warn!(%error, "the meta group's replica gets no checksums yet");
+        tracing::warn!(%error, "cannot add checksums to the meta group's replica yet");
     }
 }
 

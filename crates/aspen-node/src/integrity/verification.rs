@@ -14,7 +14,7 @@ use aspen_raft::Group;
 use parking_lot::Mutex;
 
 use crate::core::Core;
-use crate::join::millis;
+use crate::peers::join::millis;
 use crate::registry::GroupEra;
 
 /// How long a request waits for the result before it responds that there is none yet.

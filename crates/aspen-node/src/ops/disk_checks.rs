@@ -53,7 +53,7 @@ impl DiskChecks {
         let usage = move || match probe.usage() {
             Ok(usage) => usage,
             Err(error) => {
-                tracing::warn!(%error, "the sizes on the disk are unknown");
+                tracing::warn!(%error, "failed to read disk usage");
                 None
             }
         };

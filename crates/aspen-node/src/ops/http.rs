@@ -81,7 +81,7 @@ pub(crate) async fn serve(listener: TcpListener, route: Arc<Route>) {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
-                tracing::warn!(%error, "operations listener cannot accept");
+                tracing::warn!(%error, "the operations listener failed to accept a connection");
                 runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }

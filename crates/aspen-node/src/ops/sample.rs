@@ -93,7 +93,7 @@ impl Monitor {
             disk_used_percent: core.guard.used_percent(),
             disk_level: core.guard.level(),
             write_problem,
-            refusal: core.refusal.lock().clone(),
+            refusal: core.rejection(),
             joining: self.joining(),
             quarantined: core.host.quarantined().iter().map(ToString::to_string).collect(),
             node_metrics,
@@ -124,7 +124,7 @@ impl Monitor {
     /// The metrics of the parts that have no group.
     async fn node_metrics(&self) -> Vec<Family> {
         let core = &self.core;
-        let moves = core.placement_changes.load(Ordering::Relaxed);
+        let moves = core.placement.changes.load(Ordering::Relaxed);
         let mut families = vec![
             Family::gauge(
                 "aspen_time_seconds",

@@ -8,12 +8,12 @@ use aspen_storage::state::{StoredPosition, check_state, stored_position};
 use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::FutureExt;
 
+use super::check::{held_groups, without_advice};
 use super::generations::{Generations, catch_up_with_switch};
 use super::new_registry::{new_topology, registry_change};
 use super::state_copy::with_copy;
 use super::{GroupReport, RecoveryError, RecoveryReport};
 use crate::StartError;
-use crate::check::{held_groups, without_advice};
 use crate::data_dir::{DataDir, Stage};
 use crate::registry::Registry;
 

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use super::Registry;
 use crate::core::Core;
-use crate::remote;
+use crate::peers::remote;
 
 /// Long enough to outlast a failover of the meta group.
 pub(crate) const TRUSTED_FOR: Duration = Duration::from_secs(10);

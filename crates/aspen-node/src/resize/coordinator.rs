@@ -17,7 +17,7 @@ use futures_util::future::try_join_all;
 use super::past::PastShardsAge;
 use super::requests::{cancellation, next_shards};
 use super::sources::{can_compare, choose_revisions, uncompared_node_returns};
-use super::{ResizeRecord, catch_up, founding, next_groups, switch};
+use super::{ResizeRecord, catch_up, create_groups, next_groups, switch};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
 
@@ -102,7 +102,7 @@ pub(crate) async fn coordinate(core: Arc<Core>, client: Client) {
             Ok(()) | Err(Interrupted::Superseded) => {}
             Err(Interrupted::Impossible(reason)) => tracing::warn!(reason, "resize cancelled"),
             Err(Interrupted::Failed(problem) | Interrupted::NeedsNewGroups(problem)) => {
-                tracing::warn!(problem, "the number of shards is not changed yet");
+                tracing::warn!(problem, "the resize has not completed yet");
                 core.resize.set_problem(Some(problem));
                 // Shards that are still closed reopen with the next attempt.
                 let resize = core.current_registry().await.resize.clone();
@@ -278,7 +278,7 @@ impl<'a> Coordinator<'a> {
         if resize.phase != ResizePhase::Preparing {
             return Ok(());
         }
-        founding::found_all(self).await?;
+        create_groups::found_all(self).await?;
         self.core.resize.set_problem(None);
         // The comparison comes next: this phase holds up changes of nodes, so it must not pause.
         let after = match can_compare(self.core, &registry) {
@@ -392,7 +392,7 @@ pub(super) async fn newest_revisions(
 }
 
 pub(super) fn no_topology() -> Interrupted {
-    Interrupted::Failed("the registry names no next shards".to_owned())
+    Interrupted::Failed("the registry has no target topology".to_owned())
 }
 
 pub(super) fn failed(error: impl std::fmt::Display) -> Interrupted {

@@ -35,7 +35,8 @@ pub(super) async fn supervise(coordinator: &Coordinator<'_>) -> Interrupted {
             let led = last_led.entry(*group).or_insert(now);
             let mut members = replicas.iter().filter(|node| registry.nodes.contains_key(node));
             let may_return = members.any(|node| !coordinator.answers(*node));
-            let grace = if may_return { core.placement.replace_after } else { Duration::ZERO };
+            let grace =
+                if may_return { core.placement.settings.replace_after } else { Duration::ZERO };
             if leaders.contains_key(group) {
                 *led = now;
             } else if now.saturating_duration_since(*led) > LEADERLESS_MAX.saturating_add(grace) {
@@ -44,7 +45,7 @@ pub(super) async fn supervise(coordinator: &Coordinator<'_>) -> Interrupted {
         }
         let status = core.resize.status(&resize);
         let has_copied = std::mem::replace(&mut keys, status.keys) != status.keys;
-        let limit = NO_PROGRESS_MAX.saturating_add(core.placement.replace_after);
+        let limit = NO_PROGRESS_MAX.saturating_add(core.placement.settings.replace_after);
         match status.problem.filter(|_| !resize.is_paused && !has_copied) {
             None => progressed = now,
             Some(problem) if now.saturating_duration_since(progressed) > limit => {
@@ -71,7 +72,8 @@ pub(super) async fn wait_for_voters(coordinator: &Coordinator<'_>) -> Result<(),
         let wanted = replicas_wanted(&registry);
         let problem = format!("new shard {shard} does not have its {wanted} replicas yet");
         // The copy makes progress under writes, so the supervisor does not see this wait.
-        let limit = NO_PROGRESS_MAX.saturating_add(coordinator.core.placement.replace_after);
+        let limit =
+            NO_PROGRESS_MAX.saturating_add(coordinator.core.placement.settings.replace_after);
         if runtime::now().saturating_duration_since(began) > limit {
             return Err(Interrupted::Impossible(format!("{problem}; start or add nodes")));
         }

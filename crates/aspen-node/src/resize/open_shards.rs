@@ -52,7 +52,7 @@ async fn open(registry: &Registry, group: &Group, number: u64) {
     let proposal = Proposal { session: None, command: Command::Load(step) };
     match group.propose(vec![proposal]).await.pop() {
         Some(Ok(reply)) => tracing::info!(group = %group.id(), ?reply, "a shard is opened"),
-        Some(Err(error)) => tracing::debug!(group = %group.id(), %error, "not opened yet"),
+        Some(Err(error)) => tracing::debug!(group = %group.id(), %error, "cannot open a shard yet"),
         None => {}
     }
 }

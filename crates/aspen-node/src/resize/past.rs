@@ -43,7 +43,7 @@ impl PastShardsAge {
         };
         match registry::change(&core.meta(), decide).await {
             Ok(_) => core.registry_changed.notify_one(),
-            Err(error) => tracing::debug!(%error, "earlier shards are not forgotten yet"),
+            Err(error) => tracing::debug!(%error, "cannot remove the old shards yet"),
         }
     }
 

@@ -14,9 +14,9 @@ use futures_util::future::join_all;
 use super::ResizeRecord;
 use super::next_groups::replicas_wanted;
 use crate::core::Core;
+use crate::peers::remote::ask;
 use crate::placement::{node_views, replication};
 use crate::registry::{self, ChangeError, Registry};
-use crate::remote::ask;
 use crate::service::backup::restoring;
 
 /// How long an operator's request may take to be written.
@@ -86,7 +86,7 @@ fn check_start(registry: &Registry, count: ShardCount) -> Result<bool, ControlEr
     let topology = registry.topology.as_ref();
     let topology = topology.ok_or_else(|| unavailable("the shards are not known here yet"))?;
     if topology.router().count() == count {
-        let detail = format!("the store has {} shards already", count.get());
+        let detail = format!("the store already has {} shards", count.get());
         return Err(ControlError::Invalid(detail));
     }
     Ok(false)

@@ -107,7 +107,7 @@ async fn take_over(coordinator: &Coordinator<'_>, since: Revision) -> Result<(),
     coordinator
         .update(|registry, resize| {
             let (Some(old), Some(next)) = (&registry.topology, &registry.next_topology) else {
-                return Err(Interrupted::Failed("the registry names no next shards".to_owned()));
+                return Err(Interrupted::Failed("the registry has no target topology".to_owned()));
             };
             let next = Topology::new(old.epoch().next(), next.shards().to_vec()).map_err(failed)?;
             let era = ShardEra { map: ShardMap::from(&**old), since: registry.since };

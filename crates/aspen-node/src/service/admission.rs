@@ -82,14 +82,14 @@ fn redirect(core: &Core, leader: Option<NodeId>) -> JoinReply {
     let leader = leader.filter(|leader| *leader != core.node);
     match leader.and_then(|leader| core.directory.node(leader)) {
         Some(record) => JoinReply::Redirect(record),
-        None => JoinReply::Retry("the meta group has no leader now".to_owned()),
+        None => JoinReply::Retry("the meta group has no leader".to_owned()),
     }
 }
 
 fn refuse_foreign(cluster: ClusterId, request: &JoinRequest) -> Option<String> {
     match request.cluster {
         Some(other) if other != cluster => Some(format!(
-            "the node comes for cluster {other}, by its ticket or data directory, and this is \
+            "the node's ticket or data directory is for cluster {other}, but this is \
              cluster {cluster}; use a ticket of this cluster, with an empty directory"
         )),
         _ if request.node.id.get() == 0 => {

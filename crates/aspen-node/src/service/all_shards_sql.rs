@@ -32,7 +32,7 @@ impl AllShardsSql {
         for _ in 1..SQL_ATTEMPTS_MAX {
             match self.run(request.clone()).await {
                 Err(SqlError::Read(ReadError::Moved(moved))) => {
-                    tracing::debug!(%moved, "a query runs again");
+                    tracing::debug!(%moved, "retrying a query");
                 }
                 answer => return answer,
             }

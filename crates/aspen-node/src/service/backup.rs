@@ -11,7 +11,7 @@ use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap
 use super::damage;
 use super::data::not_here;
 use crate::core::Core;
-use crate::remote;
+use crate::peers::remote;
 
 pub(super) async fn consistent_revisions(
     core: &Core,

@@ -7,7 +7,7 @@ use aspen_net::PeerAddress;
 use futures_util::future::{join, join_all};
 
 use crate::core::Core;
-use crate::remote;
+use crate::peers::remote;
 
 /// How long to wait for the connection: less than a client waits for one answer. It asks again.
 const CONNECT_WAIT: Duration = Duration::from_secs(2);

@@ -103,7 +103,7 @@ fn limit_grant(
 ) -> Result<(Rights, Option<u64>), ControlError> {
     let rights = rights.unwrap_or(caller.rights);
     if rights > caller.rights {
-        let detail = "the ticket in use allows less than was asked for";
+        let detail = "the ticket in use has fewer rights than requested";
         return Err(ControlError::Denied(detail.to_owned()));
     }
     let left_ms = caller.expires_ms.map(|end| end.saturating_sub(runtime::unix_time_ms()));
@@ -217,7 +217,8 @@ async fn wait_for_all_groups(
 /// A group that has not converged in time.
 fn late(group: GroupId) -> ControlError {
     ControlError::Timeout(format!(
-        "{group} has not got there within {} s; the request stays in force, see the status",
+        "{group} has not reached the requested state within {} s; the request stays in force, \
+         see the status",
         MEMBERSHIP_TIMEOUT.as_secs()
     ))
 }

@@ -16,10 +16,10 @@ use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
 use super::damage;
+use super::waiting_snapshots::SnapshotLock;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
-use crate::directory::Directory;
-use crate::waiting_snapshots::SnapshotLock;
+use crate::peers::directory::Directory;
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
 #[derive(Default)]
@@ -198,9 +198,9 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Parts(answer.map_err(|error| locate(&core.directory, error)))
         }
         // The sorting in `handle` sends no other request here.
-        ClientRequest::Read { .. } | ClientRequest::Propose { .. } => {
-            ClientResponse::Read(Err(ReadError::Bug("a request went astray".to_owned())))
-        }
+        ClientRequest::Read { .. } | ClientRequest::Propose { .. } => ClientResponse::Read(Err(
+            ReadError::Bug("a request reached the wrong handler".to_owned()),
+        )),
     }
 }
 
@@ -324,7 +324,7 @@ async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, 
 async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlReply, SqlError> {
     match service.all_shards.get().and_then(Weak::upgrade) {
         Some(all_shards) => all_shards.sql(request).await,
-        None => Err(ReadError::Unavailable("the node starts or stops".to_owned()).into()),
+        None => Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into()),
     }
 }
 

@@ -7,7 +7,7 @@ use aspen_core::{
 use futures_util::future::{join, join_all};
 
 use crate::core::Core;
-use crate::remote;
+use crate::peers::remote;
 
 /// The reports for a caller. Another node gets only this node's: it asks all nodes.
 pub(super) async fn collect(core: &Core, caller: Caller) -> Vec<NodeReport> {

@@ -4,22 +4,6 @@ use aspen_core::{
     ClientRequest, ClientResponse, ControlError, Moved, ReadError, Revision, WriteFailure,
 };
 
-use super::rights;
-
-/// Lets a request pass, unless the node is no member and would answer from its own state. Writes
-/// pass in any case: only a leader executes them.
-pub(super) fn check(
-    no_member: Option<&str>,
-    request: ClientRequest,
-) -> Result<ClientRequest, ClientResponse> {
-    match no_member {
-        Some(why) if rights::only_reads(&request) => {
-            Err(Refusal::NoMember(why.to_owned()).answer(&request))
-        }
-        _ => Ok(request),
-    }
-}
-
 /// The reason why a request is not executed.
 pub(super) enum Refusal {
     /// The caller lacks the right.

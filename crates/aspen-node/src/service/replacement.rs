@@ -7,7 +7,7 @@ use aspen_core::{GroupId, GroupMetrics, NodeId, NodeRecord, Operation, runtime};
 
 use super::control::require_other_replicas;
 use crate::core::Core;
-use crate::join::successive_ids;
+use crate::peers::join::successive_ids;
 use crate::placement::leaders;
 use crate::registry::{self, Registry};
 
@@ -38,7 +38,7 @@ pub(super) fn assign_id(registry: &Registry, asked: &NodeRecord) -> (NodeId, Opt
 impl Observed {
     pub(super) async fn now(core: &Core) -> Self {
         let leaders = leaders(core).await;
-        let silent = core.downtime.lock().down_for(SILENCE_MIN, runtime::now());
+        let silent = core.placement.downtime.lock().down_for(SILENCE_MIN, runtime::now());
         Self { silent, leaders }
     }
 

@@ -93,7 +93,7 @@ pub(super) async fn status(
             && voters.iter().all(|voter| shard.replicas.contains(voter))
     };
     let done = shards.iter().filter(is_done).count();
-    let placement = core.placement_result.lock().status_at(registry.revision);
+    let placement = core.placement.result.lock().status_at(registry.revision);
     let is_done = done == shards.len() && placement.at_rest;
     let shortage = match registry.nodes.len() {
         nodes if nodes < factor.get() => Some(format!(

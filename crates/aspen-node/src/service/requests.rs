@@ -19,7 +19,7 @@ use aspen_core::{Caller, ErrorKind, ReadError, Rights, codec, runtime};
 
 use super::named_ticket::NamedTicket;
 use super::scope::Touches;
-use super::{UNNAMED, backup, replication, rights, tickets};
+use super::{UNNAMED, backup, checks, replication, rights, tickets};
 use crate::core::Core;
 use crate::etcd::keyspace;
 use crate::{integrity, upgrade, watches};
@@ -115,10 +115,7 @@ fn authorize<R: Touches>(
 }
 
 async fn admit(core: &Core, spec: RequestSpec) -> Result<(), RequestError> {
-    let no_member = core.refusal.lock().clone();
-    if let Some(reason) = no_member {
-        return Err(ReadError::Unavailable(reason).into());
-    }
+    checks::require_member(core)?;
     match spec.capability {
         Some(capability) => upgrade::require(core, capability).await,
         None => Ok(()),
@@ -137,7 +134,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::request_metrics::REQUESTS;
+    use crate::metrics::requests::REQUESTS;
 
     #[test]
     fn ids_and_metric_labels_are_unique() {

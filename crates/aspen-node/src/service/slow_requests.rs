@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tracing::Span;
 
 use super::owners::group_of;
-use crate::request_metrics::RequestLabel;
+use crate::metrics::requests::RequestLabel;
 
 /// A request that takes longer is logged.
 const SLOW: Duration = Duration::from_secs(1);

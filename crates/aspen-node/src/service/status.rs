@@ -50,7 +50,7 @@ fn own_status(core: &Core) -> ClusterStatus {
     let groups = held.iter().map(|group| GroupStatus { metrics: group.metrics() }).collect();
     let shards = core.topology().map(|topology| ShardMap::from(&*topology));
     let placed =
-        core.leads_meta().then(|| core.placement_result.lock().status_at(core.registry().revision));
+        core.leads_meta().then(|| core.placement.result.lock().status_at(core.registry().revision));
     let placement = with_log_conflicts(placed, held.iter().flat_map(log_conflicts));
     ClusterStatus { cluster: core.cluster, nodes: vec![node], groups, shards, placement }
 }

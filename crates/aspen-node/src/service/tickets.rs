@@ -10,8 +10,8 @@ use aspen_net::Ticket;
 
 use super::scope::keys_of;
 use crate::core::Core;
+use crate::peers::remote;
 use crate::registry::{self, Registry, set_ticket};
-use crate::remote;
 
 /// Every node holds all records in memory. Those of ended tickets make room for new ones.
 const NAMED_TICKETS_MAX: usize = 1_024;

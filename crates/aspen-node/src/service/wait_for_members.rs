@@ -14,7 +14,7 @@ use aspen_raft::Group;
 use aspen_sharding::ShardPlacement;
 
 use crate::core::Core;
-use crate::remote::leader_metrics;
+use crate::peers::remote::leader_metrics;
 
 /// How long to wait before a leader that could not be asked is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);

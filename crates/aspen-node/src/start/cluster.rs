@@ -7,13 +7,14 @@ use aspen_net::{PeerAddress, Ticket};
 use aspen_storage::RedbLogStore;
 use futures_util::future::join_all;
 
+use super::init;
 use super::seeds;
 use super::ticket_file::{await_ticket, read_ticket};
 use crate::compose::{Entry, JoinFailure, Links};
 use crate::config::OpenSettings;
 use crate::data_dir::{DataDir, Stage};
-use crate::join::join_through;
-use crate::{Config, StartError, init};
+use crate::peers::join::join_through;
+use crate::{Config, StartError};
 
 /// How long a node that is to bootstrap a cluster looks for an existing one.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
@@ -71,7 +72,7 @@ impl Search<'_> {
             }
         }
         let Some((peers, cluster)) = self.existing_cluster().await else { return Ok(None) };
-        tracing::warn!("the cluster exists already, so `bootstrap` is ignored");
+        tracing::warn!("the cluster already exists, so `bootstrap` is ignored");
         self.ask(&peers, cluster).await.map(Some)
     }
 
@@ -151,7 +152,7 @@ async fn resume(
         ticket.peers.retain(|it| config.peer.0.iter().all(|peer| peer.endpoint != it.endpoint));
         links.look_also_at(&ticket.peers);
     }
-    tracing::info!(%cluster, "going on in the cluster of the data directory");
+    tracing::info!(%cluster, "continuing in the cluster that the data directory belongs to");
     let own = links.record();
     let others = dir.peers().into_iter().filter(|node| node.id != own.id);
     Ok(Entry { cluster, nodes: others.chain([own.clone()]).collect() })

@@ -90,10 +90,9 @@ async fn serve_while_member(
     tls: Option<Arc<Tls>>,
     is_exposed: bool,
 ) {
-    let is_member = || core.refusal.lock().is_none();
     while let Ok(address) = listener.local_addr() {
         let refused = async {
-            while is_member() {
+            while core.is_member() {
                 runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
             }
         };
@@ -104,7 +103,7 @@ async fn serve_while_member(
         }
         listener = loop {
             runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
-            if is_member()
+            if core.is_member()
                 && let Ok(listener) = TcpListener::bind(address).await
             {
                 break listener;

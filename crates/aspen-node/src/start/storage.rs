@@ -12,10 +12,11 @@ use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, St
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
+use crate::StartError;
 use crate::compose::{GroupParts, GroupSource};
 use crate::data_dir::{DataDir, RemovedGroups, state_options};
 use crate::integrity::NO_OTHER_REPLICA;
-use crate::{StartError, check};
+use crate::recovery::check;
 
 /// The log and the state machines, open.
 pub(crate) struct Storage {
@@ -83,7 +84,7 @@ impl Storage {
         }
         let removed = self.removed.clone();
         if let Err(error) = runtime::spawn_blocking(move || removed.clear()).await? {
-            tracing::warn!(%error, "groups that were removed still take space");
+            tracing::warn!(%error, "removed groups still use disk space");
         }
         Ok(())
     }
@@ -181,7 +182,7 @@ impl GroupSource for Storage {
         match self.delete(group).await {
             Ok(()) => tracing::info!(%group, "the files of a group are removed"),
             Err(error) => {
-                tracing::warn!(%group, %error, "a removed group takes space until the next start");
+                tracing::warn!(%group, %error, "a removed group uses disk space until a restart");
             }
         }
     }

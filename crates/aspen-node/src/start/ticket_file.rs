@@ -6,17 +6,18 @@ use std::time::Duration;
 use aspen_core::runtime;
 use aspen_net::Ticket;
 
-use crate::join::{Backoff, JoinFailure};
+use crate::peers::join::JoinFailure;
+use crate::retry::RetryTimer;
 
 /// Reads a ticket from a file that another process may still have to write.
 pub(super) async fn await_ticket(path: &Path, timeout: Duration) -> Result<Ticket, JoinFailure> {
-    let mut backoff = Backoff::new(timeout);
+    let mut retry = RetryTimer::new(timeout);
     loop {
         let last = match read_ticket(path).await {
             Ok(ticket) => return Ok(ticket),
             Err(cause) => cause,
         };
-        if !backoff.pause().await {
+        if !retry.pause().await {
             return Err(JoinFailure::TicketFile(path.display().to_string(), last));
         }
     }

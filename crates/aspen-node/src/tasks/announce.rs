@@ -9,7 +9,7 @@ use aspen_net::PeerAddress;
 
 use super::zone::register_zone;
 use crate::core::Core;
-use crate::join::{JoinAnswer, ask_any};
+use crate::peers::join::{JoinAnswer, ask_any};
 use crate::registry::{self, ChangeError, Registry};
 use crate::upgrade;
 
@@ -79,7 +79,7 @@ async fn registration_state(core: &Core) -> RegistrationState {
 
 async fn try_to_register(core: &Core) {
     match register(core).await {
-        Ok(()) => tracing::info!("this node is registered where it is now"),
+        Ok(()) => tracing::info!("registered this node's current address"),
         Err(cause) => tracing::info!(cause, "this node cannot be registered yet"),
     }
 }

@@ -12,7 +12,7 @@ pub(super) async fn watch_disk(guard: Arc<DiskGuard>, every: Duration) {
     loop {
         let guard = guard.clone();
         if let Err(error) = runtime::spawn_blocking(move || guard.check()).await {
-            tracing::warn!(%error, "cannot look at the disk");
+            tracing::warn!(%error, "failed to check the disk");
         }
         runtime::sleep(every).await;
     }

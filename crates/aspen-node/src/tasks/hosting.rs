@@ -11,8 +11,8 @@ use aspen_sharding::ShardPlacement;
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
 use crate::core::Core;
+use crate::peers::remote::members_of;
 use crate::registry::{GroupEra, Registry};
-use crate::remote::members_of;
 use crate::{etcd, integrity};
 
 /// How often to compare.
@@ -86,7 +86,7 @@ async fn open(core: &Core, group: GroupId, groups: usize) -> bool {
     let opened = open_group(&core.host, &*core.source, group, groups).await;
     match &opened {
         Ok(_) => tracing::info!(%group, "a replica is opened"),
-        Err(error) => tracing::warn!(%group, %error, "a replica cannot be opened"),
+        Err(error) => tracing::warn!(%group, %error, "failed to open a replica"),
     }
     opened.is_ok()
 }

@@ -60,7 +60,7 @@ impl PreferredLeader {
 /// The node that should lead the group in place of this one, when it is ready to.
 fn preferred(core: &Core, group: &Group) -> Option<NodeId> {
     // Removed, and out of touch with the registry: this node would never take itself out.
-    if core.refusal.lock().is_some() && !core.meta().hears_leader() {
+    if !core.is_member() && !core.meta().hears_leader() {
         let metrics = group.metrics();
         let mut others = metrics.voters.iter().copied().filter(|node| *node != core.node);
         return others.find(|node| core.links.peer_online(*node) && is_ready(&metrics, *node));

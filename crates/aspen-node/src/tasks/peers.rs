@@ -68,7 +68,7 @@ pub(crate) async fn save_ticket(core: &Core, sink: &dyn PeerSink) -> bool {
     match core.ticket(Rights::Admin, None) {
         Ok(ticket) => sink.save_ticket(ticket).await,
         Err(error) => {
-            tracing::warn!(%error, "no ticket can be issued");
+            tracing::warn!(%error, "failed to issue a ticket");
             false
         }
     }

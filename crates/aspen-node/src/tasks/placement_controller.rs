@@ -36,8 +36,8 @@ pub(super) async fn run(core: Arc<Core>) {
             // A successor starts without what this leader has observed, and so does this node when
             // it leads again.
             false if controller.take().is_some() => {
-                *core.placement_result.lock() = PlacementResult::default();
-                *core.downtime.lock() = Downtime::default();
+                *core.placement.result.lock() = PlacementResult::default();
+                *core.placement.downtime.lock() = Downtime::default();
             }
             false => {}
         }
@@ -54,7 +54,7 @@ struct PlacementController {
 
 /// The input of a decision has changed.
 #[derive(Debug, thiserror::Error)]
-#[error("the registry, or who leads, has changed meanwhile")]
+#[error("the registry or the leader changed concurrently")]
 struct Outdated;
 
 impl PlacementController {
@@ -62,12 +62,16 @@ impl PlacementController {
         let (registry, now, term) = (core.registry(), runtime::now(), core.meta().metrics().term);
         let nodes = registry.nodes.keys().copied();
         let answers = |node| node == core.node || core.links.peer_online(node);
-        core.downtime.lock().observe(nodes, answers, now);
+        core.placement.downtime.lock().observe(nodes, answers, now);
         let written = match &registry.topology {
             None => write_first_topology(core, &registry, term).await,
             Some(topology) => {
-                let input =
-                    PlacementInput::new(&registry, &core.downtime.lock(), now, core.placement);
+                let input = PlacementInput::new(
+                    &registry,
+                    &core.placement.downtime.lock(),
+                    now,
+                    core.placement.settings,
+                );
                 if self.is_at_rest(&registry, &input, now) {
                     return;
                 }
@@ -79,7 +83,7 @@ impl PlacementController {
                 let others_at_rest = next.is_at_rest && etcd.is_at_rest;
                 self.note(core, &registry, &input, (&plan, others_at_rest), now);
                 if let Some(report) = etcd_report {
-                    add_etcd_status(&mut core.placement_result.lock().status, &report);
+                    add_etcd_status(&mut core.placement.result.lock().status, &report);
                 }
                 let changes = next.change.into_iter().chain(etcd.change).collect();
                 self.carry_out(core, &registry, topology, (&plan, changes), term).await
@@ -108,7 +112,7 @@ impl PlacementController {
     ) {
         let at_rest = has_nothing_to_do(plan) && others_at_rest;
         self.at_rest = at_rest.then(|| (registry.revision, input.health(), now));
-        *core.placement_result.lock() = PlacementResult {
+        *core.placement.result.lock() = PlacementResult {
             status: status(&self.journal.report(plan)),
             at_rest: at_rest.then_some(registry.revision),
         };
@@ -132,7 +136,7 @@ impl PlacementController {
         }
         write(core, registry, term, operations).await?;
         plan.steps.iter().for_each(|step| tracing::info!(%step, "placement"));
-        core.placement_changes.fetch_add(plan.steps.len() as u64, Ordering::Relaxed);
+        core.placement.changes.fetch_add(plan.steps.len() as u64, Ordering::Relaxed);
         self.journal.begin(&plan.steps);
         Ok(())
     }
@@ -187,7 +191,9 @@ fn plan_etcd(
 /// Returns the topology after a plan, if the plan changes it.
 fn changed(plan: &Plan, topology: &Topology) -> Option<Topology> {
     let changed = plan.carry_out(topology);
-    changed.inspect_err(|error| tracing::error!(%error, "a plan breaks a rule")).ok()?
+    changed
+        .inspect_err(|error| tracing::error!(%error, "a placement plan violates an invariant"))
+        .ok()?
 }
 
 /// Drops requests that can never be carried out.

@@ -14,8 +14,8 @@ use tokio::sync::Notify;
 use super::idle_period::IdlePeriod;
 use super::leadership::PreferredLeader;
 use crate::core::Core;
+use crate::peers::remote::members_of;
 use crate::registry::{GroupEra, Registry};
-use crate::remote::members_of;
 
 /// How often to compare. A new node waits about this long for each of its steps.
 const COMPARE_EVERY: Duration = Duration::from_millis(200);

@@ -56,7 +56,7 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
             Ok(Ok(resolved)) => {
                 tracing::info!(settled = resolved, "abandoned transactions are settled")
             }
-            Ok(Err(error)) => tracing::debug!(%error, "abandoned transactions stay for now"),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot resolve abandoned transactions yet"),
         }
     }
 }

@@ -8,9 +8,9 @@ use aspen_core::{NodeId, runtime};
 use futures_util::future::join_all;
 
 use crate::core::Core;
-use crate::join::millis;
+use crate::peers::join::millis;
+use crate::peers::remote::write_registry;
 use crate::registry::{self, Registry};
-use crate::remote::write_registry;
 use crate::upgrade::{self, SupportRecord};
 
 /// How often to compare the registry with this node. Nothing is sent while they agree.

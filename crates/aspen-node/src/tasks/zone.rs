@@ -1,8 +1,8 @@
 //! Registration of this node's zone.
 
 use crate::core::Core;
+use crate::peers::remote::write_registry;
 use crate::registry;
-use crate::remote::write_registry;
 
 /// Writes this node's zone into the registry if another one, or none, is there. The next call sees
 /// whether that worked.

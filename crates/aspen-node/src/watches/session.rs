@@ -215,7 +215,7 @@ impl SessionState {
     /// Begins a watch, or ends it with the error for which it cannot begin.
     fn add(&mut self, add: WatchAdd, fresh: Revision, reply: &mut ReplyBuilder) {
         if self.watchers.contains_key(&add.id) || add.range.is_empty() {
-            let detail = "a watch needs an id of its own and a range that can hold a key";
+            let detail = "a watch needs a unique id and a non-empty range";
             return reply.end(add.id, WatchError::Invalid(InvalidRequest::new(detail)));
         }
         if self.watchers.len() >= WATCH_SESSION_WATCHES_MAX {

@@ -9,9 +9,9 @@ use aspen_sharding::placement::MoveRequest;
 
 use super::{CHECK_EVERY, MEMBERSHIP_TIMEOUT, Outcome, late, request, require_registered};
 use crate::core::Core;
+use crate::peers::remote;
 use crate::placement::placement_name;
 use crate::registry::{self, Registry};
-use crate::remote;
 use crate::service::wait_for_members::wait_for_shard_members;
 
 /// Moves a replica, and waits until the new node is a member of its group and the old one is not.
@@ -84,7 +84,7 @@ pub(super) async fn wait_until(
 ) -> Result<Registry, ControlError> {
     let waited = runtime::timeout(MEMBERSHIP_TIMEOUT, async {
         loop {
-            let at_rest = core.placement_result.lock().at_rest;
+            let at_rest = core.placement.result.lock().at_rest;
             let rests_elsewhere = rests_on_new_leader(core).await;
             let newest = Registry::load(&core.meta(), Consistency::Linearizable).await;
             if let Ok(registry) = newest
@@ -130,9 +130,9 @@ fn is_member(metrics: &GroupMetrics, node: NodeId) -> bool {
 /// The error for a shard that is not as requested although placement has nothing to do.
 fn held_up(core: &Core, name: &str) -> ControlError {
     let prefix = format!("{name}: ");
-    let status = core.placement_result.lock().status.clone();
+    let status = core.placement.result.lock().status.clone();
     let reason = status.blocked.into_iter().find(|line| line.starts_with(&prefix));
-    let reason = reason.unwrap_or_else(|| format!("{prefix}it is not where it should be yet"));
+    let reason = reason.unwrap_or_else(|| format!("{prefix}its replicas are not in place yet"));
     ControlError::Unavailable(format!("{reason}; the request stays in force while it can be met"))
 }
 
@@ -160,7 +160,7 @@ fn check_move(
         _ if wanted.from == wanted.to => invalid("the two nodes are the same".to_owned()),
         _ if registry.moves.get(&shard) == Some(wanted) => Ok(()),
         (true, false) => Ok(()),
-        (true, true) => invalid(format!("node {} holds a replica already", wanted.to)),
+        (true, true) => invalid(format!("node {} already holds a replica", wanted.to)),
         (false, _) => invalid(format!("node {} holds no replica of shard {shard}", wanted.from)),
     }
 }

@@ -128,7 +128,7 @@ impl Scope {
         }
         id.nonce = self.tag.mark(id.nonce);
         if id.nonce == self.tag.floor_nonce() {
-            return Err("the transaction's id is reserved; draw another".to_owned());
+            return Err("the transaction's id is reserved; generate another".to_owned());
         }
         is_resolvable.then_some(()).ok_or_else(|| "the transaction names the wrong shards".into())
     }

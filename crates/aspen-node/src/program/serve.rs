@@ -8,8 +8,8 @@ use aspen_core::runtime;
 use aspen_node::{Node, NodeBuilder, NodeOptions, StartError, start_logging};
 use sd_notify::NotifyState;
 
-use crate::program::{FAILED, Failure};
-use crate::signals::Signals;
+use super::signals::Signals;
+use super::{FAILED, Failure};
 
 /// How long a node that failed waits before it starts again. Longer spares a disk that has no room
 /// yet; shorter serves again sooner.
@@ -61,7 +61,7 @@ fn report(error: &StartError) {
 /// Does nothing in a process that systemd has not started.
 fn notify_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!(%error, "systemd cannot be notified");
+        tracing::warn!(%error, "failed to notify systemd");
     }
 }
 
@@ -90,7 +90,7 @@ async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd
         name = signals.next() => Some(name),
         never = notify_when_ready(dir.join("ticket")) => match never {},
         group = node.failed() => {
-            tracing::error!(%group, "a replica has stopped by itself; the node will start again");
+            tracing::error!(%group, "a replica stopped unexpectedly; the node will restart");
             None
         }
     };

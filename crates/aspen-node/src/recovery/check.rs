@@ -8,9 +8,9 @@ use aspen_core::{GroupId, LogIndex, runtime};
 use aspen_storage::state;
 use aspen_storage::{LogError, LogOptions, RedbLogStore, StateError};
 
+use super::interrupted;
 use crate::StartError;
 use crate::data_dir::{DataDir, Stage};
-use crate::recovery::interrupted;
 
 /// What to do about a log that is damaged or lost.
 pub(crate) const REPLACE_NODE: &str =
@@ -105,7 +105,7 @@ pub(crate) fn check_owner(dir: &DataDir, log: &RedbLogStore) -> Result<(), LogEr
     if dir.identity().owns(log.cluster(), log.node()) {
         return Ok(());
     }
-    let detail = "it is not of the node and cluster that identity.json names";
+    let detail = "it does not match the node and cluster in identity.json";
     Err(LogError::Incompatible(detail.to_owned()))
 }
 

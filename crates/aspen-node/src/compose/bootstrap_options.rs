@@ -1,4 +1,4 @@
-//! Options that are chosen once, when a cluster is founded.
+//! Options that are chosen once, when a cluster is bootstrapped.
 
 use aspen_core::ErrorKind;
 use aspen_sharding::ShardCount;

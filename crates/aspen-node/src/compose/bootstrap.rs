@@ -7,7 +7,7 @@ use aspen_core::{ClusterController, ControlError, ErrorKind, GroupId, runtime};
 use aspen_sharding::Topology;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use crate::compose::{Founding, open_group};
+use super::{Founding, open_group};
 use crate::core::Core;
 use crate::registry::{self, ChangeError, Registry};
 

@@ -13,7 +13,7 @@ use aspen_net::{CallError, PeerAddress};
 use async_trait::async_trait;
 
 use crate::core::Core;
-use crate::request_metrics::RequestLabel;
+use crate::metrics::requests::RequestLabel;
 use crate::service::Service;
 
 /// Carries the requests of a client in the node's process: to this node by a call, to others over
@@ -61,7 +61,7 @@ impl LocalChannel {
             self.core.requests.record_timeout(label, timeout);
             return Err(CallError::Timeout);
         };
-        answers.pop().ok_or_else(|| CallError::Lost("the node gave no answer".to_owned()))
+        answers.pop().ok_or_else(|| CallError::Lost("the node returned no response".to_owned()))
     }
 }
 

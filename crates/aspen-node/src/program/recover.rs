@@ -12,7 +12,7 @@ use aspen_node::{
 };
 use aspen_storage::{StateError, state};
 
-use crate::program::Failure;
+use super::Failure;
 
 /// The exit code when nobody has confirmed the recovery.
 const NOT_CONFIRMED: u8 = 3;

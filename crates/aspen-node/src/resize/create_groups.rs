@@ -1,4 +1,4 @@
-//! Founding of the new groups of a resize.
+//! Creation of the new groups of a resize.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 
 use super::coordinator::{Coordinator, Interrupted, LOOK_EVERY, no_topology};
 use crate::core::Core;
+use crate::peers::remote::ask;
 use crate::placement::leaders;
 use crate::registry::Registry;
-use crate::remote::ask;
 
 /// How long no further group may become complete before nodes that do not answer are replaced.
 const REPLACE_AFTER: Duration = Duration::from_secs(10);
@@ -81,7 +81,7 @@ async fn found_group(core: &Core, registry: &Registry, placement: &ShardPlacemen
         }
     };
     if let Err(error) = founded {
-        tracing::debug!(%group, %founder, error, "a group is not founded yet");
+        tracing::debug!(%group, %founder, error, "a group has not been created yet");
     }
 }
 

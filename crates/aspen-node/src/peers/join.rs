@@ -2,21 +2,17 @@
 
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClusterId, JoinOptions, JoinReply, JoinRequest, NodeId, NodeRecord};
 use aspen_net::{JoinError, PeerAddress};
 
 use crate::compose::{Entry, Links};
+use crate::retry::RetryTimer;
 
 /// How long one node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many redirects to follow: each names a leader, and leaders change rarely.
 const REDIRECTS_MAX: usize = 4;
-
-/// The pauses between rounds over all peers.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The difference between the ids of a lost node and its replacement. It is part of the format:
 /// the configured id of a data directory follows from it.
@@ -38,7 +34,7 @@ pub(crate) fn succeeds(id: NodeId, configured: NodeId) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinFailure {
     /// The ticket's text is no ticket, or discovery has found none.
-    #[error("ticket to join with: {0}")]
+    #[error("no usable join ticket: {0}")]
     Ticket(String),
     /// The file that should hold the ticket does not.
     #[error("{0} holds no ticket of a cluster to join: {1}")]
@@ -97,15 +93,15 @@ pub(crate) async fn join_through<F: Future<Output = Vec<PeerAddress>>>(
     options: &JoinOptions,
     timeout: Duration,
 ) -> Result<Entry, JoinFailure> {
-    let mut backoff = Backoff::new(timeout);
+    let mut retry = RetryTimer::new(timeout);
     loop {
         let last = match ask_any(links, &find_peers().await, request, options).await {
             JoinAnswer::Welcome { cluster, nodes } => return Ok(Entry { cluster, nodes }),
             JoinAnswer::Refused(refusal) => return Err(JoinFailure::Refused(refusal)),
             JoinAnswer::NotNow(cause) => cause,
         };
-        tracing::info!(cause = last, "not let in yet");
-        if !backoff.pause().await {
+        tracing::info!(cause = last, "not admitted to the cluster yet");
+        if !retry.pause().await {
             return Err(JoinFailure::Timeout { waited_ms: millis(timeout), last });
         }
     }
@@ -150,31 +146,7 @@ async fn ask(
             Err(error) => return JoinAnswer::NotNow(error.to_string()),
         }
     }
-    JoinAnswer::NotNow("the nodes send this node from one to the other".to_owned())
-}
-
-/// Growing pauses between attempts, up to a deadline.
-pub(crate) struct Backoff {
-    deadline: Instant,
-    pause: Duration,
-}
-
-impl Backoff {
-    /// Attempts for `timeout` from now on.
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self { deadline: runtime::now() + timeout, pause: PAUSE_MIN }
-    }
-
-    /// Waits, longer each time; returns whether there is time for another attempt.
-    pub(crate) async fn pause(&mut self) -> bool {
-        let next = runtime::now() + self.pause;
-        if next >= self.deadline {
-            return false;
-        }
-        runtime::sleep_until(next).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
-        true
-    }
+    JoinAnswer::NotNow("too many redirects between nodes".to_owned())
 }
 
 pub(crate) fn millis(duration: Duration) -> u64 {

@@ -1,0 +1,4 @@
+//! Counters that request handlers update, for status reports and `/metrics`.
+
+pub(crate) mod proposals;
+pub(crate) mod requests;
