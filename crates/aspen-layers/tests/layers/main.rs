@@ -1,4 +1,7 @@
-//! Tuples, subspaces and directories over the reference store, as their users see them.
+//! The layers over the reference store, as their users see them.
+//!
+//! The first modules test tuples, subspaces and directories. All suites share one binary, so that
+//! the async functions that they call are compiled once.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod allocation;
@@ -9,7 +12,12 @@ mod guide;
 mod hostile;
 mod order;
 mod stored;
-#[path = "../support/stores.rs"]
 mod stores;
 mod support;
 mod typed;
+
+mod coordination;
+mod coordination_over_shards;
+mod documents;
+mod index;
+mod time_series;

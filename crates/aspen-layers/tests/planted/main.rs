@@ -4,15 +4,15 @@
 #![cfg(madsim)]
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "../index/conditions.rs"]
+#[path = "../layers/index/conditions.rs"]
 mod conditions;
-#[path = "../index/people.rs"]
+#[path = "../layers/index/people.rs"]
 mod people;
-#[path = "../index/scenarios.rs"]
+#[path = "../layers/index/scenarios.rs"]
 mod scenarios;
-#[path = "../support/stores.rs"]
+#[path = "../layers/stores.rs"]
 mod stores;
-#[path = "../time_series/scenarios.rs"]
+#[path = "../layers/time_series/scenarios.rs"]
 mod time_series;
 
 use std::future::Future;

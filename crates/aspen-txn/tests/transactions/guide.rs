@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 /// are some, so that a renamed fence does not disable them.
 #[test]
 fn the_guide_has_examples() {
-    let guide = include_str!("../../../../docs/guide/transactions.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/transactions.md");
+    let guide = std::fs::read_to_string(path).unwrap();
     let fences: BTreeSet<_> = guide.lines().filter(|line| line.starts_with("```")).collect();
     assert_eq!(fences, BTreeSet::from(["```", "```rust", "```sh"]));
     assert!(guide.matches("```rust").count() >= 8);

@@ -1,0 +1,12 @@
+//! Time series over the reference store, as their users see them.
+#![cfg(feature = "time-series")]
+
+mod concurrency;
+mod guide;
+mod lifecycle;
+mod model;
+mod scenarios;
+mod stored;
+mod support;
+mod tags;
+mod windows;

@@ -1,0 +1,21 @@
+//! Tests of transactions over several shards, in which every step may fail.
+
+mod bank;
+mod canaries;
+mod clocks;
+mod coordinator_crashes;
+mod forgetting;
+mod group;
+mod isolation;
+mod late_copies;
+mod link;
+mod lost_answers;
+mod random;
+mod refusals;
+mod ring;
+mod snapshots;
+mod support;
+mod untrusted;
+mod visibility;
+mod watches;
+mod writes;
