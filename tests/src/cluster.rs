@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::program;
+use crate::{program, wait_for_cores};
 
 /// How long a cluster may take to reach an expected state; generous, for two busy cores.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -139,6 +139,7 @@ impl ProcessCluster {
 
     /// A cluster of no nodes yet: its directory is there and can be prepared.
     pub fn new(arguments: impl Fn(u64) -> Vec<String> + Send + Sync + 'static) -> Self {
+        wait_for_cores();
         let directory = tempfile::tempdir().unwrap();
         Self { directory, arguments: Box::new(arguments), program: None, nodes: Vec::new() }
     }

@@ -21,8 +21,12 @@ pub mod sim;
 mod cluster;
 #[cfg(not(madsim))]
 mod programs;
+#[cfg(not(madsim))]
+mod turns;
 
 #[cfg(not(madsim))]
 pub use cluster::{NodeProcess, ProcessCluster, shard_flags};
 #[cfg(not(madsim))]
 pub use programs::{cargo, program, skip};
+#[cfg(not(madsim))]
+pub use turns::wait_for_cores;

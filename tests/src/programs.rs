@@ -13,7 +13,10 @@ const ABOUT_THE_TEST: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_CRATE
 /// called: a test binary of another package does not make cargo build them.
 pub fn program(name: &str) -> PathBuf {
     let directory = profile_directory();
-    BUILD.call_once(|| build(&directory));
+    // `cargo xtask test` has just built them, and nextest would ask cargo again for every test.
+    if std::env::var_os("XTASK_PROGRAMS_BUILT").is_none() {
+        BUILD.call_once(|| build(&directory));
+    }
     let path = directory.join(name);
     assert!(path.exists(), "{} was not built", path.display());
     path

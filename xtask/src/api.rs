@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::check::{Check, Verdict, run_all};
+use crate::check::{Check, Verdict};
 use crate::exec::{cargo, run as run_command};
 use crate::failure::{Failure, Outcome};
-use crate::scope::{Scope, git};
+use crate::scope::git;
 use crate::{tools, workspace};
 
 /// The commit of the last release, version 0.1.2.
@@ -20,27 +20,26 @@ pub(crate) struct ApiArguments {
     crates: Vec<String>,
 }
 
-pub(crate) const API: Check = Check { name: "public API", run: api };
+pub(crate) const API: Check = Check { id: "api", name: "public API", run: |_| api(&[]) };
 
 pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
-    let crates = arguments.crates.iter().cloned().collect();
-    let scope =
-        if arguments.crates.is_empty() { Scope::Workspace } else { Scope::Packages(crates) };
-    run_all(&[API], &scope)
+    api(&arguments.crates).map(drop)
 }
 
-fn api(scope: &Scope) -> Outcome<Verdict> {
+/// Checks `crates`, or all crates if none is named.
+fn api(crates: &[String]) -> Outcome<Verdict> {
     // Crates that were added since the release have no baseline.
     let released = git(&["ls-tree", "--name-only", &format!("{LAST_RELEASE}:crates")])?;
-    let published = released.lines().filter(|name| scope.includes(name));
-    let published = Scope::Packages(published.map(str::to_owned).collect());
-    if published.is_empty() {
-        return Ok(Verdict::Skipped("no published crate has changed"));
+    let released: Vec<&str> = released.lines().collect();
+    if let Some(name) = crates.iter().find(|name| !released.contains(&name.as_str())) {
+        return Err(Failure::new(format!("the last release has no crate `{name}`")));
     }
+    let is_wanted = |name: &&str| crates.is_empty() || crates.iter().any(|other| other == name);
+    let packages = released.into_iter().filter(is_wanted).flat_map(|name| ["-p", name]);
     tools::install("cargo-semver-checks")?;
     // A minor release allows additions and deprecations, whatever the version numbers say.
     let mut command = cargo(["semver-checks", "--release-type", "minor"]);
-    command.arg("--baseline-root").arg(extract_release()?).args(published.arguments());
+    command.arg("--baseline-root").arg(extract_release()?).args(packages);
     // Otherwise the dependencies are built again for each crate and each of its two versions.
     command.env("CARGO_BUILD_BUILD_DIR", workspace::target().join("api"));
     run_command(&mut command).map(|()| Verdict::Passed)

@@ -1,14 +1,15 @@
-//! The checks of `cargo xtask test` and `cargo xtask verify`.
+//! The checks of `cargo xtask test` and `cargo xtask lint`.
 
 use crate::exec::{cargo, is_installed, output_within, run};
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 /// One named check. A task is a list of them.
 #[derive(Clone, Copy)]
 pub(crate) struct Check {
+    /// Its name for `--step`.
+    pub(crate) id: &'static str,
     /// The heading of its output, and its line in the summary.
     pub(crate) name: &'static str,
     /// Checks the packages in the scope; fails with what is wrong.
@@ -23,41 +24,48 @@ pub(crate) enum Verdict {
     Skipped(&'static str),
 }
 
-pub(crate) const FORMAT: Check = Check { name: "format", run: format };
-pub(crate) const CLIPPY: Check = Check { name: "clippy, examples and tests included", run: clippy };
-pub(crate) const TIDY: Check = Check { name: "tidy", run: tidy };
-pub(crate) const DOCS: Check = Check { name: "documentation", run: docs };
-pub(crate) const PACKAGES: Check = Check { name: "packages", run: packages };
-pub(crate) const CLIENT_ONLY: Check = Check { name: "client-only build", run: client_only };
-pub(crate) const DENY: Check = Check { name: "licenses and sources of dependencies", run: deny };
+pub(crate) const FORMAT: Check = Check { id: "format", name: "format", run: format };
+pub(crate) const CLIPPY: Check =
+    Check { id: "clippy", name: "clippy, examples and tests included", run: clippy };
+pub(crate) const TIDY: Check = Check { id: "tidy", name: "tidy", run: tidy };
+pub(crate) const DOCS: Check = Check { id: "docs", name: "documentation", run: docs };
+pub(crate) const PACKAGES: Check = Check { id: "packages", name: "packages", run: packages };
+pub(crate) const CLIENT_ONLY: Check =
+    Check { id: "client-only", name: "client-only build", run: client_only };
+pub(crate) const DENY: Check =
+    Check { id: "deny", name: "licenses and sources of dependencies", run: deny };
 
 /// Runs `checks` in order, a heading each, and ends with a summary; stops at the first failure.
 pub(crate) fn run_all(checks: &[Check], scope: &Scope) -> Outcome {
-    let mut done = Vec::new();
-    for (index, check) in checks.iter().enumerate() {
-        eprintln!("\n== {}/{} {} ==", index + 1, checks.len(), check.name);
-        let start = Instant::now();
-        match (check.run)(scope) {
-            Ok(verdict) => done.push(summary_line(check.name, &verdict, start.elapsed())),
-            Err(cause) => return Err(stopped(&done, check.name, &cause)),
-        }
-    }
-    eprintln!("\n== summary ==\n{}", done.join("\n"));
-    Ok(())
+    let mut lines = Vec::new();
+    let outcome = checks.iter().enumerate().try_for_each(|(index, check)| {
+        let (verdict, took) = run_one(check, index, checks.len(), scope);
+        lines.push(summary_line(check.name, &verdict, took));
+        let failed = |cause| Failure::of(format!("the check \"{}\" failed", check.name), cause);
+        verdict.map(drop).map_err(failed)
+    });
+    eprintln!("\n== summary ==\n{}", lines.join("\n"));
+    outcome
 }
 
-fn summary_line(name: &str, verdict: &Verdict, took: Duration) -> String {
+/// Runs the check at `index` of `count` under its heading, and returns its verdict and duration.
+pub(crate) fn run_one(
+    check: &Check,
+    index: usize,
+    count: usize,
+    scope: &Scope,
+) -> (Outcome<Verdict>, Duration) {
+    eprintln!("\n== {}/{count} {} ==", index + 1, check.name);
+    let start = Instant::now();
+    ((check.run)(scope), start.elapsed())
+}
+
+pub(crate) fn summary_line(name: &str, verdict: &Outcome<Verdict>, took: Duration) -> String {
     match verdict {
-        Verdict::Passed => format!("passed   {name} ({:.1} s)", took.as_secs_f64()),
-        Verdict::Skipped(why) => format!("skipped  {name}: {why}"),
+        Ok(Verdict::Passed) => format!("passed   {name} ({:.1} s)", took.as_secs_f64()),
+        Ok(Verdict::Skipped(why)) => format!("skipped  {name}: {why}"),
+        Err(_) => format!("FAILED   {name}"),
     }
-}
-
-fn stopped(done: &[String], name: &str, cause: &Failure) -> Failure {
-    eprintln!("\n== summary ==");
-    done.iter().for_each(|line| eprintln!("{line}"));
-    eprintln!("FAILED   {name}");
-    Failure::of(format!("the check \"{name}\" failed"), cause)
 }
 
 fn format(_: &Scope) -> Outcome<Verdict> {
@@ -68,27 +76,21 @@ fn format(_: &Scope) -> Outcome<Verdict> {
     Ok(Verdict::Passed)
 }
 
-fn clippy(scope: &Scope) -> Outcome<Verdict> {
-    let mut command = cargo(["clippy"]);
-    command.args(scope.arguments()).args(["--all-targets", "--", "-D", "warnings"]);
-    run_if_any(scope, &mut command)
-}
-
-/// Runs `command`, which is about the packages in `scope`, unless there are none.
-pub(crate) fn run_if_any(scope: &Scope, command: &mut Command) -> Outcome<Verdict> {
-    if scope.is_empty() {
-        return Ok(Verdict::Skipped("no package has changed"));
-    }
-    run(command).map(|()| Verdict::Passed)
+fn clippy(_: &Scope) -> Outcome<Verdict> {
+    let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
+    run(&mut cargo(arguments)).map(|()| Verdict::Passed)
 }
 
 fn tidy(_: &Scope) -> Outcome<Verdict> {
     crate::tidy::run().map(|()| Verdict::Passed)
 }
 
-fn docs(scope: &Scope) -> Outcome<Verdict> {
-    let mut command = cargo(["doc", "--no-deps"]);
-    run_if_any(scope, command.args(scope.arguments()).env("RUSTDOCFLAGS", "-Dwarnings"))
+fn docs(_: &Scope) -> Outcome<Verdict> {
+    let mut command = cargo(["doc", "--no-deps", "--workspace", "--lib", "--bin", "xtask"]);
+    // An example turns on the features of dev-dependencies, with which clippy has checked
+    // everything already.
+    command.args(["--example", "worker_pool"]);
+    run(command.env("RUSTDOCFLAGS", "-Dwarnings")).map(|()| Verdict::Passed)
 }
 
 /// Whether cargo can package every crate: versions, pages and files are there.
@@ -99,10 +101,7 @@ fn packages(_: &Scope) -> Outcome<Verdict> {
 }
 
 /// Checks that `aspen-db` builds without its default features, and then without a node's libraries.
-fn client_only(scope: &Scope) -> Outcome<Verdict> {
-    if !scope.includes("aspen-db") {
-        return Ok(Verdict::Skipped("aspen-db has not changed"));
-    }
+fn client_only(_: &Scope) -> Outcome<Verdict> {
     let client = ["-p", "aspen-db", "--no-default-features", "--features", "blocking"];
     let mut tree = cargo(["tree", "--edges", "normal", "--prefix", "none"]);
     let tree = output_within(tree.args(client), Duration::from_secs(60))?;
@@ -130,9 +129,10 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
 
-    const PASSES: Check = Check { name: "passes", run: |_| Ok(Verdict::Passed) };
-    const FAILS: Check = Check { name: "fails", run: |_| Err(Failure::new("broken")) };
-    const UNREACHED: Check = Check { name: "unreached", run: |_| panic!("ran after a failure") };
+    const PASSES: Check = Check { id: "a", name: "passes", run: |_| Ok(Verdict::Passed) };
+    const FAILS: Check = Check { id: "b", name: "fails", run: |_| Err(Failure::new("broken")) };
+    const UNREACHED: Check =
+        Check { id: "c", name: "unreached", run: |_| panic!("ran after a failure") };
 
     #[test]
     fn the_first_failure_ends_the_list_and_is_named() {

@@ -15,6 +15,9 @@ mod deb;
 mod exec;
 mod failure;
 mod fix;
+mod full;
+mod lint;
+mod rustdoc_filter;
 mod scope;
 mod sim;
 mod test;
@@ -36,11 +39,13 @@ struct TaskArguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run the checks and tests, stopping at the first failure.
+    /// Run the tests, stopping at the first failure.
     Test(test::TestArguments),
+    /// Check the formatting, and run clippy and tidy. Does not modify files.
+    Lint,
     /// Check that the public API is compatible with the last release.
     Api(api::ApiArguments),
-    /// Run the static checks: formatting, clippy, tidy and documentation. Does not modify files.
+    /// Run the lints and build the documentation. Does not modify files.
     Verify,
     /// Format the code and apply clippy's automatic fixes.
     Fix,
@@ -59,8 +64,12 @@ enum Task {
 }
 
 fn main() -> ExitCode {
+    if let Some(status) = rustdoc_filter::intercept() {
+        return status;
+    }
     let result = match TaskArguments::parse().task {
         Task::Test(arguments) => test::run(&arguments),
+        Task::Lint => lint::run(),
         Task::Api(arguments) => api::run(&arguments),
         Task::Verify => verify::run(),
         Task::Fix => fix::run(),

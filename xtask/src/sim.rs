@@ -37,7 +37,8 @@ const QUICK_PROFILE: &str = "sim-quick";
 const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
 
 /// The simulator's slow tests: planted bugs, replayed hazards, costs and determinism.
-pub(crate) const SLOW_SIMULATION: Check = Check { name: "slow simulations", run: slow_simulation };
+pub(crate) const SLOW_SIMULATION: Check =
+    Check { id: "slow-sim", name: "slow simulations", run: slow_simulation };
 
 /// Runs the simulator with these arguments.
 pub(crate) fn run(arguments: &SimArguments) -> Outcome {
@@ -56,16 +57,13 @@ fn simulator(profile: &str) -> Command {
 /// silently unless they fail. No new seeds are tried, so that only a change can make this fail.
 pub(crate) fn check_in_background() -> Outcome {
     run_nicely(simulating("test", QUICK_PROFILE).args(TESTS).args(["--", "--skip", "slow_"]))?;
-    run_nicely(simulating("build", QUICK_PROFILE).args(["--bin", "aspen-sim"]))?;
+    // Building the tests has built the simulator too.
     FIXED_SEEDS.iter().try_for_each(|seed| {
         run_nicely(simulator(QUICK_PROFILE).args(["--seed", &seed.to_string()]))
     })
 }
 
-fn slow_simulation(scope: &Scope) -> Outcome<Verdict> {
-    if !scope.includes("aspen-tests") {
-        return Ok(Verdict::Skipped("nothing that it simulates has changed"));
-    }
+fn slow_simulation(_: &Scope) -> Outcome<Verdict> {
     run_command(simulating("test", PROFILE).args(TESTS).arg("slow_")).map(|()| Verdict::Passed)
 }
 

@@ -1,87 +1,120 @@
-//! `cargo xtask test`: the checks and tests that must pass before a change is shared.
+//! `cargo xtask test`: the tiers of tests, and the steps of a full run.
+//!
+//! Every tier builds the whole workspace with the same settings and selects its tests with a
+//! filter, so that all tiers share their build artifacts.
 
 use crate::api::API;
-use crate::check::{
-    CLIENT_ONLY, CLIPPY, Check, DENY, DOCS, FORMAT, PACKAGES, TIDY, Verdict, run_all, run_if_any,
-};
+use crate::check::{CLIENT_ONLY, Check, DENY, DOCS, PACKAGES, Verdict, run_all};
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::{Failure, Outcome};
+use crate::full::{self, Selection};
+use crate::lint::LINTS;
+use crate::rustdoc_filter;
 use crate::scope::Scope;
 use crate::sim::{self, SLOW_SIMULATION};
 use crate::tools::TOOLS;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
 /// Arguments of `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct TestArguments {
-    /// Leave out slow tests, real processes and the examples in the documentation.
+    /// Leave out real processes and the examples in the documentation.
     #[arg(long, group = "tier")]
     quick: bool,
-    /// Run what CI runs after the default checks: process tests, the simulator and documentation.
+    /// Run what CI adds to the default tests: slow and process tests, the simulator, and checks of
+    /// the documentation and packages.
     #[arg(long, group = "tier")]
     extended: bool,
-    /// Run everything, with the API check and the tests that need external programs. Never skips.
+    /// Run everything, with the lints, the API check and the tests that need external programs.
+    /// Never skips.
     #[arg(long, group = "tier")]
     full: bool,
-    /// Look only at the packages changed since the branch BASE, and at those that depend on them.
+    /// Run only the tests that the changes since the branch BASE can affect.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "main")]
+    #[arg(conflicts_with = "full")]
     changed: Option<String>,
+    /// With --full: run only these steps. The summary includes earlier runs on the same sources.
+    #[arg(long = "step", value_name = "STEP", value_delimiter = ',', value_parser = step_ids())]
+    steps: Vec<String>,
+    /// With --full: leave out the steps that have already passed on the same sources.
+    #[arg(long)]
+    resume: bool,
 }
 
-const QUICK_TESTS: Check = Check { name: "quick tests", run: |scope| tests(scope, "quick", &[]) };
-const TESTS: Check = Check { name: "tests", run: crate_tests };
-const PROCESS_TESTS: Check = Check { name: "process tests and simulation", run: process_tests };
-const IGNORED_TESTS: Check = Check { name: "soak and benchmark tests", run: ignored_tests };
-const DOC_TESTS: Check = Check { name: "examples in the documentation", run: doc_tests };
+const QUICK_TESTS: Check = Check { id: "quick", name: "quick tests", run: quick_tests };
+const TESTS: Check = Check { id: "tests", name: "tests", run: default_tests };
+const DOC_TESTS: Check =
+    Check { id: "doctests", name: "examples in the documentation", run: doc_tests };
+const EXTENDED_TESTS: Check =
+    Check { id: "extended", name: "slow tests, process tests and simulation", run: extended_tests };
+const IGNORED_TESTS: Check =
+    Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
 
-const QUICK: &[Check] = &[FORMAT, CLIPPY, TIDY, QUICK_TESTS];
-const DEFAULT: &[Check] = &[FORMAT, CLIPPY, TIDY, TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[PROCESS_TESTS, DOCS, PACKAGES, DENY];
+const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
-const WITH_TESTS: [&str; 3] = ["--lib", "--bins", "--tests"];
+const TARGETS: [&str; 2] = ["--workspace", "--tests"];
 
-/// The tests of real clusters under faults, except for one that the default checks run.
-const PROCESS_FILTER: &str = "package(aspen-tests) and test(/(^|::)process_/) and not test(process_kill_each_node_under_load)";
+/// The tests that `--extended` runs in place of the default tier. One cluster under faults stays.
+const EXTENDED_FILTER: &str = "(test(/(^|::)slow_/) or (package(aspen-tests) and \
+    test(/(^|::)process_/) and not test(process_kill_each_node_under_load)))";
 
-/// Runs the checks that `arguments` select.
+/// Tells the process tests that the programs are up to date, so that they need not ask cargo.
+const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
+
+fn full_steps() -> Vec<Check> {
+    let last = [SLOW_SIMULATION, IGNORED_TESTS, CLIENT_ONLY, API];
+    [&[TOOLS], LINTS, DEFAULT, EXTENDED, &last].concat()
+}
+
+fn step_ids() -> PossibleValuesParser {
+    full_steps().into_iter().map(|step| PossibleValue::new(step.id).help(step.name)).into()
+}
+
+/// Runs the tests that `arguments` select.
 pub(crate) fn run(arguments: &TestArguments) -> Outcome {
+    if arguments.full {
+        // Tests fail instead of skipping when they see it.
+        exec::set_for_cargo("ASPEN_TEST_FULL", "1");
+        let selection = Selection { steps: &arguments.steps, resume: arguments.resume };
+        return full::run(&full_steps(), &selection);
+    }
+    if arguments.resume || !arguments.steps.is_empty() {
+        return Err(Failure::new("--step and --resume need --full"));
+    }
     let scope = match &arguments.changed {
         Some(base) => Scope::changed_since(base)?,
         None => Scope::Workspace,
     };
-    // Incremental builds pay off only while editing.
-    if !arguments.quick && arguments.changed.is_none() {
-        exec::set_for_cargo("CARGO_INCREMENTAL", "0");
-    }
-    if arguments.full {
-        // Tests fail instead of skipping when they see it.
-        exec::set_for_cargo("ASPEN_TEST_FULL", "1");
-        return run_all(
-            &[&[TOOLS], DEFAULT, EXTENDED, &[SLOW_SIMULATION, IGNORED_TESTS, CLIENT_ONLY, API]]
-                .concat(),
-            &scope,
-        );
-    }
     let others = if arguments.extended { EXTENDED } else { DEFAULT };
-    run_all(if arguments.quick { QUICK } else { others }, &scope)
+    run_all(if arguments.quick { &[QUICK_TESTS] } else { others }, &scope)
 }
 
-/// The profile for CI reports every failure; the default one stops at the first.
-fn profile() -> &'static str {
-    if std::env::var("CI").is_ok_and(|value| value == "true") { "ci" } else { "default" }
+fn quick_tests(scope: &Scope) -> Outcome<Verdict> {
+    tests(
+        scope,
+        "not test(/(^|::)(slow|process)_/)",
+        &[],
+        &["--skip", "slow_", "--skip", "process_"],
+    )
 }
 
-fn crate_tests(scope: &Scope) -> Outcome<Verdict> {
-    tests(scope, profile(), &["--filterset", &format!("not ({PROCESS_FILTER})")])
+fn default_tests(scope: &Scope) -> Outcome<Verdict> {
+    // A process test that was edited, or whose page was, is worth running at once.
+    let edited = scope.edited_process_tests().map(|module| format!(" or test(/^{module}::/)"));
+    let filter = format!("not {EXTENDED_FILTER}{}", edited.collect::<String>());
+    tests(scope, &filter, &[], &["--skip", "::slow_", "--skip", "::process_"])
 }
 
-fn process_tests(scope: &Scope) -> Outcome<Verdict> {
+fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
+    let tests = || tests(scope, EXTENDED_FILTER, &[], &["::slow_", "::process_"]);
     if !scope.includes("aspen-tests") {
-        return Ok(Verdict::Skipped("nothing that they test has changed"));
+        return tests();
     }
-    // These tests run one at a time and mostly wait for timers, which leaves time to simulate.
+    // Process tests mostly wait for timers, which leaves time to simulate.
     let simulation = std::thread::spawn(sim::check_in_background);
-    let verdict = tests(scope, profile(), &["--filterset", PROCESS_FILTER]);
+    let verdict = tests();
     eprintln!("waiting for the simulation");
     simulation.join().map_err(|_| Failure::new("the simulation's thread panicked"))??;
     verdict
@@ -89,24 +122,43 @@ fn process_tests(scope: &Scope) -> Outcome<Verdict> {
 
 fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {
     // The one that is left out is the body of a process that other tests start.
-    let filter = "not test(crash::child::)";
-    tests(scope, profile(), &["--run-ignored", "only", "--no-tests", "pass", "--filterset", filter])
+    let libtest = ["--ignored", "--skip", "crash::child::"];
+    tests(scope, "not test(crash::child::)", &["--run-ignored", "only"], &libtest)
 }
 
-fn tests(scope: &Scope, profile: &str, selection: &[&str]) -> Outcome<Verdict> {
-    let mut command = if is_installed("cargo-nextest") {
-        cargo([&["nextest", "run", "--profile", profile], selection].concat())
+/// Runs the tests in `scope` that match a nextest `filter`. Without nextest, `libtest` selects
+/// them by name.
+fn tests(scope: &Scope, filter: &str, nextest: &[&str], libtest: &[&str]) -> Outcome<Verdict> {
+    if scope.is_empty() {
+        return Ok(Verdict::Skipped("no package has changed"));
+    }
+    let mut command;
+    if is_installed("cargo-nextest") {
+        command = cargo(["nextest", "run", "--profile", profile()]);
+        command.args(TARGETS).args(nextest).arg("--filterset").arg(scope.restrict(filter));
+        if *scope != Scope::Workspace {
+            command.args(["--no-tests", "pass"]);
+        }
     } else {
-        eprintln!(
-            "cargo-nextest is not installed: `cargo test` runs every test instead, in one process"
-        );
-        cargo(["test"])
-    };
-    run_if_any(scope, command.args(scope.arguments()).args(WITH_TESTS))
+        eprintln!("cargo-nextest is not installed: `cargo test` runs this tier in every package");
+        command = cargo(["test"]);
+        command.args(TARGETS).arg("--").args(libtest);
+    }
+    exec::run(command.env(PROGRAMS_BUILT, "1")).map(|()| Verdict::Passed)
+}
+
+/// The profile for CI reports every failure; the default one stops at the first.
+fn profile() -> &'static str {
+    if std::env::var("CI").is_ok_and(|value| value == "true") { "ci" } else { "default" }
 }
 
 fn doc_tests(scope: &Scope) -> Outcome<Verdict> {
-    // Cargo fails to test documentation when a program is the only package.
-    let libraries = scope.without("xtask");
-    run_if_any(&libraries, cargo(["test", "--doc"]).args(libraries.arguments()))
+    if scope.is_empty() {
+        return Ok(Verdict::Skipped("no package has changed"));
+    }
+    let mut command = cargo(["test", "--doc", "--workspace"]);
+    if let Some(packages) = scope.packages() {
+        rustdoc_filter::restrict(&mut command, &packages)?;
+    }
+    exec::run(&mut command).map(|()| Verdict::Passed)
 }

@@ -31,6 +31,7 @@ const KUBERNETES: [&str; 2] = ["kube-apiserver", "kube-controller-manager"];
 
 /// Installs what cargo can install, and fails with the names of the other missing programs.
 pub(crate) const TOOLS: Check = Check {
+    id: "tools",
     name: "external programs",
     run: |_| {
         require_from_system(is_installed)?;

@@ -103,8 +103,13 @@ mod tests {
 
     #[test]
     fn released_names_stay_supported() {
-        let released =
-            Capabilities::from_iter(["extended-commands", "integrity", "replication-change"]);
+        let released = Capabilities::from_iter([
+            "extended-commands",
+            "integrity",
+            "replication-change",
+            "etcd-keyspace",
+            "access-control",
+        ]);
         assert_eq!(released.without(&Capabilities::supported()), Capabilities::default());
         assert_eq!(Capabilities::supported().names().count(), Capability::ALL.len());
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use aspen_tests::program;
 use yaml_rust2::{Yaml, YamlLoader};
@@ -10,7 +11,10 @@ use crate::hosts;
 use crate::isolation::isolated;
 use crate::shell::{Daemon, aspen, eventually, output, read, scrape, wait_for_voters, with};
 
-const GUIDE: &str = include_str!("../../../docs/installation.md");
+static GUIDE: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/installation.md"))
+        .unwrap()
+});
 const DOCKERFILE: &str = include_str!("../../../packaging/Dockerfile");
 const COMPOSE: &str = include_str!("../../../packaging/compose.yaml");
 const KUBERNETES: &str = include_str!("../../../packaging/kubernetes.yaml");

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use aspen_tests::{cargo, program};
 use serde_json::json;
@@ -18,7 +19,10 @@ use crate::shell::{
     Daemon, PATIENCE, are_installed, eventually, output, read, scrape, wait_for_voters, with,
 };
 
-const PAGE: &str = include_str!("../../../docs/installation.md");
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/installation.md"))
+        .unwrap()
+});
 const UNIT: &str = "usr/lib/systemd/system/aspen.service";
 
 struct Host {

@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use aspen_tests::{program, skip};
+use aspen_tests::{program, skip, wait_for_cores};
 
 /// Set in the process that runs inside the namespaces.
 const INSIDE: &str = "ASPEN_TEST_ISOLATED";
@@ -29,6 +29,7 @@ pub(crate) fn isolated(name: &str, test: impl Future<Output = ()>) {
     if !is_possible() {
         return skip(&format!("`unshare {}` is refused", UNSHARE.join(" ")));
     }
+    wait_for_cores();
     // Building may need the network.
     program("aspen-node");
     let status = Command::new("unshare")

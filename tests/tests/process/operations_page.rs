@@ -1,11 +1,15 @@
 //! The commands of `docs/operations.md`, taken from the page and run against a cluster.
 
+use std::sync::LazyLock;
+
 use aspen_tests::ProcessCluster;
 
 use crate::relays::relay;
 use crate::shell::{aspen, eventually, output};
 
-const PAGE: &str = include_str!("../../../docs/operations.md");
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md")).unwrap()
+});
 
 /// The commands of `aspen` in the text and in its examples, in order.
 fn commands() -> Vec<&'static str> {

@@ -197,6 +197,8 @@ impl BenchRun {
     fn prepare(arguments: &BenchArguments) -> Outcome<Self> {
         let interrupt = Interrupt::install()?;
         let peer = arguments.peer.map(|Peer::Etcd| etcd::Driver::build()).transpose()?;
+        // Otherwise every commit would rebuild the programs.
+        crate::exec::set_for_cargo("ASPEN_BUILD_COMMIT", "");
         let binaries = Binaries::build(arguments.profile())?;
         // The build's dirty pages would be written during the first rows.
         crate::exec::run(&mut std::process::Command::new("sync"))?;

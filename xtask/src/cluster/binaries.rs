@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// The processor time of a first trial build, in seconds; `README.md` has the figure.
+/// The processor time of a first trial build, in seconds, on a fast machine.
 const TRIAL_PROCESSOR_S: u64 = 550;
 
 /// The build profile of the programs.

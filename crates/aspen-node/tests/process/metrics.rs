@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use aspen_client::Client;
@@ -19,7 +20,10 @@ use crate::cluster::{
 };
 
 const ALERTS: &str = include_str!("../../../../docs/monitoring/alerts.yml");
-const PAGE: &str = include_str!("../../../../docs/monitoring.md");
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md"))
+        .unwrap()
+});
 const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json");
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
