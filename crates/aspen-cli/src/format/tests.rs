@@ -116,7 +116,7 @@ fn jsonl_errors_name_the_field() {
         (r#"{"key":1,"value":"v"}"#, "\"key\": not a string"),
         (r#"{"key":"a","key":"b","value":"v"}"#, "\"key\": given twice"),
         (r#"{"key":"a","key_base64":"YQ==","value":"v"}"#, "both as text"),
-        (r#"{"key":"a","value":"v","ttl":1}"#, "\"ttl\": unknown"),
+        (r#"{"key":"a","value":"v","ttl":1}"#, "\"ttl\": not allowed"),
         (r#"{"key_base64":"!","value":"v"}"#, "\"key_base64\": not base64"),
         (r#"{"key":"a","value":"\ud800"}"#, "an unpaired surrogate"),
         (r#"["key"]"#, "an object with"),

@@ -286,7 +286,7 @@ mod tests {
             (r#"{"compare": [{"key": "a", "op": "~", "value": "v"}]}"#, "compare[0].op: unknown"),
             (
                 r#"{"compare": [{"key": "a", "target": "version", "value": "v"}]}"#,
-                "compare[0].value: expected a number",
+                "compare[0].value: expected a non-negative number",
             ),
             (r#"{"then": [{"add": {"key": "a", "number": 1.5}}]}"#, "then[0].add.number: expected"),
             (r#"{"then": [{"max": {"key": "a", "number": -1}}]}"#, "then[0].max.number: -1 is out"),

@@ -49,7 +49,7 @@ async fn what_is_no_number_stays_as_it_is() {
     txn(&store, "\nput n many\nput m 1").await;
     let (_, message, code) = txn(&store, "\nput m 2\nadd n 1").await;
     assert_eq!(code, 2);
-    assert!(message.contains("since n has") && message.contains("many"), "{message}");
+    assert!(message.contains("of n is not") && message.contains("many"), "{message}");
     assert_eq!(
         (stored(&store, "n").await, stored(&store, "m").await),
         (b"many".into(), b"1".into())

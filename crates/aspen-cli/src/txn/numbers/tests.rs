@@ -41,7 +41,7 @@ fn a_number_keeps_the_form_that_it_has() {
 fn what_is_no_number_is_refused() {
     for value in ["five", "1.50", "007", "1 2", "a text of more than eight bytes"] {
         let problem = changed(Some(value.as_bytes()), "add n 1").unwrap_err();
-        assert!(problem.contains("since n has") && problem.contains(value), "{problem}");
+        assert!(problem.contains("of n is not") && problem.contains(value), "{problem}");
     }
     assert!(changed(Some(&[0; 9]), "max n 1").is_err());
 }
