@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn only_one_change_at_a_time_begins() {
         let (mut registry, count) = (registry(), |count| ShardCount::new(count).unwrap());
-        assert!(refusal(check_start(&registry, count(2))).contains("has 2 shards already"));
+        assert!(refusal(check_start(&registry, count(2))).contains("already has 2 shards"));
         assert!(!check_start(&registry, count(5)).unwrap());
         assert!(refusal(decide(&registry, ResizeRequest::Pause)).contains("not being changed"));
 
