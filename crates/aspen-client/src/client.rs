@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::turn::Turns;
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
     NodeReport, Position, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest,
@@ -12,6 +13,7 @@ use aspen_net::Ticket;
 #[cfg(not(madsim))]
 use aspen_net::{ClientNet, ClientNetOptions};
 use async_trait::async_trait;
+use futures_util::future::join;
 
 #[cfg(not(madsim))]
 use crate::ConnectError;
@@ -139,10 +141,11 @@ impl Client {
     /// later requests fail too.
     ///
     /// It first waits up to a second for acknowledged cross-shard transactions to release their
-    /// locks.
+    /// locks, and for transactions to give up their turns.
     pub async fn close(&self) {
         if let Some(topology) = self.shards.latest() {
-            let _ = runtime::timeout(FINISH_TIMEOUT, topology.cross_shard().finish_commits()).await;
+            let finished = join(topology.cross_shard().finish_commits(), self.shared.claims.idle());
+            let _ = runtime::timeout(FINISH_TIMEOUT, finished).await;
         }
         self.shared.close();
         self.shared.channel.close().await;
@@ -230,6 +233,10 @@ impl KeyValueStore for Client {
 
     fn shards(&self) -> Option<&dyn Shards> {
         self.shards.latest()?.cross_shard().shards()
+    }
+
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        self.shards.latest()?.turns(shard)
     }
 
     async fn with_fixed_shards(

@@ -1,5 +1,6 @@
 //! The store with the shards of one topology, whatever becomes of their number.
 
+use aspen_core::turn::Turns;
 use aspen_core::{
     KeyRange, KeyValueStore, Position, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
     ShardId, Shards, TransactionOutcome, Watch, WatchError, WatchRequest, WatchStream,
@@ -40,6 +41,10 @@ impl KeyValueStore for CachedTopology {
 
     fn shards(&self) -> Option<&dyn Shards> {
         self.cross_shard().shards()
+    }
+
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        self.sharded.shard(shard)?.turns(shard)
     }
 }
 

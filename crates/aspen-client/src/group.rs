@@ -5,6 +5,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::ClientOptions;
 use crate::session::GroupSession;
+use crate::turns::GroupTurns;
 use crate::watching::Hub;
 
 /// Bounds the large writes in flight. Otherwise a burst of them times out while it is queued on the
@@ -21,6 +22,7 @@ pub(crate) struct ClientGroup {
     pub(crate) id: GroupId,
     pub(crate) session: GroupSession,
     pub(crate) hub: Hub,
+    pub(crate) turns: GroupTurns,
     /// One permit per write in flight.
     pub(crate) writes: Semaphore,
     write_bytes: Semaphore,
@@ -34,6 +36,7 @@ impl ClientGroup {
             id,
             session: GroupSession::default(),
             hub: Hub::default(),
+            turns: GroupTurns::default(),
             writes: Semaphore::new(options.writes_permitted()),
             write_bytes: Semaphore::new(WRITE_WINDOW_BYTES),
             reads: Semaphore::new(options.reads_permitted()),

@@ -89,6 +89,7 @@ mod shared;
 mod sql;
 mod store_watch;
 mod topology_cache;
+mod turns;
 mod watching;
 mod write;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::turn::Turns;
 use aspen_core::{
     GroupId, KeyValueStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
     TransactionOutcome, Watch, WatchError, WatchRequest, WatchStream, WriteCommand, WriteError,
@@ -57,6 +58,10 @@ impl KeyValueStore for ShardClient {
 
     fn sole_shard(&self, _: &aspen_core::KeyRange) -> Option<aspen_core::ShardId> {
         Some(aspen_core::ShardId::new(0))
+    }
+
+    fn turns(&self, _: aspen_core::ShardId) -> Option<&dyn Turns> {
+        Some(self)
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use crate::group::ClientGroup;
 use crate::refresh::RefreshGate;
 use crate::routes::Routes;
+use crate::turns::ClaimLimits;
 use crate::watching::poll_window::QUEUED_POLLS_MAX;
 use crate::{Channel, ClientOptions};
 
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) refresh: RefreshGate,
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
+    pub(crate) claims: ClaimLimits,
     /// The groups that were used so far: one for each shard, and for each that there was before the
     /// number of shards changed.
     groups: Mutex<BTreeMap<GroupId, Arc<ClientGroup>>>,
@@ -39,6 +41,7 @@ impl Shared {
             has_named_ticket: ticket.grant.as_ref().is_some_and(|grant| grant.id().is_named()),
             refresh: RefreshGate::default(),
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
+            claims: ClaimLimits::new(),
             groups: Mutex::default(),
             latest_epoch: AtomicU64::default(),
             options,

@@ -37,7 +37,7 @@
 //!   model against which all other implementations are tested.
 //! * Each shard is a [`Participant`] in cross-shard transactions, whose [`CommitStep`]s are
 //!   replicated like any other command. A sharded store exposes its participants through
-//!   [`Shards`].
+//!   [`Shards`]. Transactions that contend for the same keys take [`turn`]s.
 //! * [`request`] is the extensible set of client requests. A [`capability`] keeps a request
 //!   disabled until every node supports it.
 //! * [`DurationHistogram`] and [`trace`] provide instrumentation for the other crates.
@@ -53,6 +53,7 @@ pub mod etcd;
 pub mod request;
 pub mod runtime;
 pub mod trace;
+pub mod turn;
 
 mod cluster;
 mod command;

@@ -131,6 +131,19 @@ pub trait Shards: Send + Sync {
         parts: BTreeMap<ShardId, Transaction>,
     ) -> Result<Revision, WriteError>;
 
+    /// Like [`Shards::commit`], but may give up early on locks, for a caller that can wait for its
+    /// [turn](crate::turn) instead.
+    ///
+    /// # Errors
+    /// Fails like any write.
+    async fn try_commit(
+        &self,
+        coordinator: ShardId,
+        parts: BTreeMap<ShardId, Transaction>,
+    ) -> Result<Revision, WriteError> {
+        self.commit(coordinator, parts).await
+    }
+
     /// Checks that nothing has changed since it was read, in any shard, without writing anything.
     /// To be called after the last read.
     ///

@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod backup;
+pub mod contention;
 pub mod etcd;
 pub mod integrity;
 pub mod replication;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::turn::Turns;
 use crate::{
     ControlError, GroupId, GroupMetrics, InvalidRequest, Key, KeyRange, KeyValue, NodeId,
     NodeRecord, Position, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
@@ -58,6 +59,13 @@ pub trait KeyValueStore: Send + Sync {
     /// Returns the store's shards if it can commit cross-shard transactions, or `None` if it cannot
     /// or has only one shard.
     fn shards(&self) -> Option<&dyn Shards> {
+        None
+    }
+
+    /// Returns the queue in which a shard's contending transactions take turns. Without one, they
+    /// retry after a backoff. A store that wraps another should forward this method.
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        let _ = shard;
         None
     }
 

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 
 use crate::audit::AuditLog;
 use crate::compose::{GroupSource, Links};
+use crate::contention::Contention;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::IntegrityState;
 use crate::metrics::proposals::ProposalCounters;
@@ -61,6 +62,7 @@ pub(crate) struct Core {
     pub(crate) registry_changed: Notify,
     pub(crate) proposals: ProposalCounters,
     pub(crate) waiting_snapshots: WaitingSnapshots,
+    pub(crate) contention: Contention,
     pub(crate) watches: Watches,
     pub(crate) requests: RequestMetrics,
     /// The zone of this node.
@@ -84,6 +86,7 @@ impl Core {
     pub(crate) async fn close_group(&self, group: GroupId) {
         self.host.close_group(group).await;
         self.watches.close_group(group);
+        self.contention.close_group(group);
     }
 
     /// Returns whether the cluster accepts this node as a member, as far as the node knows.

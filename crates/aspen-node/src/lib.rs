@@ -55,6 +55,7 @@
 pub mod compose;
 
 mod audit;
+mod contention;
 mod core;
 #[cfg_attr(madsim, allow(dead_code, reason = "a simulation only recovers directories"))]
 mod data_dir;

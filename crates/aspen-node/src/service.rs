@@ -12,6 +12,7 @@ mod data;
 mod named_ticket;
 mod node_reports;
 mod owners;
+mod protected_reads;
 mod refusal;
 mod replacement;
 mod replication;
@@ -69,14 +70,8 @@ impl Service {
 
     /// Answers a read from memory, if nothing is in its way. Every ticket has the right to read.
     pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
-        let (core, began) = (&*self.core, runtime::now());
-        let group = core.host.group(id)?;
-        let restore = closed_shard::RestoreGuard::new(&group);
-        let reply = group.read_now(request)?;
-        let counts = closed_shard::refuse_read(core, &group).is_none()
-            && restore.check(request.consistency).is_ok()
-            && checks::allows_read(core, &group, request);
-        counts.then_some(reply).inspect(|_| core.requests.record_read(began))
+        let began = runtime::now();
+        read_now(&self.core, id, request).inspect(|_| self.core.requests.record_read(began))
     }
 
     /// Sets what answers queries over all shards.
@@ -135,6 +130,17 @@ impl Service {
         self.core.requests.record(began, &responses);
         responses
     }
+}
+
+/// Reads from memory, if that needs no round and passes every check.
+pub(crate) fn read_now(core: &Core, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+    let group = core.host.group(id)?;
+    let restore = closed_shard::RestoreGuard::new(&group);
+    let reply = group.read_now(request)?;
+    let counts = closed_shard::refuse_read(core, &group).is_none()
+        && restore.check(request.consistency).is_ok()
+        && checks::allows_read(core, &group, request);
+    counts.then_some(reply)
 }
 
 #[async_trait]

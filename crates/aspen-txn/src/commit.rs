@@ -4,17 +4,30 @@
 //! compile all of it again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aspen_core::{
-    Access, Applied, InvalidRequest, KeyRange, Operation, Rejection, Revision, ShardId, Shards,
-    Span, TRANSACTION_BYTES_MAX, Transaction, WriteError, WriteFailure,
+    Access, Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Rejection, Revision,
+    ShardId, Shards, Span, TRANSACTION_BYTES_MAX, Transaction, WriteError, WriteFailure,
 };
 use futures_util::future::BoxFuture;
 
 use crate::TransactionError;
+use crate::cross_shard::Patience;
 use crate::inner::{Inner, State};
 use crate::read_set::Conflicts;
-use crate::shard_access::ShardAccess;
+use crate::shard_access::{Revisions, ShardAccess};
+
+/// What a transaction is about to commit.
+pub(crate) struct Commit {
+    /// The store with the shards that were read.
+    pub(crate) store: Arc<dyn KeyValueStore>,
+    pub(crate) read_revisions: Revisions,
+    /// For a read-only transaction, these hold the reads that still have to be validated.
+    pub(crate) parts: BTreeMap<ShardId, Transaction>,
+    /// `None` for a read-only transaction.
+    pub(crate) deciding_shard: Option<ShardId>,
+}
 
 impl Inner {
     /// See [`crate::Transaction::validate`].
@@ -28,28 +41,44 @@ impl Inner {
 
     /// See [`crate::Transaction::commit`].
     pub(crate) fn commit(&self) -> BoxFuture<'_, Result<Option<Revision>, TransactionError>> {
-        Box::pin(self.commit_once())
+        Box::pin(async { self.send_commit(&self.plan_commit().await?, Patience::Full).await })
     }
 
-    async fn commit_once(&self) -> Result<Option<Revision>, TransactionError> {
+    /// Ends the transaction and returns its commit.
+    pub(crate) async fn plan_commit(&self) -> Result<Commit, TransactionError> {
         let state = self.close()?;
         // A write that was refused for a limit is missing, even if its error was caught.
         state.writes.check_limits()?;
         let shards = self.stored().shards().await?;
-        let operations = state.writes.operations();
-        let Some(first) = operations.first() else {
+        let (operations, read_revisions) = (state.writes.operations(), self.stored().revisions());
+        let first_owner = |first| owners(shards, first).first().copied().unwrap_or_default();
+        let deciding_shard = operations.first().map(first_owner);
+        let conflicts = match (deciding_shard, shards) {
+            (Some(_), _) => state.reads.conflicts(shards, &read_revisions),
+            (None, ShardAccess::All(shards)) => self.reads_to_check(shards, &state),
+            (None, ShardAccess::One(_)) => Conflicts::new(),
+        };
+        let parts = parts(shards, conflicts, operations);
+        Ok(Commit { store: self.stored().fixed_store(), read_revisions, parts, deciding_shard })
+    }
+
+    pub(crate) async fn send_commit(
+        &self,
+        commit: &Commit,
+        patience: Patience,
+    ) -> Result<Option<Revision>, TransactionError> {
+        let shards = self.stored().shards().await?;
+        let Some(deciding_shard) = commit.deciding_shard else {
             if let ShardAccess::All(shards) = shards {
-                check_reads(shards, self.reads_to_check(shards, &state)).await?;
+                let parts = commit.parts.iter();
+                let reads = parts.map(|(shard, part)| (*shard, part.read_conflicts.clone()));
+                check_reads(shards, reads.collect()).await?;
             }
             return Ok(None);
         };
         self.stored().check_age()?;
-        let deciding_shard = owners(shards, first).first().copied().unwrap_or_default();
-        let conflicts = state.reads.conflicts(shards, &self.stored().revisions());
-        drop(state);
-        let parts = parts(shards, conflicts, operations);
-        check_limits(&parts)?;
-        match shards.commit(deciding_shard, parts).await {
+        check_limits(&commit.parts)?;
+        match shards.commit(deciding_shard, commit.parts.clone(), patience).await {
             Ok(revision) => Ok(Some(revision)),
             Err(error) => committed_without_results(error).map(Some),
         }

@@ -19,6 +19,7 @@ mod write;
 
 use std::sync::Arc;
 
+use aspen_core::turn::Turns;
 use aspen_core::{
     InvalidRequest, KeyRange, KeyValueStore, LockHeld, Participant, ReadError, ReadReply,
     ReadRequest, ScanPage, ScanRequest, ShardId, Shards, TransactionOutcome, WriteCommand,
@@ -32,6 +33,7 @@ use leases::{LeaseShards, attached, leases_of};
 use lock_waiting_store::LockWaitingStore;
 use resolver::Resolver;
 
+pub(crate) use commit::Patience;
 pub use options::{COMMIT_WAIT_MS_MAX, CommitOptions};
 
 /// A store that combines one participant per shard and supports cross-shard transactions.
@@ -195,6 +197,10 @@ impl<S: Participant + ?Sized + 'static> KeyValueStore for CrossShardStore<S> {
 
     fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
         self.routed.sole_shard(range)
+    }
+
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        self.resolver.shard(shard).ok()?.turns(shard)
     }
 
     fn shards(&self) -> Option<&dyn Shards> {

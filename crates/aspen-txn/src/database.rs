@@ -70,7 +70,7 @@ impl Database {
     /// Begins a transaction. The caller must commit it, and retry it if it conflicts.
     /// [`Database::run`] does both automatically.
     pub fn begin(&self) -> Transaction {
-        Transaction::new(self.store.clone(), &self.options)
+        Transaction::new(self.store.clone(), &self.options, None)
     }
 
     /// Takes a snapshot at the latest revision. It stays readable for as long as history is

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Key, KeyRange, KeyValue, KeyValueStore, Revision, Value};
+use aspen_core::{Key, KeyRange, KeyValue, Revision, Value};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -40,12 +40,8 @@ pub(crate) enum Isolation {
 
 impl Inner {
     /// The state of a transaction that has read and written nothing.
-    pub(crate) fn new(store: Arc<dyn KeyValueStore>, age_ms_max: u64) -> Self {
-        Self {
-            stored: StoredReads::new(store, Some(age_ms_max)),
-            state: Mutex::new(Some(State::default())),
-            failed_read: Mutex::new(None),
-        }
+    pub(crate) fn new(stored: StoredReads) -> Self {
+        Self { stored, state: Mutex::new(Some(State::default())), failed_read: Mutex::new(None) }
     }
 
     /// Ends the transaction; returns what it read and wrote.

@@ -29,7 +29,8 @@
 //! ```
 //!
 //! * [`Database::run`] runs a closure in a [`Transaction`] and commits its writes. If any data that
-//!   the closure read has changed in the meantime, it is retried.
+//!   the closure read has changed in the meantime, it is retried. On a cluster, contending
+//!   transactions [take turns](aspen_core::turn).
 //! * A [`Transaction`] reads at a single revision, sees its own writes, and buffers them until it
 //!   commits as one replicated entry. Its reads are validated at commit: keys by `mod_revision`,
 //!   and ranges by checking for any change since the read, which prevents phantoms.
@@ -70,6 +71,7 @@ mod snapshot;
 mod snapshot_reads;
 mod stored_reads;
 mod transaction;
+mod turn;
 mod write_set;
 
 pub use builder::TransactionBuilder;

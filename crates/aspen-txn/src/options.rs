@@ -25,7 +25,8 @@ pub struct RunOptions {
     /// often and waste more work when they do.
     pub age_ms_max: u64,
     /// The backoff before the second attempt, in milliseconds. It doubles after each attempt, and
-    /// random jitter shortens each delay by up to half.
+    /// random jitter shortens each delay by up to half. A transaction that gets a
+    /// [turn](aspen_core::turn) after a conflict needs no backoff.
     pub backoff_ms_min: u64,
     /// The maximum backoff, in milliseconds, at most [`CONFLICT_BACKOFF_MS_MAX`].
     pub backoff_ms_max: u64,

@@ -7,6 +7,8 @@ use aspen_core::{
     ScanPage, ScanRequest, ShardId, Shards, Transaction, WriteCommand, WriteError,
 };
 
+use crate::cross_shard::Patience;
+
 /// The id that the shard of [`ShardAccess::One`] has here, whatever its id in the store.
 pub(crate) const SOLE_SHARD: ShardId = ShardId::new(0);
 
@@ -70,13 +72,17 @@ impl ShardAccess<'_> {
         self,
         deciding_shard: ShardId,
         mut parts: BTreeMap<ShardId, Transaction>,
+        patience: Patience,
     ) -> Result<Revision, WriteError> {
         match self {
             Self::One(store) => {
                 let part = parts.remove(&SOLE_SHARD).unwrap_or_default();
                 Ok(store.write(WriteCommand::Transaction(part)).await?.revision)
             }
-            Self::All(shards) => shards.commit(deciding_shard, parts).await,
+            Self::All(shards) => match patience {
+                Patience::Full => shards.commit(deciding_shard, parts).await,
+                Patience::Low => shards.try_commit(deciding_shard, parts).await,
+            },
         }
     }
 }

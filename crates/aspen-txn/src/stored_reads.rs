@@ -32,6 +32,15 @@ pub(crate) struct StoredReads {
     /// The shard of all reads, if only one may be read.
     bound: OnceLock<ShardId>,
     progress: parking_lot::Mutex<ReadProgress>,
+    /// Values at the revision of their shard, which need no request.
+    prefetched: BTreeMap<Key, Option<KeyValue>>,
+}
+
+/// Values that came with a turn. Their revision was current at some point during the run.
+pub(crate) struct Prefetched {
+    pub(crate) shard: ShardId,
+    pub(crate) revision: Revision,
+    pub(crate) values: BTreeMap<Key, Option<KeyValue>>,
 }
 
 /// The shards that may be read.
@@ -97,7 +106,20 @@ impl StoredReads {
             age_ms_max,
             bound: OnceLock::new(),
             progress,
+            prefetched: BTreeMap::new(),
         }
+    }
+
+    /// Makes prefetched values the first read of their shard.
+    pub(crate) fn starting_from(mut self, prefetched: Option<Prefetched>) -> Self {
+        if let Some(Prefetched { shard, revision, values }) = prefetched {
+            let progress = self.progress.get_mut();
+            progress.revisions.insert(shard, revision);
+            // They count as several requests, so that a read-only transaction validates them.
+            (progress.began, progress.requests) = (Some(runtime::now()), 2);
+            self.prefetched = values;
+        }
+        self
     }
 
     /// The shards that may be read; asks the store how many there are.
@@ -278,6 +300,11 @@ impl StoredReads {
         let is_sharded = keys.len() > 1 && self.store().sole_shard(&KeyRange::all()).is_none();
         for key in keys.iter().take(if is_sharded { keys.len() } else { 1 }) {
             owners.extend(self.owners(shards, &KeyRange::single(key))?);
+        }
+        if !self.prefetched.is_empty()
+            && let Some(found) = keys.iter().map(|key| self.prefetched.get(key).cloned()).collect()
+        {
+            return self.check_age().map(|()| found);
         }
         let in_flight = self.begin_read(&owners).await?;
         let found = shards.read_at(keys, &in_flight.at).await;

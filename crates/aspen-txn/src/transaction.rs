@@ -10,6 +10,7 @@ use futures_util::stream::BoxStream;
 
 use crate::inner::{Inner, Isolation, stream_of};
 use crate::range_query::{RangePage, RangeQuery};
+use crate::stored_reads::{Prefetched, StoredReads};
 use crate::write_set::{Lifetime, WriteSet};
 use crate::{RunOptions, SnapshotReads, TransactionError};
 
@@ -22,13 +23,18 @@ use crate::{RunOptions, SnapshotReads, TransactionError};
 /// own writes. Clones refer to the same transaction, and operations may run concurrently.
 #[derive(Clone)]
 pub struct Transaction {
-    inner: Arc<Inner>,
+    pub(crate) inner: Arc<Inner>,
 }
 
 impl Transaction {
-    /// A transaction that has read and written nothing.
-    pub(crate) fn new(store: Arc<dyn KeyValueStore>, options: &RunOptions) -> Self {
-        Self { inner: Arc::new(Inner::new(store, options.age_ms_max)) }
+    /// Begins a transaction, at the revision of `prefetched` if there is one.
+    pub(crate) fn new(
+        store: Arc<dyn KeyValueStore>,
+        options: &RunOptions,
+        prefetched: Option<Prefetched>,
+    ) -> Self {
+        let stored = StoredReads::new(store, Some(options.age_ms_max)).starting_from(prefetched);
+        Self { inner: Arc::new(Inner::new(stored)) }
     }
 
     /// Reads a key.

@@ -155,3 +155,29 @@ fn access_requests_are_pinned() {
     let swap = SwapEtcdAuth { expected: "".into(), new: "n".into() };
     pin(&swap, &[22, 3, 0, 1, b'n'], &swap.new, b"\x01n");
 }
+
+#[test]
+fn contention_requests_are_pinned() {
+    use super::contention::{ContendedKey, EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
+    use crate::turn::{Claim, Footprint, Grant};
+    use crate::{KeyRange, Operation, ReadConflict, Revision, Transaction, TransactionId};
+
+    let (group, id) = (GroupId::from_raw(1), TransactionId { begun_ms: 2, nonce: [7; 16] });
+    let part = Transaction {
+        read_conflicts: vec![ReadConflict::Key {
+            key: "k".try_into().unwrap(),
+            expected: Revision::ZERO,
+        }],
+        success: vec![Operation::DeleteRange { range: KeyRange::all() }],
+        ..Transaction::default()
+    };
+    let claim = Claim { id, footprint: Footprint::of([&part].into_iter()), hold_ms: 9 };
+    let named = [&[1, 2][..], &[7; 16]].concat();
+    let claimed = |id| [&[id, 28][..], &named, b"\x01\x01k\x00\x00\x01\x00\x00\x00\x09"].concat();
+    let grant = Some(Grant { waits: 3, values: None });
+    pin(&TakeTurn { group, claim: claim.clone() }, &claimed(23), &grant, &[1, 3, 0]);
+    pin(&ProtectReads { group, claim }, &claimed(24), &(), &[]);
+    pin(&EndClaim { group, id }, &[&[25, 18][..], &named].concat(), &(), &[]);
+    let keys = vec![ContendedKey { key: "k".into(), conflicts: 4, waits: 5 }];
+    pin(&GetContendedKeys { range: KeyRange::all() }, &[26, 2, 0, 0], &keys, b"\x01\x01k\x04\x05");
+}

@@ -16,6 +16,7 @@ use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
 use super::damage;
+use super::protected_reads::propose_unless_held;
 use super::waiting_snapshots::SnapshotLock;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
@@ -29,7 +30,7 @@ pub(super) struct Batch {
     answers: Vec<(usize, ClientResponse)>,
 }
 
-type Answers = Vec<(usize, ClientResponse)>;
+pub(super) type Answers = Vec<(usize, ClientResponse)>;
 
 impl Batch {
     /// Adds an answer.
@@ -74,7 +75,10 @@ impl Batch {
     ) -> Vec<ClientResponse> {
         let core = &*service.core;
         let reads = self.reads.into_iter().map(|(group, (p, r))| read(core, caller, group, p, r));
-        let writes = self.proposals.into_iter().map(|(group, (p, r))| propose(core, group, p, r));
+        let writes = self
+            .proposals
+            .into_iter()
+            .map(|(group, proposals)| propose_unless_held(core, caller, group, proposals));
         let others = others.into_iter().map(|(position, request)| async move {
             vec![(position, other(service, caller, request).await)]
         });
@@ -114,7 +118,7 @@ async fn read(
     positions.into_iter().zip(located.map(ClientResponse::Read)).collect()
 }
 
-async fn propose(
+pub(super) async fn propose(
     core: &Core,
     id: GroupId,
     positions: Vec<usize>,
@@ -130,6 +134,11 @@ async fn propose(
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.waiting_snapshots.record(id, lock, reply);
+            }
+            for answer in &answers {
+                if let Ok(Reply::Rejected(rejection)) = answer {
+                    core.contention.record(id, rejection);
+                }
             }
             answers.into_iter().map(|answer| closed_shard::check_write(moved, answer)).collect()
         }
@@ -211,6 +220,9 @@ async fn validate(
 ) -> Result<Validation, ReadError> {
     let group = core.host.group(id).ok_or(ReadError::NoSuchGroup(id))?;
     let answer = group.validate(reads).await;
+    if let Ok(Validation::Refused(rejection)) = &answer {
+        core.contention.record(id, rejection);
+    }
     closed_shard::check_read(core, &group, Consistency::Linearizable, answer)
 }
 

@@ -5,6 +5,7 @@ use aspen_core::request::access::{
     GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
 };
 use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
 use aspen_core::request::etcd::{
     CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
@@ -22,7 +23,7 @@ use super::scope::Touches;
 use super::{UNNAMED, backup, checks, replication, rights, tickets};
 use crate::core::Core;
 use crate::etcd::keyspace;
-use crate::{integrity, upgrade, watches};
+use crate::{contention, integrity, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -69,6 +70,10 @@ handlers! {
     GetCookies => tickets::cookies,
     GetEtcdAlarms => keyspace::alarms,
     SwapEtcdAuth => keyspace::swap_auth,
+    TakeTurn => contention::take_turn,
+    ProtectReads => contention::protect_reads,
+    EndClaim => contention::end_claim,
+    GetContendedKeys => contention::contended_keys,
 }
 
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(

@@ -26,6 +26,15 @@ pub(super) struct Parts {
     pub(super) parts: BTreeMap<ShardId, Transaction>,
 }
 
+/// How long a commit keeps trying while it meets locks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Patience {
+    /// For [`CommitOptions::wait_ms`].
+    Full,
+    /// Once more. The caller would rather wait for its turn than add to the contention.
+    Low,
+}
+
 /// The results of the operations, by shard.
 pub(super) type Results = BTreeMap<ShardId, Vec<OperationResult>>;
 
@@ -101,15 +110,21 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
     /// # Errors
     /// As every write. A failed prepare has written nothing; the outcome of a decide whose answer
     /// was lost is looked up.
-    pub(super) async fn commit(&self, parts: &Parts) -> Result<Results, WriteError> {
-        let mut lock_wait = LockWait::new(&self.options);
+    pub(super) async fn commit(
+        &self,
+        parts: &Parts,
+        patience: Patience,
+    ) -> Result<Results, WriteError> {
+        let (mut lock_wait, mut has_met_lock) = (LockWait::new(&self.options), false);
         loop {
             let (again, error) = match self.attempt(parts).await {
                 Ok(results) => return Ok(results),
                 Err(CommitFailure::Final(error)) => return Err(error),
                 Err(CommitFailure::Aborted(error)) => (lock_wait.pause().await, error),
                 Err(CommitFailure::Held(shard, held)) => {
-                    let again = lock_wait.wait(&self.resolver, shard, &held).await;
+                    let again = (patience == Patience::Full || !has_met_lock)
+                        && lock_wait.wait(&self.resolver, shard, &held).await;
+                    has_met_lock = true;
                     (again, WriteError::not_applied(Rejection::LockHeld(held)))
                 }
             };

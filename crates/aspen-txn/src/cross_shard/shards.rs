@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::CrossShardStore;
-use super::commit::{Parts, Results};
+use super::commit::{Parts, Patience, Results};
 use super::leases::attached;
 use super::lock_wait::LockWait;
 
@@ -97,11 +97,32 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     }
 
     /// Commits a transaction with parts in several shards.
-    pub(super) async fn commit_across(&self, parts: &Parts) -> Result<Results, WriteError> {
+    pub(super) async fn commit_across(
+        &self,
+        parts: &Parts,
+        patience: Patience,
+    ) -> Result<Results, WriteError> {
         let attached = attached(parts.parts.iter().map(|(shard, part)| (*shard, part)));
-        match attached.is_empty() {
-            true => self.coordinator.commit(parts).await,
-            false => self.with_leases(attached, || Box::pin(self.coordinator.commit(parts))).await,
+        if attached.is_empty() {
+            return self.coordinator.commit(parts, patience).await;
+        }
+        self.with_leases(attached, || Box::pin(self.coordinator.commit(parts, patience))).await
+    }
+
+    /// Commits a transaction whose results are not needed, and returns its revision.
+    async fn commit_for_revision(
+        &self,
+        mut parts: Parts,
+        patience: Patience,
+    ) -> Result<Revision, WriteError> {
+        if parts.parts.len() == 1
+            && let Some((shard, part)) = parts.parts.pop_first()
+        {
+            return Ok(self.commit_in_one_shard(shard, part).await?.revision);
+        }
+        match self.commit_across(&parts, patience).await {
+            Err(error) if !super::commit::is_dropped_result(&error) => Err(error),
+            _ => Ok(Revision::OF_SEVERAL_SHARDS),
         }
     }
 
@@ -217,21 +238,17 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
     async fn commit(
         &self,
         deciding_shard: ShardId,
-        mut parts: BTreeMap<ShardId, Transaction>,
+        parts: BTreeMap<ShardId, Transaction>,
     ) -> Result<Revision, WriteError> {
-        if parts.len() == 1
-            && let Some((shard, part)) = parts.pop_first()
-        {
-            return Ok(self.commit_in_one_shard(shard, part).await?.revision);
-        }
-        match self.commit_across(&Parts { deciding_shard, parts }).await {
-            Ok(_) => Ok(Revision::OF_SEVERAL_SHARDS),
-            // It has committed, and its results are not needed here.
-            Err(error) if super::commit::is_dropped_result(&error) => {
-                Ok(Revision::OF_SEVERAL_SHARDS)
-            }
-            Err(error) => Err(error),
-        }
+        self.commit_for_revision(Parts { deciding_shard, parts }, Patience::Full).await
+    }
+
+    async fn try_commit(
+        &self,
+        deciding_shard: ShardId,
+        parts: BTreeMap<ShardId, Transaction>,
+    ) -> Result<Revision, WriteError> {
+        self.commit_for_revision(Parts { deciding_shard, parts }, Patience::Low).await
     }
 
     async fn validate(

@@ -8,7 +8,7 @@ use aspen_core::{
 };
 
 use super::CrossShardStore;
-use super::commit::{Parts, Results};
+use super::commit::{Parts, Patience, Results};
 use super::lock_wait::LockWait;
 use super::shards::to_write_error;
 use super::split::SplitTransaction;
@@ -71,7 +71,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             let outcome = self.commit_in_one_shard(shard, part).await?;
             return Ok(Results::from([(shard, outcome.results)]));
         }
-        self.commit_across(&parts).await
+        self.commit_across(&parts, Patience::Full).await
     }
 
     async fn read_compared_keys(&self, compares: &[Compare]) -> Result<ComparedKeys, WriteError> {

@@ -16,3 +16,4 @@ mod shards;
 mod snapshots;
 mod stamps;
 mod support;
+mod turns;

@@ -3,7 +3,10 @@
 use std::fmt;
 
 use aspen_core::KeyRange;
-use aspen_core::request::{Request, access, backup, etcd, integrity, replication, upgrade, watch};
+use aspen_core::request::{
+    Request, access, backup, contention, etcd, integrity, replication, upgrade, watch,
+};
+use aspen_core::turn::Footprint;
 use aspen_net::Ticket;
 
 use super::{Scope, Verdict};
@@ -12,6 +15,7 @@ pub(in crate::service) enum Target<'a> {
     /// State of the caller's own connection.
     Caller,
     Keys(&'a KeyRange),
+    Footprint(&'a Footprint),
     /// A named ticket.
     Ticket(&'a str),
     NewTicket(&'a access::IssueTicket),
@@ -35,7 +39,10 @@ macro_rules! targets {
 }
 
 targets! {
-    watch::QueuePolls => |_| Target::Caller;
+    watch::QueuePolls, contention::EndClaim => |_| Target::Caller;
+    contention::TakeTurn, contention::ProtectReads
+        => |request| Target::Footprint(&request.claim.footprint);
+    contention::GetContendedKeys => |request| Target::Keys(&request.range);
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
     access::IssueTicket => |request| Target::NewTicket(request);
     access::ReissueTicket, access::RevokeTicket => |request| Target::Ticket(&request.name);
@@ -52,6 +59,10 @@ impl Scope {
         match target {
             Target::Caller => Ok(()),
             Target::Keys(range) => self.check_range(range),
+            Target::Footprint(footprint) => {
+                footprint.keys().try_for_each(|key| self.check_key(key))?;
+                footprint.ranges().try_for_each(|range| self.check_range(range))
+            }
             Target::Ticket(_) | Target::NewTicket(_) | Target::Cluster => {
                 Err(self.excludes("requests about the cluster"))
             }
@@ -68,7 +79,7 @@ impl fmt::Display for Target<'_> {
             Self::NewTicket(access::IssueTicket { name, id, rights, prefixes, .. }) => {
                 write!(f, " {}", Ticket::redact(&format!("{name} {id} {rights:?} {prefixes:?}")))
             }
-            Self::Caller | Self::Keys(_) | Self::Cluster => Ok(()),
+            Self::Caller | Self::Keys(_) | Self::Footprint(_) | Self::Cluster => Ok(()),
         }
     }
 }

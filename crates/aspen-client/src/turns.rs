@@ -1,0 +1,150 @@
+//! A shard's turns and protections. They are hints, so a request that fails is not retried.
+
+mod hot_keys;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::request::contention::{EndClaim, ProtectReads, TURN_POLL_MS, TakeTurn};
+use aspen_core::request::{EncodedRequest, Request, decode_response};
+use aspen_core::runtime::{self, Instant};
+use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
+use aspen_core::{Transaction, TransactionId};
+use aspen_net::CallError;
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+
+use self::hot_keys::HotKeys;
+use crate::ShardClient;
+use crate::attempts::Attempts;
+use crate::deadline::Deadline;
+use crate::routes::Affinity;
+
+/// How many of a client's transactions wait at nodes; further ones wait in the client, in order.
+/// Each takes one of the unbatched calls that watches need too.
+const QUEUED_TURNS_MAX: usize = 256;
+
+const OPEN_CLAIMS_MAX: u32 = 65_536;
+
+const HINT_TIMEOUT: Duration = Duration::from_millis(2 * TURN_POLL_MS);
+
+/// How long transactions fall back to backoff after a node has refused a turn.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+
+/// The same after a node has not responded, which costs every caller [`HINT_TIMEOUT`].
+const PAUSE_AFTER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A transaction's keys are hot if it waited for this many others. A single wait may be chance.
+const HOT_WAITS_MIN: u32 = 2;
+
+/// The limits on the claims of one client.
+pub(crate) struct ClaimLimits {
+    queued: Semaphore,
+    open: Arc<Semaphore>,
+}
+
+impl ClaimLimits {
+    pub(crate) fn new() -> Self {
+        let open = Arc::new(Semaphore::new(OPEN_CLAIMS_MAX as usize));
+        Self { queued: Semaphore::new(QUEUED_TURNS_MAX), open }
+    }
+
+    /// Waits until the nodes have been told of the end of every claim.
+    pub(crate) async fn idle(&self) {
+        let _ = self.open.acquire_many(OPEN_CLAIMS_MAX).await;
+    }
+}
+
+/// What a client knows about one shard's queue.
+#[derive(Debug, Default)]
+pub(crate) struct GroupTurns {
+    hot_keys: HotKeys,
+    paused_until: Mutex<Option<Instant>>,
+}
+
+#[async_trait]
+impl Turns for ShardClient {
+    fn is_contended(&self, part: &Transaction) -> bool {
+        self.group.turns.hot_keys.are_used_by(part)
+    }
+
+    fn open_claim(&self, id: TransactionId) -> Option<ClaimGuard> {
+        if self.are_turns_paused() {
+            return None;
+        }
+        let permit = self.shared.claims.open.clone().try_acquire_owned().ok()?;
+        let (guard, dropped) = oneshot::channel::<()>();
+        let shard = self.clone();
+        // Spawned now, because the guard may be dropped outside a runtime.
+        runtime::spawn(async move {
+            let _ = dropped.await;
+            let _ = shard.send_hint(&EndClaim { group: shard.group(), id }).await;
+            drop(permit);
+        });
+        Some(Box::new(guard))
+    }
+
+    async fn take(&self, claim: Claim) -> Option<Grant> {
+        let _place = self.shared.claims.queued.acquire().await.ok()?;
+        if self.are_turns_paused() {
+            return None;
+        }
+        let request = TakeTurn { group: self.group(), claim };
+        let grant = loop {
+            match self.send_hint(&request).await {
+                Ok(Some(grant)) => break grant,
+                Ok(None) => {}
+                Err(pause) => {
+                    self.pause_turns(pause);
+                    return None;
+                }
+            }
+        };
+        if grant.waits >= HOT_WAITS_MIN {
+            self.group.turns.hot_keys.add(request.claim.footprint.written_keys());
+        }
+        Some(grant)
+    }
+
+    async fn protect(&self, claim: Claim) {
+        if let Err(pause) = self.send_hint(&ProtectReads { group: self.group(), claim }).await {
+            self.pause_turns(pause);
+        }
+    }
+}
+
+impl ShardClient {
+    fn are_turns_paused(&self) -> bool {
+        self.group.turns.paused_until.lock().is_some_and(|until| runtime::now() < until)
+    }
+
+    fn pause_turns(&self, pause: Duration) {
+        let mut until = self.group.turns.paused_until.lock();
+        *until = (*until).max(Some(runtime::now() + pause));
+    }
+
+    /// Sends a request to the leader. The error says how long to do without turns.
+    async fn send_hint<R: Request>(&self, request: &R) -> Result<R::Response, Duration> {
+        let encoded = EncodedRequest::new(request).map_err(|_| Duration::ZERO)?;
+        let deadline = Deadline::after(HINT_TIMEOUT);
+        let mut attempts = Attempts::new(&self.shared, self.group(), Affinity::Leader, deadline);
+        while let Some(peer) = attempts.next().await {
+            let sent = self.shared.channel.request(&peer, encoded.clone(), attempts.remaining());
+            let error = match sent.await.map(decode_response::<R>) {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => error,
+                Err(CallError::TooLarge { .. }) => return Err(Duration::ZERO),
+                Err(CallError::Timeout) => return Err(PAUSE_AFTER_TIMEOUT),
+                Err(_) => break,
+            };
+            tracing::debug!(request = R::SPEC.label, %error, "a hint was refused");
+            let Some(hint) = error.not_leader() else { break };
+            attempts.not_leader(&peer, hint);
+            if attempts.round_is_over() {
+                break;
+            }
+        }
+        Err(PAUSE_AFTER_REFUSAL)
+    }
+}

@@ -1,0 +1,82 @@
+//! Holding back writes that would invalidate a transaction's protected reads.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use aspen_core::{
+    Caller, ClientResponse, Command, GroupId, LOCK_MS_MAX, LockHeld, Proposal, Rejection,
+    TransactionId, WriteError, WriteFailure, runtime,
+};
+use futures_util::future::join;
+
+use super::data::{Answers, propose};
+use crate::contention::led_shard;
+use crate::core::Core;
+
+/// How long a write waits here before its client is told to try again. The other writes of its
+/// batch are answered only after that.
+const PROTECTION_PATIENCE: Duration = Duration::from_millis(10);
+
+type Proposals = (Vec<usize>, Vec<Proposal>);
+
+/// Proposes the writes at these positions of a batch, unless a protection keeps them out.
+pub(super) async fn propose_unless_held(
+    core: &Core,
+    caller: Caller,
+    group: GroupId,
+    (positions, proposals): Proposals,
+) -> Answers {
+    if core.contention.protections.is_empty() || led_shard(core, group).is_err() {
+        return propose(core, group, positions, proposals).await;
+    }
+    // Boxed, so that other writes do not pay for the size of this future.
+    Box::pin(propose_around(core, caller, group, (positions, proposals))).await
+}
+
+async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Proposals) -> Answers {
+    let protections = &core.contention.protections;
+    let is_held = |proposal: &Proposal| {
+        let write = proposal.command.transaction();
+        write.is_some_and(|write| {
+            protections.holds_back(group, caller.endpoint, write, runtime::now())
+        })
+    };
+    let partition = |(positions, proposals): Proposals| {
+        let mut parts: [Proposals; 2] = Default::default();
+        for (position, proposal) in positions.into_iter().zip(proposals) {
+            parts[usize::from(is_held(&proposal))].extend([(position, proposal)]);
+        }
+        parts
+    };
+    let [free, held] = partition(all);
+    let delayed = async {
+        core.contention.counters.delayed_writes.fetch_add(held.1.len() as u64, Relaxed);
+        let released = runtime::wait_until(&protections.ended, || !held.1.iter().any(is_held));
+        let _ = runtime::timeout(PROTECTION_PATIENCE, released).await;
+        let [free, held] = partition(held);
+        let mut answers = propose(core, group, free.0, free.1).await;
+        let refusals = held.1.iter().map(|proposal| refusal(group, &proposal.command));
+        answers.extend(held.0.into_iter().zip(refusals));
+        answers
+    };
+    let (mut answers, delayed) = join(propose(core, group, free.0, free.1), delayed).await;
+    answers.extend(delayed);
+    answers
+}
+
+/// Refuses a write without a log entry. This is an error and not a reply, so a client that has
+/// sent the write before does not conclude that it was never applied.
+fn refusal(group: GroupId, command: &Command) -> ClientResponse {
+    let failure = match command {
+        // This makes the coordinator release its other locks, which the protected reads may be
+        // waiting for. The holder does not exist, and is never worth aborting.
+        Command::Commit(_) => WriteFailure::Rejected(Rejection::LockHeld(LockHeld {
+            holder: TransactionId { begun_ms: runtime::unix_time_ms(), nonce: [0; 16] },
+            coordinator: group.shard_id().unwrap_or_default(),
+            lock_ms: LOCK_MS_MAX,
+        })),
+        // Clients of every release send the write again under the same stamp.
+        _ => WriteFailure::Overloaded("a transaction that kept conflicting goes first".to_owned()),
+    };
+    ClientResponse::Propose(Err(WriteError::not_applied(failure)))
+}

@@ -1,0 +1,142 @@
+//! A transaction's turn among its contenders; see [`aspen_core::turn`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::turn::{Claim, ClaimGuard, Footprint, Grant, HOLD_MS_MAX, Turns};
+use aspen_core::{KeyValueStore, ReadConflict, Revision, ShardId, TransactionId, runtime};
+use futures_util::future::join_all;
+
+use crate::commit::Commit;
+use crate::stored_reads::Prefetched;
+use crate::{RunOptions, Transaction};
+
+/// The shard whose queue orders all cross-shard transactions. With a single queue, nobody holds
+/// one turn while waiting for another, so there is no deadlock.
+const CROSS_SHARD_QUEUE: ShardId = ShardId::new(0);
+
+/// A claim lasts this long, plus [`HOLD_PER_CLOSURE`] times as long as the closure last took. That
+/// covers two attempts and their commits. Others wait as long for a client that has died.
+const HOLD_BASE: Duration = Duration::from_millis(250);
+const HOLD_PER_CLOSURE: u32 = 8;
+
+/// A turn that is held. It ends when it is dropped.
+pub(crate) struct Turn {
+    id: TransactionId,
+    hold_ms: u64,
+    /// The store with the shards that the claims were made in.
+    store: Arc<dyn KeyValueStore>,
+    guards: BTreeMap<ShardId, ClaimGuard>,
+    /// Whether the attempt that asked for the turn can no longer commit, or probably cannot.
+    is_outdated: bool,
+    prefetched: Option<Prefetched>,
+    /// The attempts that have begun in this turn.
+    attempts: u32,
+    protected: BTreeMap<ShardId, Footprint>,
+}
+
+/// Returns the queue for a commit, if its store has one.
+pub(crate) fn queue_of(commit: &Commit) -> Option<(ShardId, &dyn Turns)> {
+    if runtime::planted("no-turns") {
+        return None;
+    }
+    let first = *commit.parts.keys().next()?;
+    let shard = if commit.parts.len() == 1 { first } else { CROSS_SHARD_QUEUE };
+    Some((shard, commit.store.turns(shard)?))
+}
+
+impl Turn {
+    /// Waits for a turn on the keys of an attempt whose closure ran for `closure_time`.
+    pub(crate) async fn take(commit: &Commit, closure_time: Duration) -> Option<Self> {
+        let (shard, queue) = queue_of(commit)?;
+        let id =
+            TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+        let guard = queue.open_claim(id)?;
+        let hold = HOLD_BASE + closure_time * HOLD_PER_CLOSURE;
+        let hold_ms = u64::try_from(hold.as_millis()).unwrap_or(u64::MAX).min(HOLD_MS_MAX);
+        let footprint = Footprint::of(commit.parts.values());
+        let keys = footprint.read_keys().to_vec();
+        let Grant { waits, values } = queue.take(Claim { id, footprint, hold_ms }).await?;
+        // The attempt's read revision was current during this run, and so was any later one.
+        let read_revision = commit.read_revisions.get(&shard).filter(|_| commit.parts.len() == 1);
+        let prefetched = values
+            .filter(|reply| read_revision.is_some_and(|read| reply.revision >= *read))
+            .filter(|reply| reply.values.len() == keys.len())
+            .map(|reply| Prefetched {
+                shard,
+                revision: reply.revision,
+                values: keys.into_iter().zip(reply.values).collect(),
+            });
+        let has_changed = prefetched.as_ref().is_some_and(|values| contradicts(values, commit));
+        Some(Self {
+            id,
+            hold_ms,
+            store: commit.store.clone(),
+            guards: BTreeMap::from([(shard, guard)]),
+            is_outdated: waits > 0 || has_changed,
+            prefetched,
+            attempts: 0,
+            protected: BTreeMap::new(),
+        })
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    pub(crate) fn is_protected(&self) -> bool {
+        !self.protected.is_empty()
+    }
+
+    /// Begins an attempt in this turn.
+    pub(crate) fn begin(&mut self, options: &RunOptions) -> Transaction {
+        self.attempts += 1;
+        Transaction::new(self.store.clone(), options, self.prefetched.take())
+    }
+
+    /// Prepares another attempt after one has lost a conflict. Returns false if there is nothing
+    /// more that the turn can do.
+    pub(crate) async fn escalate(&mut self, lost: &Commit) -> bool {
+        if self.is_protected() {
+            return false;
+        }
+        self.prefetched = None;
+        // An attempt that began before the turn says nothing about other writers.
+        if self.attempts > 0 {
+            self.protect(lost).await;
+        }
+        true
+    }
+
+    /// Has each shard protect its part of a commit, unless it already does. The shards recognize
+    /// the commit by that footprint.
+    pub(crate) async fn protect(&mut self, commit: &Commit) {
+        let mut requests = Vec::new();
+        for (shard, part) in &commit.parts {
+            let footprint = Footprint::of(std::iter::once(part));
+            if self.protected.get(shard) == Some(&footprint) {
+                continue;
+            }
+            self.protected.insert(*shard, footprint.clone());
+            let Some(turns) = self.store.turns(*shard) else { continue };
+            if !self.guards.contains_key(shard) {
+                let Some(guard) = turns.open_claim(self.id) else { continue };
+                self.guards.insert(*shard, guard);
+            }
+            requests.push(turns.protect(Claim { id: self.id, footprint, hold_ms: self.hold_ms }));
+        }
+        join_all(requests).await;
+    }
+}
+
+/// Returns whether a key that a commit has read is known to have changed.
+fn contradicts(prefetched: &Prefetched, commit: &Commit) -> bool {
+    let mut reads = commit.parts.values().flat_map(|part| &part.read_conflicts);
+    reads.any(|read| {
+        let ReadConflict::Key { key, expected } = read else { return false };
+        prefetched.values.get(key).is_some_and(|found| {
+            found.as_ref().map_or(Revision::ZERO, |entry| entry.mod_revision) != *expected
+        })
+    })
+}
