@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod contention;
 mod cookies;
 mod directory;
 mod finding;
@@ -14,8 +15,9 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_core::request::Request;
 use aspen_core::request::access::GetCookies;
+use aspen_core::request::contention::GetContendedKeys;
 use aspen_core::request::etcd::GetEtcdAlarms;
-use aspen_core::{ControlError, ErrorKind, runtime};
+use aspen_core::{ControlError, ErrorKind, KeyRange, runtime};
 use serde_json::json;
 
 use self::finding::{Finding, Severity};
@@ -58,10 +60,13 @@ async fn examine_cluster(
     let observe = async {
         let earlier = ClusterSample::take(client, probe).await?;
         let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
-        let (cookies, alarms, ()) = tokio::join!(cookies, alarms, runtime::sleep(OBSERVATION));
+        let all_keys = GetContendedKeys { range: KeyRange::all() };
+        let (cookies, alarms, contended, ()) =
+            tokio::join!(cookies, alarms, ask(client, &all_keys), runtime::sleep(OBSERVATION));
         let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
         findings.extend(cookies::examine(&cookies?));
         findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
+        findings.extend(contention::examine(&contended.unwrap_or_default()));
         Ok(findings)
     };
     match observe.await {

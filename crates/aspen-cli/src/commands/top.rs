@@ -81,6 +81,9 @@ async fn print_once(
         }
         Screen::Groups => {}
     }
+    if let Some(prefix) = app.contended_prefix().filter(|_| outcome.is_ok()) {
+        app.update(loader::contended(client, prefix.to_vec()).await);
+    }
     output.line(screens::text(&app, ONCE_WIDTH, screens::height(&app)))?;
     Ok(outcome?)
 }

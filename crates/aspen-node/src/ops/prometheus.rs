@@ -1,6 +1,7 @@
 //! Metric families in Prometheus' text format, version 0.0.4.
 
 use std::fmt;
+use std::time::Duration;
 
 use aspen_core::DurationCounts;
 use prometheus_client::collector::Collector;
@@ -26,6 +27,8 @@ pub(crate) struct Family {
 enum Values {
     Gauges(Vec<(Labels, Number)>),
     Counters(Vec<(Labels, u64)>),
+    /// A counter of time.
+    Seconds(Duration),
     Histograms(Vec<(Labels, DurationCounts)>),
 }
 
@@ -85,6 +88,11 @@ impl Family {
         Self { name, help: help.to_owned(), values }
     }
 
+    /// A counter of time, in seconds.
+    pub(crate) fn seconds(name: &'static str, help: &str, total: Duration) -> Self {
+        Self { name, help: help.to_owned(), values: Values::Seconds(total) }
+    }
+
     /// Durations in seconds.
     pub(crate) fn histogram(name: &'static str, help: &str, value: DurationCounts) -> Self {
         Self::histograms(name, help, [(Labels::new(), value)])
@@ -108,7 +116,7 @@ impl Family {
     fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let kind = match self.values {
             Values::Gauges(_) => MetricType::Gauge,
-            Values::Counters(_) => MetricType::Counter,
+            Values::Counters(_) | Values::Seconds(_) => MetricType::Counter,
             Values::Histograms(_) => MetricType::Histogram,
         };
         let mut metric = encoder.encode_descriptor(self.name, &self.help, None, kind)?;
@@ -120,6 +128,9 @@ impl Family {
             Values::Counters(values) => values.iter().try_for_each(|(labels, value)| {
                 metric.encode_family(labels)?.encode_counter::<NoLabelSet, _, f64>(value, None)
             }),
+            Values::Seconds(total) => {
+                metric.encode_counter::<NoLabelSet, _, f64>(&total.as_secs_f64(), None)
+            }
             Values::Histograms(values) => values.iter().try_for_each(|(labels, value)| {
                 let (sum, count) = (value.sum_seconds, value.count());
                 let mut metric = metric.encode_family(labels)?;
@@ -151,8 +162,6 @@ pub(crate) fn text(families: Vec<Family>) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
-    use std::time::Duration;
-
     use aspen_core::DurationHistogram;
 
     use super::*;

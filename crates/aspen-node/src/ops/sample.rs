@@ -13,7 +13,9 @@ use futures_util::future::{join, join_all};
 
 use super::disk_checks::DiskChecks;
 use super::http::{Response, Status};
-use super::{Family, GroupSample, Report, deprecated, integrity_metrics, new_node};
+use super::{
+    Family, GroupSample, Report, contention_metrics, deprecated, integrity_metrics, new_node,
+};
 use crate::core::Core;
 use crate::disk_guard::DiskUsage;
 use crate::upgrade;
@@ -150,6 +152,7 @@ impl Monitor {
         ];
         families.extend(integrity_metrics::families(core));
         families.extend(self.request_metrics());
+        families.extend(contention_metrics::families(&core.contention));
         families.extend(raft_metrics(core.host.host_metrics()));
         families.extend(self.log_metrics());
         let usage = self.disk.usage().await;

@@ -6,12 +6,14 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::contention::{EndClaim, ProtectReads, TakeTurn};
+use aspen_core::turn::{Claim, Footprint, HOLD_MS_MAX};
 use aspen_core::{
-    ControlRequest, GroupId, KeyRange, KeyValueStore, Leases, NodeId, Rights, Watch, WatchRequest,
-    runtime,
+    ControlRequest, GroupId, KeyRange, KeyValueStore, Leases, NodeId, Operation, ReadConflict,
+    Revision, Rights, Transaction, TransactionId, Watch, WatchRequest, WriteCommand, runtime,
 };
 use aspen_node::Node;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::cluster::{
@@ -27,8 +29,8 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
 const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json");
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
-/// tests of `src/ops/report.rs` and the process tests of damage have them.
-const OF_RARE_STATES: [&str; 7] = [
+/// tests in `src/ops/` and the process tests of damage have them.
+const OF_RARE_STATES: [&str; 8] = [
     "aspen_groups_disputed",
     "aspen_replica_repairs_total",
     "aspen_replicas_quarantined",
@@ -36,6 +38,7 @@ const OF_RARE_STATES: [&str; 7] = [
     "aspen_raft_groups_stopped",
     "aspen_raft_groups_without_leader",
     "aspen_raft_unapplied_entries",
+    "aspen_transaction_lock_rejections_total",
 ];
 
 fn alert_expressions() -> Vec<String> {
@@ -104,6 +107,17 @@ async fn process_alerts_and_dashboard_name_metrics_that_a_node_exports() {
     }
 }
 
+#[test]
+fn process_latency_queries_leave_out_long_polls() {
+    let mut queries = [alert_expressions(), dashboard_expressions()].concat();
+    queries.retain(|query| query.contains("aspen_request_duration_seconds_bucket"));
+    assert!(!queries.is_empty());
+    for query in queries {
+        let filters = [r#"kind!~"watch|take_turn""#, r#"kind=~"read|write|lease""#];
+        assert!(filters.iter().any(|filter| query.contains(filter)), "{query}");
+    }
+}
+
 /// The metrics that were above zero at any time on any node.
 struct Moved {
     addresses: Vec<SocketAddr>,
@@ -147,6 +161,7 @@ async fn process_metrics_move_when_what_they_measure_happens() {
     let first = serving(first.start().await.unwrap()).await;
     let mut moved = Moved { addresses: vec![at[0]], names: BTreeSet::new() };
     serve_clients(&first, &mut moved).await;
+    contend(&first, &mut moved).await;
 
     // What the log has lost, a new replica gets by a snapshot.
     let data = GroupId::from_raw(1);
@@ -197,4 +212,39 @@ async fn serve_clients(node: &Node, moved: &mut Moved) {
     }
     drop((watch, lease));
     reader.close().await;
+}
+
+/// A turn that waits and then expires, a write that a protection holds back, and a conflict.
+async fn contend(node: &Node, moved: &mut Moved) {
+    let client = Client::connect(&node.ticket(Rights::Write).unwrap()).await.unwrap();
+    let create = Transaction {
+        read_conflicts: vec![ReadConflict::Key { key: key("hot"), expected: Revision::ZERO }],
+        success: vec![Operation::put(key("hot"), value("first"))],
+        ..Transaction::default()
+    };
+    let (group, footprint) = (GroupId::from_raw(1), Footprint::of([&create].into_iter()));
+    let id = |begun_ms| TransactionId { begun_ms, nonce: [0; 16] };
+    let claim = |number, hold_ms| Claim { id: id(number), footprint: footprint.clone(), hold_ms };
+    let take_turn = async |claim| {
+        let request = TakeTurn { group, claim };
+        while client.request(&request).await.unwrap().is_none() {}
+    };
+    let mut end_after = async |number, metric: &str| {
+        moved.until(&[metric]).await;
+        client.request(&EndClaim { group, id: id(number) }).await.unwrap();
+    };
+
+    take_turn(claim(1, HOLD_MS_MAX)).await;
+    let waiting = join(take_turn(claim(2, 1)), end_after(1, "aspen_transactions_waiting"));
+    runtime::timeout(PATIENCE, waiting).await.expect("the second turn comes");
+
+    client.request(&ProtectReads { group, claim: claim(3, HOLD_MS_MAX) }).await.unwrap();
+    let write = client.set(key("hot"), value("other"));
+    join(write, end_after(3, "aspen_writes_delayed_total")).await.0.unwrap();
+
+    client.write(WriteCommand::Transaction(create)).await.unwrap_err();
+    moved
+        .until(&["aspen_transaction_conflicts_total", "aspen_transaction_turns_expired_total"])
+        .await;
+    client.close().await;
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use aspen_core::capability::Capabilities;
+use aspen_core::request::contention::ContendedKey;
 use aspen_core::request::integrity::NodeIntegrity;
 use aspen_core::request::upgrade::UpgradeStatus;
 use aspen_core::{GroupId, GroupRole, NodeId, NodeState};
@@ -73,6 +74,20 @@ fn replicas_without_checksums_are_noted_once_the_upgrade_is_finished() {
     };
     assert_eq!(findings(Capabilities::default()), (vec![], 0));
     assert_eq!(findings(["integrity"].into_iter().collect()), (vec!["no_checksums"], 0));
+}
+
+#[test]
+fn only_a_hot_key_is_named_and_the_cluster_stays_healthy() {
+    let key =
+        |key: &'static [u8], conflicts, waits| ContendedKey { key: key.into(), conflicts, waits };
+    let findings = contention::examine(&[key(b"hot\x1b[2J\xff", 100, 900), key(b"mild", 99, 900)]);
+    let [finding] = &findings[..] else { panic!("{findings:?}") };
+    assert_eq!(finding.check, "hot_key");
+    let named = r#""hot\x1b[2J\xff" is hot: about 100 conflicts and 900 waits"#;
+    assert!(finding.problem.contains(named), "{finding}");
+    assert!(finding.action.contains(r#""Contention" in docs/guide/transactions.md"#), "{finding}");
+    assert!(report(findings, &mut Output::new(false, Box::new(std::io::sink()))).is_ok());
+    assert_eq!(contention::examine(&vec![key(b"hot", u64::MAX, 1); 20]).len(), 3);
 }
 
 #[test]

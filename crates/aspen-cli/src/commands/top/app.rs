@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use aspen_core::request::contention::ContendedKey;
 use aspen_core::{KeyValue, LatencyCounts, NodeReport, ResizeStatus};
 
 use super::browser::KeyBrowser;
-use super::key_tree::{KeyHistory, Listing};
+use super::key_tree::{KeyHistory, Listing, folder_of};
 use crate::cluster_sample::ClusterSample;
 
 /// How many intervals the graphs remember: more than a terminal has columns for.
@@ -46,6 +47,8 @@ pub(super) enum Message {
     /// No node responds; the lines say what was tried.
     Unreachable(Vec<String>),
     Resize(Option<ResizeStatus>),
+    /// A prefix, and the most contended keys under it.
+    Contended(Vec<u8>, Vec<ContendedKey>),
     Listing(Listing),
     History(KeyHistory),
     /// The last changes in the open folder, the newest first.
@@ -71,6 +74,8 @@ pub(super) struct App {
     /// Requests a second and their p99 in microseconds, for each interval; the newest first.
     pub(super) graph: VecDeque<(u64, u64)>,
     pub(super) resize: Option<ResizeStatus>,
+    /// A prefix, and the most contended keys under it.
+    pub(super) contended: (Vec<u8>, Vec<ContendedKey>),
     pub(super) keys: KeyBrowser,
 }
 
@@ -82,8 +87,10 @@ impl App {
                 (self.outage, self.sample, self.resize) = (Some(tried), None, None);
                 self.recent.clear();
                 self.graph.clear();
+                self.contended.1.clear();
             }
             Message::Resize(status) => self.resize = status,
+            Message::Contended(prefix, keys) => self.contended = (prefix, keys),
             Message::Listing(listing) => self.set_listing(listing),
             Message::History(history) => self.keys.history = Some(history),
             Message::Changes(changes) => self.keys.set_changes(changes),
@@ -112,6 +119,16 @@ impl App {
         match SCREENS.iter().find(|(_, name)| *name == place) {
             Some((screen, _)) => self.show(*screen),
             None => self.open(place.as_bytes().to_vec()),
+        }
+    }
+
+    /// Returns the prefix whose contended keys this screen lists. The open folder lets a scoped
+    /// ticket ask for a range that it may read.
+    pub(super) fn contended_prefix(&self) -> Option<&[u8]> {
+        match self.screen {
+            Screen::Nodes => Some(&[]),
+            Screen::Keys => Some(folder_of(&self.keys.start)),
+            Screen::Groups | Screen::Shards => None,
         }
     }
 

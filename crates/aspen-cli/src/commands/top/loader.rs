@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::contention::GetContendedKeys;
 use aspen_core::runtime::{self, JoinHandle};
 use aspen_core::{
     ControlError, Key, KeyRange, KeyValueStore, ReadError, Watch, WatchChange, WatchError,
@@ -15,7 +16,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::app::{App, Message, Screen};
 use super::key_tree::{self, folder_of};
-use crate::cluster_sample::ClusterSample;
+use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
 use crate::commands::resize;
 use crate::outage::{ADVICE, OutageProbe};
 use crate::text;
@@ -63,6 +64,7 @@ pub(super) struct Loader {
     probe: OutageProbe,
     samples: SubjectTask<Duration>,
     resizes: SubjectTask<Duration>,
+    contended: SubjectTask<Vec<u8>>,
     changes: SubjectTask<Vec<u8>>,
     listing: SubjectTask<Vec<u8>>,
     history: SubjectTask<Key>,
@@ -76,6 +78,7 @@ impl Loader {
             inbox,
             samples: SubjectTask(None),
             resizes: SubjectTask(None),
+            contended: SubjectTask(None),
             changes: SubjectTask(None),
             listing: SubjectTask(None),
             history: SubjectTask(None),
@@ -90,6 +93,8 @@ impl Loader {
         self.resizes.ensure((app.screen == Screen::Shards).then_some(interval), 0, |it| {
             link().resize_every(it)
         });
+        let prefix = app.contended_prefix().map(<[u8]>::to_vec);
+        self.contended.ensure(prefix, 0, |prefix| link().contended_every(prefix, interval));
         self.changes.ensure(start.clone(), 0, |start| link().watch(start));
         self.listing.ensure(start, generation, |start| link().list(start));
         self.history.ensure(key, generation, |key| link().history(key));
@@ -145,6 +150,13 @@ impl ClusterLink {
     async fn resize_every(self, interval: Duration) {
         loop {
             self.tell(Message::Resize(resize::last(&self.client).await)).await;
+            runtime::sleep(interval).await;
+        }
+    }
+
+    async fn contended_every(self, prefix: Vec<u8>, interval: Duration) {
+        loop {
+            self.tell(contended(&self.client, prefix.clone()).await).await;
             runtime::sleep(interval).await;
         }
     }
@@ -217,6 +229,14 @@ fn notice(text: impl ToString) -> Message {
 
 pub(super) async fn sample(client: &Client, probe: &OutageProbe) -> Result<Message, ControlError> {
     Ok(Message::Sample(Box::new(ClusterSample::take(client, probe).await?)))
+}
+
+/// Loads the most contended keys under a prefix. An older cluster lists none, and neither does a
+/// ticket that may not read them.
+pub(super) async fn contended(client: &Client, prefix: Vec<u8>) -> Message {
+    let request = GetContendedKeys { range: KeyRange::prefix(prefix.clone()) };
+    let keys = runtime::timeout(REPORTS_TIMEOUT, client.request(&request)).await;
+    Message::Contended(prefix, keys.ok().and_then(Result::ok).unwrap_or_default())
 }
 
 /// Tries each node, and returns what happened and what to do.

@@ -1,6 +1,7 @@
 //! Frame of `aspen top`: the tabs, the screen, and the line for prompts.
 
 mod cluster;
+mod contention;
 mod keys;
 
 use ratatui::prelude::*;
@@ -20,8 +21,8 @@ pub(super) fn draw(app: &App, area: Rect, buffer: &mut Buffer) {
             let outage = Paragraph::new(outage_text(app)).wrap(Wrap { trim: false });
             outage.block(panel("cannot reach the cluster")).render(body, buffer);
         }
-        (_, Screen::Keys) => keys::draw(app, body, buffer),
-        _ => cluster::draw(app, body, buffer),
+        (_, Screen::Keys) => keys::draw(app, contention::draw_below(app, body, buffer), buffer),
+        _ => cluster::draw(app, contention::draw_below(app, body, buffer), buffer),
     }
     // The end of a long prompt stays in sight.
     let line = status_line(app);
@@ -47,12 +48,13 @@ pub(super) fn text(app: &App, width: u16, height: u16) -> String {
 /// The lines that a frame needs to show all rows.
 pub(super) fn height(app: &App) -> u16 {
     let rows = u16::try_from(row_count(app)).unwrap_or(u16::MAX);
-    match app.screen {
+    let screen = match app.screen {
         // A node's line usually wraps once.
         _ if app.outage.is_some() => 2 * outage_text(app).height() as u16 + 4,
         Screen::Keys => rows.saturating_add(4 + keys::LIST_HEIGHT).max(30),
         _ => rows.saturating_add(5 + cluster::lower_height(app)),
-    }
+    };
+    screen.saturating_add(contention::height(app))
 }
 
 /// The rows that pass the filter.

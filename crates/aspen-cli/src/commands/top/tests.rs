@@ -1,5 +1,6 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+use aspen_core::request::contention::ContendedKey;
 use aspen_core::{Key, KeyValueStore, MemoryStore, NodeState, Value};
 use ratatui::crossterm::event::KeyCode;
 
@@ -142,4 +143,29 @@ async fn nothing_stale_is_shown_as_current() {
         assert!(frame.contains("10.0.0.1:4700: no answer"), "{frame}");
         assert!(!frame.contains("online") && !frame.contains("motd"), "{frame}");
     }
+}
+
+#[tokio::test]
+async fn contended_keys_are_listed_for_the_cluster_and_for_the_open_folder() {
+    let mut tested = Tested::new().await;
+    let key = ContendedKey { key: b"users/\x1b[2J\xff"[..].into(), conflicts: 12, waits: 3_400 };
+    let listed = |frame: String| frame.matches(r"│12         3400   users/\x1b[2J\xff ").count();
+    let calm = tested.press("").await;
+    tested.app.update(Message::Contended(Vec::new(), vec![key.clone(); 20]));
+    let frame = tested.press("").await;
+    assert!(frame.starts_with(calm.rsplit_once('\n').unwrap().0), "{frame}");
+    assert_eq!(listed(frame), 5);
+    for (width, height) in [(0, 0), (7, 3), (30, 16)] {
+        assert!(screens::text(&tested.app, width, height).lines().count() <= height.into());
+    }
+    assert_eq!(listed(tested.press("2").await), 0);
+
+    assert_eq!(listed(tested.press(":users/al\n").await), 0, "the list of another prefix");
+    assert_eq!(tested.app.contended_prefix(), Some(&b"users/"[..]));
+    tested.app.update(Message::Contended(b"users/".to_vec(), vec![key]));
+    assert_eq!(listed(tested.press("").await), 1);
+
+    tested.app.update(Message::Unreachable(Vec::new()));
+    tested.app.update(Message::Sample(Box::new(healthy(40))));
+    assert!(!tested.press("").await.contains("contended"));
 }

@@ -60,7 +60,7 @@ pub(super) fn rows(app: &App) -> Vec<Cells> {
     rows
 }
 
-fn table(header: &'static [&'static str], rows: Vec<Cells>) -> Table<'static> {
+pub(super) fn table(header: &'static [&'static str], rows: Vec<Cells>) -> Table<'static> {
     let width = |(column, name): (usize, &&str)| {
         let cells = rows.iter().filter_map(|(cells, _)| cells.get(column));
         let widest = cells.map(|cell| Span::raw(cell).width()).fold(name.len(), usize::max);
