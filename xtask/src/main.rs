@@ -58,7 +58,7 @@ enum Task {
     /// Run simulated clusters with fault injection. The same seed reproduces the same run.
     Sim(sim::SimArguments),
     /// Benchmark Aspen, and etcd for comparison, on this machine.
-    Bench(bench::BenchArguments),
+    Bench(Box<bench::BenchArguments>),
     /// Build the Debian package.
     Deb(deb::DebArguments),
 }

@@ -9,8 +9,6 @@ use hdrhistogram::{CreationError, Histogram};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-/// Time before the measurement, in which connections and caches warm up.
-const WARM_UP: Duration = Duration::from_secs(1);
 /// Digits of each latency that are exact.
 const DIGITS: u8 = 3;
 
@@ -22,13 +20,24 @@ pub struct Measured {
     pub operations: f64,
     /// Operations that failed.
     pub errors: u64,
+    /// The successful operations that were transactions or swaps.
+    pub commits: u64,
+    /// The attempts that those commits took.
+    pub attempts: u64,
     /// How long was measured.
     pub took: Duration,
 }
 
 impl Measured {
     fn new(took: Duration) -> Result<Self, CreationError> {
-        Ok(Self { latencies_us: Histogram::new(DIGITS)?, operations: 0.0, errors: 0, took })
+        Ok(Self {
+            latencies_us: Histogram::new(DIGITS)?,
+            operations: 0.0,
+            errors: 0,
+            commits: 0,
+            attempts: 0,
+            took,
+        })
     }
 }
 
@@ -37,9 +46,10 @@ pub async fn drive(
     clients: &[Client],
     workload: Workload,
     keys: &Keys,
+    warm_up: Duration,
     measure: Duration,
 ) -> Result<Measured, CreationError> {
-    let begin = Instant::now() + WARM_UP;
+    let begin = Instant::now() + warm_up;
     let window = Window { begin, end: begin + measure };
     let mut loops = JoinSet::new();
     for (index, client) in clients.iter().enumerate() {
@@ -60,6 +70,8 @@ pub async fn drive(
         let _ = all.latencies_us.add(&one.latencies_us);
         all.operations += one.operations;
         all.errors += one.errors;
+        all.commits += one.commits;
+        all.attempts += one.attempts;
     }
     Ok(all)
 }
@@ -87,9 +99,9 @@ async fn closed_loop(
             return Ok(measured);
         }
         let result = match workload {
-            Workload::Watch => watched.run(&mut client, &keys).await,
-            Workload::Update => api_server.update(&mut client, &keys, index).await,
-            Workload::List => api_server.list(&mut client, &keys).await,
+            Workload::Watch => watched.run(&mut client, &keys).await.map(|()| None),
+            Workload::Update => api_server.update(&mut client, &keys, index).await.map(|()| None),
+            Workload::List => api_server.list(&mut client, &keys).await.map(|()| None),
             _ => workload.run(&mut client, &keys, &mut random).await,
         };
         let now = Instant::now();
@@ -101,7 +113,9 @@ async fn closed_loop(
             continue;
         }
         match result {
-            Ok(()) => {
+            Ok(attempts) => {
+                measured.commits += u64::from(attempts.is_some());
+                measured.attempts += u64::from(attempts.unwrap_or(0));
                 let us = u64::try_from((now - start).as_micros()).unwrap_or(u64::MAX);
                 // The histogram grows to hold any latency, so recording cannot fail.
                 let _ = measured.latencies_us.record(us);

@@ -1,19 +1,23 @@
 //! The keys and values that every workload uses.
 
+use crate::distribution::Distribution;
+use crate::zipfian;
+
 /// `count` keys of 16 bytes each, in key order, and one value for all of them.
 #[derive(Clone)]
 pub struct Keys {
     count: u64,
     value: Vec<u8>,
+    distribution: Distribution,
 }
 
 impl Keys {
     /// Keys `0..count` with values of `value_bytes` bytes.
-    pub fn new(count: u64, value_bytes: usize) -> Self {
+    pub fn new(count: u64, value_bytes: usize, distribution: Distribution) -> Self {
         // Bytes that no compression can shorten, so that the figures hold for real data.
         let mut random = Random::new(0);
         let value = (0..value_bytes).map(|_| random.next().to_le_bytes()[0]).collect();
-        Self { count: count.max(1), value }
+        Self { count: count.max(1), value, distribution }
     }
 
     /// How many keys there are; at least 1.
@@ -31,9 +35,12 @@ impl Keys {
         self.value.clone()
     }
 
-    /// The index of a key, each as likely as any other.
+    /// The index of a random key.
     pub fn pick(&self, random: &mut Random) -> u64 {
-        random.next() % self.count
+        match self.distribution {
+            Distribution::Uniform => random.next() % self.count,
+            Distribution::Zipfian => zipfian::below(self.count, random.next()),
+        }
     }
 }
 
@@ -62,7 +69,7 @@ mod tests {
 
     #[test]
     fn keys_have_sixteen_bytes_and_sort_by_index() {
-        let keys = Keys::new(1_000_000, 256);
+        let keys = Keys::new(1_000_000, 256, Distribution::Uniform);
         assert_eq!(keys.key(999_999).len(), 16);
         assert!(keys.key(9) < keys.key(10) && keys.key(999_999) < keys.key(1_000_000));
         assert_eq!(keys.value().len(), 256);

@@ -6,16 +6,22 @@
 #![allow(clippy::disallowed_methods, reason = "a load generator reads the clock")]
 
 mod connections;
+#[path = "../../../crates/aspen-cli/src/args/bench/distribution.rs"]
+mod distribution;
 mod drive;
 mod keys;
 mod kubernetes;
 mod load;
 mod probe;
 mod row;
+mod stm;
 mod watched;
 mod workload;
+#[path = "../../../crates/aspen-cli/src/bench/zipfian.rs"]
+mod zipfian;
 
 use clap::Parser;
+use distribution::Distribution;
 use keys::Keys;
 use std::error::Error;
 use std::time::Duration;
@@ -42,12 +48,18 @@ struct Arguments {
     /// How long to measure.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
+    /// How many seconds the clients run before the measurement.
+    #[arg(long, default_value_t = 1)]
+    warm_up: u64,
     /// How many watches of other keys stay open.
     #[arg(long, default_value_t = 0)]
     idle_watches: usize,
     /// How many keys there are.
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
+    /// How clients pick keys (default: zipfian for the YCSB workloads, otherwise uniform).
+    #[arg(long, value_enum)]
+    distribution: Option<Distribution>,
     /// The size of every value, in bytes.
     #[arg(long, default_value_t = 256)]
     value_bytes: usize,
@@ -75,7 +87,10 @@ impl std::str::FromStr for Task {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments = Arguments::parse();
-    let keys = Keys::new(arguments.keys, arguments.value_bytes);
+    let is_ycsb = matches!(arguments.workload, Task::Measure(workload) if workload.is_ycsb());
+    let default = if is_ycsb { Distribution::Zipfian } else { Distribution::Uniform };
+    let distribution = arguments.distribution.unwrap_or(default);
+    let keys = Keys::new(arguments.keys, arguments.value_bytes, distribution);
     match arguments.workload {
         Task::Probe => probe::probe(&arguments.endpoints, &keys).await?,
         Task::Load => {
@@ -94,8 +109,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let prefix = Some(etcd_client::WatchOptions::new().with_prefix());
                 idle.push(client.watch_client().watch(format!("idle/{index}/"), prefix).await?);
             }
-            let seconds = Duration::from_secs(arguments.seconds);
-            let measured = drive::drive(&clients, workload, &keys, seconds).await?;
+            let [warm_up, seconds] =
+                [arguments.warm_up, arguments.seconds].map(Duration::from_secs);
+            let measured = drive::drive(&clients, workload, &keys, warm_up, seconds).await?;
             println!("{}", row::row(&measured, workload, arguments.clients, arguments.nodes));
         }
     }

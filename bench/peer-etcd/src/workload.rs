@@ -1,12 +1,11 @@
 //! One operation of each workload.
 
 use crate::keys::{Keys, Random};
+use crate::stm;
 use etcd_client::{Compare, CompareOp, Error, GetOptions, KvClient, Txn, TxnOp};
 
 /// Keys that one scan returns.
 const SCAN_KEYS: u64 = 100;
-/// Of 100 operations of the mixed workload, this many are reads.
-const MIXED_READS: u64 = 80;
 
 /// What a client does again and again.
 #[derive(Clone, Copy)]
@@ -23,6 +22,18 @@ pub enum Workload {
     Cas,
     /// Four reads, linearizable, for every write.
     Mixed,
+    /// Read one key and write it, in a transaction.
+    Txn1r1w,
+    /// Read ten keys and write ten others, in a transaction.
+    Txn10r10w,
+    /// 50% linearizable reads, 50% puts.
+    YcsbA,
+    /// 95% linearizable reads, 5% puts.
+    YcsbB,
+    /// Linearizable reads only.
+    YcsbC,
+    /// 50% linearizable reads, 50% read-modify-write transactions.
+    YcsbF,
     /// Write one key and wait until a watch of it tells.
     Watch,
     /// Kubernetes' update transaction.
@@ -31,13 +42,19 @@ pub enum Workload {
     List,
 }
 
-const NAMES: [(&str, Workload); 9] = [
+const NAMES: [(&str, Workload); 15] = [
     ("put", Workload::Put),
     ("get-linearizable", Workload::GetLinearizable),
     ("get-stale", Workload::GetStale),
     ("scan-100", Workload::Scan100),
     ("cas", Workload::Cas),
     ("mixed", Workload::Mixed),
+    ("txn-1r1w", Workload::Txn1r1w),
+    ("txn-10r10w", Workload::Txn10r10w),
+    ("ycsb-a", Workload::YcsbA),
+    ("ycsb-b", Workload::YcsbB),
+    ("ycsb-c", Workload::YcsbC),
+    ("ycsb-f", Workload::YcsbF),
     ("watch", Workload::Watch),
     ("update", Workload::Update),
     ("list", Workload::List),
@@ -60,30 +77,47 @@ impl std::fmt::Display for Workload {
 }
 
 impl Workload {
-    /// Does one operation.
+    /// Returns whether it is one of YCSB's workloads.
+    pub fn is_ycsb(self) -> bool {
+        matches!(self, Self::YcsbA | Self::YcsbB | Self::YcsbC | Self::YcsbF)
+    }
+
+    /// Does one operation. Returns the number of attempts if it was a transaction or a swap.
     pub async fn run(
         self,
         client: &mut KvClient,
         keys: &Keys,
         random: &mut Random,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<u32>, Error> {
         let index = keys.pick(random);
-        match self {
-            Self::Put => put(client, keys, index).await,
-            Self::GetLinearizable => get(client, keys, index, None).await,
+        let done = match self.choose(random) {
+            Self::Cas => return cas(client, keys, index).await.map(Some),
+            Self::Txn1r1w | Self::YcsbF => {
+                return stm::run(client, keys, random, 1).await.map(Some);
+            }
+            Self::Txn10r10w => return stm::run(client, keys, random, 10).await.map(Some),
+            Self::Put | Self::Mixed | Self::YcsbA | Self::YcsbB => put(client, keys, index).await,
+            Self::GetLinearizable | Self::YcsbC => get(client, keys, index, None).await,
             Self::GetStale => {
                 get(client, keys, index, Some(GetOptions::new().with_serializable())).await
             }
             Self::Scan100 => scan(client, keys, index).await,
-            Self::Cas => cas(client, keys, index).await,
-            Self::Mixed if random.next() % 100 < MIXED_READS => {
-                get(client, keys, index, None).await
-            }
-            Self::Mixed => put(client, keys, index).await,
             Self::Watch | Self::Update | Self::List => {
                 Err(Error::InvalidArgs(format!("`{self}` needs a client with state")))
             }
-        }
+        };
+        done.map(|()| None)
+    }
+
+    /// Replaces a share of the operations of a mixed workload by reads.
+    fn choose(self, random: &mut Random) -> Self {
+        let reads_percent = match self {
+            Self::YcsbA | Self::YcsbF => 50,
+            Self::Mixed => 80,
+            Self::YcsbB => 95,
+            _ => return self,
+        };
+        if random.next() % 100 < reads_percent { Self::GetLinearizable } else { self }
     }
 }
 
@@ -108,14 +142,16 @@ async fn scan(client: &mut KvClient, keys: &Keys, index: u64) -> Result<(), Erro
     client.get(keys.key(first), Some(options)).await.map(|_| ())
 }
 
-async fn cas(client: &mut KvClient, keys: &Keys, index: u64) -> Result<(), Error> {
+async fn cas(client: &mut KvClient, keys: &Keys, index: u64) -> Result<u32, Error> {
+    let mut attempts = 0;
     loop {
+        attempts += 1;
         let found = client.get(keys.key(index), None).await?;
         let revision = found.kvs().first().map_or(0, |kv| kv.mod_revision());
         let unchanged = Compare::mod_revision(keys.key(index), CompareOp::Equal, revision);
         let put = TxnOp::put(keys.key(index), keys.value(), None);
         if client.txn(Txn::new().when([unchanged]).and_then([put])).await?.succeeded() {
-            return Ok(());
+            return Ok(attempts);
         }
     }
 }

@@ -4,19 +4,23 @@ mod index_vs_scan;
 mod keys;
 mod load;
 mod measure;
+mod measured;
 mod operation;
 mod pace;
+mod processes;
+mod queue;
 mod random;
 mod series;
 mod transaction;
 mod watch_latency;
 mod watchers;
+mod zipfian;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::{KeyValueStore, Watch};
+use aspen_core::{KeyValueStore, Leases, Watch, runtime};
 use serde_json::{Value as Json, json};
 
 use crate::args::GlobalArgs;
@@ -25,16 +29,13 @@ use crate::commands::connect;
 use crate::exit::CliError;
 use crate::output::Output;
 
-use self::measure::Measured;
+use self::measured::Measured;
 use self::watchers::Watchers;
 
 /// The interface of a store under test.
-pub(crate) trait Target: KeyValueStore + Watch {}
+pub(crate) trait Target: KeyValueStore + Leases + Watch {}
 
-impl<T: KeyValueStore + Watch> Target for T {}
-
-/// The time before anything is counted, in which connections open and caches fill.
-const WARM_UP: Duration = Duration::from_secs(1);
+impl<T: KeyValueStore + Leases + Watch> Target for T {}
 
 /// How long one request may take in a measurement; a failover fits.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
@@ -44,22 +45,36 @@ pub(crate) async fn run(
     args: BenchArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    if let Some(option) = args.ignored_option() {
+        return Err(CliError::Invalid(format!("{option} does not apply to `{}`", args.workload)));
+    }
+    let global = &processes::read_ticket_file(global)?;
     let clients = open_clients(global, &args).await?;
-    let first = clients[0].clone();
-    let nodes = match args.nodes {
-        Some(nodes) => nodes as usize,
-        None => first.status().await?.nodes.len(),
-    };
+    let done = run_with(&clients, global, &args, output).await;
+    close(&clients).await;
+    done
+}
+
+async fn run_with(
+    clients: &[Client],
+    global: &GlobalArgs,
+    args: &BenchArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
     let stores: Vec<Arc<dyn Target>> =
         clients.iter().map(|client| Arc::new(client.clone()) as Arc<dyn Target>).collect();
-    if args.workload == Workload::IndexVsScan {
-        let done = index_vs_scan::run(&stores[0], &args, nodes, output).await;
-        close(&clients).await;
-        return done;
+    if args.process_index.is_some() {
+        return processes::run_child(&stores, args, tokio::io::stdin(), output).await;
     }
-    let measured = measure(&stores, &args).await;
-    close(&clients).await;
-    report(&args, nodes, &measured?, output)
+    let nodes = match args.nodes {
+        Some(nodes) => nodes as usize,
+        None => clients[0].status().await?.nodes.len(),
+    };
+    if args.workload == Workload::IndexVsScan {
+        return index_vs_scan::run(&stores[0], args, nodes, output).await;
+    }
+    let measured = measure(&stores, global, args).await?;
+    report(args, nodes, &measured, output)
 }
 
 async fn close(clients: &[Client]) {
@@ -77,13 +92,21 @@ async fn open_clients(global: &GlobalArgs, args: &BenchArgs) -> Result<Vec<Clien
     Ok(clients)
 }
 
-async fn measure(stores: &[Arc<dyn Target>], args: &BenchArgs) -> Result<Measured, CliError> {
+async fn measure(
+    stores: &[Arc<dyn Target>],
+    global: &GlobalArgs,
+    args: &BenchArgs,
+) -> Result<Measured, CliError> {
     if args.workload == Workload::Load {
         return load::load(&stores[0], args, 0).await;
     }
     load::load_missing(&stores[0], args).await?;
     let watchers = Watchers::open(&stores[0], args).await?;
-    let mut measured = measure::run(stores, args, WARM_UP).await?;
+    let mut measured = if args.process_count() > 1 {
+        processes::run(global, args).await?
+    } else {
+        measure::run(stores, args, runtime::now()).await?
+    };
     measured.events = watchers.events();
     Ok(measured)
 }
@@ -98,36 +121,52 @@ fn report(
     if output.is_json() {
         return output.json(&figures);
     }
-    let header = ["workload", "clients", "nodes", "ops/s", "p50 µs", "p99 µs", "max µs", "errors"];
-    let names =
-        ["workload", "clients", "nodes", "ops_per_s", "p50_us", "p99_us", "max_us", "errors"];
+    let columns = [
+        ("workload", "workload"),
+        ("clients", "clients"),
+        ("nodes", "nodes"),
+        ("ops/s", "ops_per_s"),
+        ("p50 µs", "p50_us"),
+        ("p99 µs", "p99_us"),
+        ("max µs", "max_us"),
+        ("errors", "errors"),
+        ("mean µs", "mean_us"),
+        ("attempts/commit", "attempts_per_commit"),
+    ];
     let cell = |name: &str| match &figures[name] {
         Json::String(text) => text.clone(),
+        Json::Null => "-".to_owned(),
         other => other.to_string(),
     };
-    output.table(&header, [names.map(cell).to_vec()])
+    let cells = columns.map(|(_, name)| cell(name));
+    output.table(&columns.map(|(header, _)| header), [cells.to_vec()])
 }
 
 fn figures(args: &BenchArgs, nodes: usize, measured: &Measured) -> Json {
     let micros = |quantile: f64| measured.latencies.value_at_quantile(quantile);
+    let round = |figure: f64| (figure * 100.0).round() / 100.0;
     json!({
         "system": "aspen",
         "workload": args.workload.to_string(),
         "clients": args.clients,
+        "processes": args.process_count(),
         "rate": args.rate,
         "nodes": nodes,
-        "ops_per_s": (measured.operations_per_second() * 100.0).round() / 100.0,
+        "ops_per_s": round(measured.operations_per_second()),
+        "mean_us": measured.latencies.mean().round() as u64,
         "p50_us": micros(0.5),
         "p99_us": micros(0.99),
         "max_us": measured.latencies.max(),
         "errors": measured.errors,
         "conflicts": measured.conflicts,
+        "attempts_per_commit": measured.attempts_per_commit().map(round),
         "operations": measured.operations,
         "watches": args.watches,
         "idle_watches": args.idle_watches,
         "events": measured.events,
         "seconds": measured.elapsed.as_secs_f64(),
         "keys": args.keys,
+        "distribution": args.workload.picks_keys().then(|| args.key_distribution().to_string()),
         "partition_keys": args.partition_keys,
         "value_bytes": args.value_bytes,
         "connections": args.connections,

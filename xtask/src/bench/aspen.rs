@@ -54,10 +54,11 @@ impl MeasuredAspen {
 
     /// Measures one row.
     pub(super) fn row(&self, workload: Workload, clients: u64) -> Outcome<Row> {
-        let limit = PREPARES_WITHIN + Duration::from_secs(self.load.seconds);
+        let limit = PREPARES_WITHIN + self.load.duration();
         let workload = workload.to_string();
         let row = measure_row(&self.pids, || {
-            Row::parse(&bench(&self.client, &workload, clients, self.load, limit)?)
+            let output = bench(&self.client, &workload, clients, self.load, limit)?;
+            Row::parse(&output).map(Row::without_failed_swaps)
         });
         row.map_err(|cause| measuring("aspen", cause))
     }
@@ -79,14 +80,20 @@ pub(super) fn bench(
     let mut command = client.command(["bench", "--workload", workload, "--json"]);
     command.args(load.arguments(clients));
     command.args(["--partition-keys", &load.partition_keys.to_string()]);
-    // Loading is not limited to a rate.
-    if let Some(rate) = load.rate.filter(|_| workload != "load") {
-        command.args(["--rate", &rate.to_string()]);
+    // Loading is not limited to a rate, and has no clients to shape.
+    if workload != "load" {
+        command.args(load.rate.map(|rate| format!("--rate={rate}")));
+        command.args(load.client_options.flags());
     }
     output_within(&mut command, limit)
 }
 
 impl Load {
+    /// The time for which a driver's clients run.
+    pub(super) fn duration(&self) -> Duration {
+        Duration::from_secs(self.seconds) + self.client_options.extra_time()
+    }
+
     /// The flags that `aspen bench` and the etcd driver share.
     pub(super) fn arguments(&self, clients: u64) -> [String; 10] {
         let flags = [

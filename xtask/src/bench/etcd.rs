@@ -48,7 +48,8 @@ impl Driver {
         limit: Duration,
     ) -> Outcome<String> {
         let mut command = self.command(&cluster.hosts, &cluster.endpoints, task);
-        output_within(command.args(load.arguments(clients)), limit)
+        command.args(load.arguments(clients)).args(load.client_options.flags());
+        output_within(&mut command, limit)
     }
 
     /// Returns the command for one task, against any server of etcd's protocol.
@@ -211,7 +212,7 @@ impl<'d> MeasuredEtcd<'d> {
 
     /// Measures one row.
     pub(super) fn row(&self, workload: Workload, clients: u64) -> Outcome<Row> {
-        let limit = Duration::from_secs(self.load.seconds) + SERVES_WITHIN;
+        let limit = self.load.duration() + SERVES_WITHIN;
         let workload = workload.to_string();
         let row = measure_row(&self.pids, || {
             Row::parse(&self.driver.run(&self.cluster, &workload, clients, self.load, limit)?)

@@ -13,7 +13,6 @@ use crate::cluster::{Layout, Running};
 use crate::exec::output_within;
 use crate::failure::{Failure, Outcome};
 use std::iter::repeat_n;
-use std::time::Duration;
 
 /// Measures both systems in turn, and prints the table.
 pub(super) fn measure(arguments: &BenchArguments, plan: Plan<'_>) -> Outcome {
@@ -23,9 +22,9 @@ pub(super) fn measure(arguments: &BenchArguments, plan: Plan<'_>) -> Outcome {
     let (load, hosts) = (plan.load, &plan.testbed.hosts);
     let drive = |endpoints: &[String], task: &str, clients| {
         let mut command = driver.command(hosts, endpoints, task);
-        command.args(load.arguments(clients));
+        command.args(load.arguments(clients)).args(load.client_options.flags());
         command.args(["--idle-watches", &arguments.idle_watches.to_string()]);
-        output_within(&mut command, LOADS_WITHIN + Duration::from_secs(load.seconds))
+        output_within(&mut command, LOADS_WITHIN + load.duration())
     };
     let dir = Scratch::create(&scratch, "aspen")?;
     let layout = Layout::at(dir.path())?.on(hosts).with_etcd(free_ports(load.nodes as usize)?);

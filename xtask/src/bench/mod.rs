@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: measurements of Aspen, and of etcd on the same machine in the same run.
 
 mod aspen;
+mod client_options;
 mod etcd;
 mod free_port;
 mod gateway;
@@ -25,6 +26,7 @@ mod workload;
 use crate::cluster::{Binaries, Interrupt, Profile};
 use crate::failure::{Failure, Outcome};
 use clap::builder::ArgPredicate::IsPresent;
+use client_options::ClientOptions;
 use report::Report;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,6 +46,8 @@ pub(crate) struct BenchArguments {
     #[arg(long, value_delimiter = ',', default_values_t = CLIENTS_DEFAULT)]
     #[arg(default_values_if("guard", IsPresent, ["1", "64"]))]
     clients: Vec<u64>,
+    #[command(flatten)]
+    client_options: ClientOptions,
     /// Compare the working tree with this commit, and fail when an operation has become dearer.
     /// Unless told otherwise: puts, gets and scans with 1 and 64 clients, for 5 s in each turn.
     #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "main")]
@@ -78,7 +82,7 @@ pub(crate) struct BenchArguments {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
     #[arg(conflicts_with = "guard")]
     runs: u16,
-    /// How many keys are loaded before and picked from, each as likely as any other.
+    /// How many keys are loaded before and picked from.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
     /// How many neighbouring keys share a partition, and so a shard, of Aspen. From 100 on a scan
@@ -134,11 +138,15 @@ struct Load {
     rate: Option<u32>,
     /// How many neighbouring keys are certain to share a shard.
     partition_keys: u64,
+    client_options: ClientOptions,
 }
 
 /// Runs the measurements that `arguments` select.
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     arguments.check_cluster()?;
+    for measurement in &arguments.workload {
+        arguments.client_options.check(*measurement)?;
+    }
     let workloads: Vec<Workload> = arguments.rows();
     let load = arguments.load();
     let testbed = &arguments.testbed()?;
@@ -287,7 +295,8 @@ impl BenchArguments {
 
     fn load(&self) -> Load {
         let Self { nodes, seconds, keys, value_bytes, shards, rate, partition_keys, .. } = *self;
-        Load { nodes, seconds, keys, value_bytes, shards, rate, partition_keys }
+        let client_options = self.client_options;
+        Load { nodes, seconds, keys, value_bytes, shards, rate, partition_keys, client_options }
     }
 
     /// The workloads that have rows in the table.

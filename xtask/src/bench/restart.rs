@@ -1,6 +1,7 @@
 //! The time that one node with a million keys needs to serve again after `kill -9`.
 
 use super::aspen::LOADERS;
+use super::client_options::ClientOptions;
 use super::report::Report;
 use super::scratch::Scratch;
 use super::{Load, aspen, etcd, measuring};
@@ -47,6 +48,7 @@ fn load_of(value_bytes: u64) -> Load {
         shards: None,
         rate: None,
         partition_keys: 1,
+        client_options: ClientOptions::NONE,
     }
 }
 

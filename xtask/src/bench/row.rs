@@ -17,6 +17,12 @@ pub(super) struct Row {
     pub(super) p50_us: u64,
     pub(super) p99_us: u64,
     pub(super) max_us: u64,
+    /// The mean latency. Drivers of earlier releases do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mean_us: Option<u64>,
+    /// The mean number of attempts of a transaction or swap that committed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) attempts_per_commit: Option<f64>,
     /// Operations that failed; they are in no other figure.
     pub(super) errors: u64,
     /// The largest resident set of any node while this row was measured, in MiB.
@@ -29,6 +35,9 @@ pub(super) struct Row {
     /// The share of that time that the busiest node spends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) busiest_cpu_us_per_op: Option<f64>,
+    /// Processor time of all of the driver's processes for one operation, in microseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) client_cpu_us_per_op: Option<f64>,
     /// The lowest latency that the measured round trip and sync allow, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) limit_us: Option<u64>,
@@ -55,6 +64,16 @@ impl Row {
         }
     }
 
+    /// Corrects the rate of an `aspen bench` that predates `mean_us`: it counted a failed swap as
+    /// an operation.
+    pub(super) fn without_failed_swaps(mut self) -> Self {
+        let count = |name: &str| self.other.get(name).and_then(Value::as_f64).unwrap_or(0.0);
+        if self.mean_us.is_none() {
+            self.ops_per_s *= 1.0 - count("conflicts") / count("operations").max(1.0);
+        }
+        self
+    }
+
     /// Combines runs of one row: the medians of their figures, and all of their errors.
     pub(super) fn median_of(runs: &[&Self]) -> Option<Self> {
         let of = |figure: fn(&Self) -> Option<f64>| median(runs.iter().map(|run| figure(run)));
@@ -63,10 +82,13 @@ impl Row {
             p50_us: of(|run| Some(run.p50_us as f64))? as u64,
             p99_us: of(|run| Some(run.p99_us as f64))? as u64,
             max_us: runs.iter().map(|run| run.max_us).max()?,
+            mean_us: of(|run| Some(run.mean_us? as f64)).map(|us| us as u64),
+            attempts_per_commit: of(|run| run.attempts_per_commit),
             errors: runs.iter().map(|run| run.errors).sum(),
             rss_mib_max: runs.iter().map(|run| run.rss_mib_max).max()?,
             cpu_us_per_op: of(|run| run.cpu_us_per_op),
             busiest_cpu_us_per_op: of(|run| run.busiest_cpu_us_per_op),
+            client_cpu_us_per_op: of(|run| run.client_cpu_us_per_op),
             ..(*runs.first()?).clone()
         })
     }
@@ -99,6 +121,18 @@ mod tests {
         assert_eq!((row.clients, row.rss_mib_max), (64, None));
         let json = serde_json::to_string(&row).unwrap();
         assert!(json.contains(r#""extra":"kept""#) && !json.contains("rss"), "{json}");
+    }
+
+    #[test]
+    fn failed_swaps_are_subtracted_only_where_they_were_counted() {
+        let rate = |fields: &str| {
+            let line = LINE.replace('\n', "").replace(r#""extra":"kept""#, fields);
+            Row::parse(&line).unwrap().without_failed_swaps().ops_per_s
+        };
+        assert_eq!(rate(r#""operations":8,"conflicts":4"#), 500.25);
+        assert_eq!(rate(r#""operations":0,"conflicts":0"#), 1000.5);
+        let current = r#""operations":8,"conflicts":4,"mean_us":9,"attempts_per_commit":null"#;
+        assert_eq!(rate(current), 1000.5);
     }
 
     #[test]

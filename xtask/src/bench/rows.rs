@@ -1,7 +1,7 @@
 //! The measurement of a table's rows, each on both systems in turn.
 
 use super::etcd::Driver;
-use super::processor::{Meter, wait_until_quiet};
+use super::processor::{ChildMeter, Meter, wait_until_quiet};
 use super::report::Report;
 use super::row::Row;
 use super::{Plan, aspen, etcd, memory};
@@ -39,15 +39,18 @@ pub(super) fn measure(
     aspen.stop(interrupt)
 }
 
-/// Measures one row, with the memory and processor time of the processes in `pids`.
+/// Measures one row, with the memory and processor time of the processes in `pids`, and the
+/// processor time of the driver.
 pub(super) fn measure_row(pids: &[u32], drive: impl FnOnce() -> Outcome<Row>) -> Outcome<Row> {
     memory::reset_peaks(pids);
     let meters: Vec<_> = pids.chunks(1).map(Meter::start).collect();
+    let driver = ChildMeter::start();
     let mut row = drive()?;
     let cores: Option<Vec<f64>> = meters.iter().map(Meter::cores).collect();
     let us_per_op = |cores: f64| (cores * 1e7 / row.ops_per_s).round() / 10.0;
     row.cpu_us_per_op = cores.as_ref().map(|cores| us_per_op(cores.iter().sum()));
     row.busiest_cpu_us_per_op = cores.into_iter().flatten().reduce(f64::max).map(us_per_op);
+    row.client_cpu_us_per_op = driver.cores().map(us_per_op);
     row.rss_mib_max = memory::peak_mib(pids);
     Ok(row)
 }

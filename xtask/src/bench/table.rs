@@ -2,20 +2,24 @@
 
 use super::row::{Row, median};
 
-const HEAD: [&str; 14] = [
+const HEAD: [&str; 18] = [
     "workload",
     "clients",
     "aspen op/s",
+    "mean ms",
     "p50 ms",
     "p99 ms",
+    "attempts",
     "etcd op/s",
     "p50 ms",
     "p99 ms",
+    "attempts",
     "op/s ratio",
     "RSS MiB",
     "CPU us/op",
     "etcd CPU",
     "busiest node CPU",
+    "client CPU",
     "limit ms",
 ];
 
@@ -61,16 +65,20 @@ fn cells(runs: &[Row]) -> Option<[String; HEAD.len()]> {
         row.workload.clone(),
         row.clients.to_string(),
         rate(row),
+        row.mean_us.map_or_else(dash, ms),
         ms(row.p50_us),
         ms(row.p99_us),
+        attempts(row),
         of_peer(rate),
         of_peer(|peer| ms(peer.p50_us)),
         of_peer(|peer| ms(peer.p99_us)),
+        of_peer(attempts),
         ratios(ours.iter().zip(&theirs).map(|(row, peer)| Some(row.ops_per_s / peer.ops_per_s))),
         row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
         cpu_us(row.cpu_us_per_op),
         of_peer(|peer| cpu_us(peer.cpu_us_per_op)),
         cpu_us(row.busiest_cpu_us_per_op),
+        cpu_us(row.client_cpu_us_per_op),
         row.limit_us.map_or_else(dash, ms),
     ])
 }
@@ -83,6 +91,10 @@ pub(super) fn rate(row: &Row) -> String {
 
 pub(super) fn cpu_us(us: Option<f64>) -> String {
     us.map_or_else(|| "-".to_string(), |us| format!("{us:.1}"))
+}
+
+fn attempts(row: &Row) -> String {
+    row.attempts_per_commit.map_or_else(|| "-".to_string(), |attempts| format!("{attempts:.2}"))
 }
 
 fn ms(us: u64) -> String {
@@ -113,6 +125,17 @@ mod tests {
         let text = table([(100.0, 50.0), (900.0, 300.0), (200.0, 400.0)].map(pair).as_flattened());
         assert_eq!(text.lines().count(), 3, "{text}");
         assert!(text.contains(" 2.00 (0.50-3.00) ") && text.contains(" 200 "), "{text}");
+    }
+
+    #[test]
+    fn the_mean_and_the_attempts_are_medians_of_the_runs() {
+        let run = |(us, attempts)| Row {
+            mean_us: Some(us),
+            attempts_per_commit: Some(attempts),
+            ..row("aspen", 1, 1.0)
+        };
+        let text = table(&[(9_000, 1.0), (7_000, 3.25), (1_000, 8.0)].map(run));
+        assert!(text.contains(" 7.00 ") && text.contains(" 3.25 "), "{text}");
     }
 
     #[test]

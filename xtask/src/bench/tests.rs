@@ -1,6 +1,7 @@
 //! Tests of whole measurements, on a scripted cluster and on a real etcd.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+use super::client_options::ClientOptions;
 use super::report::Report;
 use super::testbed::Testbed;
 use super::workload::Workload;
@@ -17,6 +18,7 @@ const LOAD: Load = Load {
     shards: None,
     rate: None,
     partition_keys: 1,
+    client_options: ClientOptions::NONE,
 };
 
 fn plan(testbed: &Testbed) -> Plan<'_> {

@@ -1,10 +1,13 @@
 //! The workloads of the measurements: those of `aspen bench`, and those of this program.
 
+#[path = "../../../crates/aspen-cli/src/args/bench/distribution.rs"]
+mod distribution;
 #[path = "../../../crates/aspen-cli/src/args/bench/workload.rs"]
 mod of_clients;
 
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
+pub(super) use distribution::Distribution;
 pub(super) use of_clients::Workload;
 use std::sync::LazyLock;
 
@@ -61,8 +64,8 @@ impl Workload {
         !matches!(
             self,
             Self::Put2
-                | Self::Txn1r1w
-                | Self::Txn10r10w
+                | Self::TxnLong
+                | Self::Queue
                 | Self::IndexVsScan
                 | Self::TsIngest
                 | Self::TsRollup

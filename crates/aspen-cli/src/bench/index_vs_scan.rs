@@ -18,7 +18,8 @@ use futures_util::TryStreamExt;
 use serde_json::{Value as Json, json};
 
 use super::Target;
-use super::measure::{Measured, micros_since};
+use super::measure::micros_since;
+use super::measured::Measured;
 use super::random::Random;
 use crate::args::bench::BenchArgs;
 use crate::exit::CliError;

@@ -4,7 +4,8 @@ use aspen_core::{Key, KeyRange};
 use bytes::Bytes;
 
 use super::random::Random;
-use crate::args::bench::BenchArgs;
+use super::zipfian;
+use crate::args::bench::{BenchArgs, Distribution};
 use crate::exit::CliError;
 
 /// How many keys one scan covers.
@@ -29,21 +30,32 @@ pub(super) fn all(args: &BenchArgs) -> KeyRange {
     KeyRange::half_open(key_bytes(args, 0), key_bytes(args, args.keys))
 }
 
+/// The number of a random key.
+fn draw_number(args: &BenchArgs, random: &mut Random) -> u64 {
+    match args.key_distribution() {
+        Distribution::Uniform => random.below(args.keys),
+        Distribution::Zipfian => zipfian::below(args.keys, random.next()),
+    }
+}
+
 /// A random key.
 pub(super) fn draw(args: &BenchArgs, random: &mut Random) -> Result<Key, CliError> {
-    key(args, random.below(args.keys))
+    key(args, draw_number(args, random))
 }
 
 /// Two random keys, not the same unless there is only one.
 pub(super) fn draw_two(args: &BenchArgs, random: &mut Random) -> Result<[Key; 2], CliError> {
-    let first = random.below(args.keys);
-    let distance = 1 + random.below((args.keys - 1).max(1));
-    Ok([key(args, first)?, key(args, (first + distance) % args.keys)?])
+    let first = draw_number(args, random);
+    let mut second = draw_number(args, random);
+    if second == first {
+        second = (first + 1 + random.below(args.keys - 1)) % args.keys;
+    }
+    Ok([key(args, first)?, key(args, second)?])
 }
 
 /// Some keys to scan: of one partition when those hold as many.
 pub(super) fn draw_neighbours(args: &BenchArgs, random: &mut Random) -> KeyRange {
-    let any = random.below(args.keys);
+    let any = draw_number(args, random);
     let shared = args.partition_keys.min(args.keys);
     let start = match shared.checked_sub(SCAN_KEYS) {
         Some(spare) => any - any % shared + random.below(spare + 1),

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use aspen_core::{Projection, ScanRequest, WriteError, runtime};
 
-use super::measure::Measured;
+use super::measured::Measured;
 use super::operation::value;
 use super::random::Random;
-use super::{Target, keys, series};
-use crate::args::bench::BenchArgs;
+use super::{Target, keys, queue, series};
+use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
 
 /// The intended size of a batch, in bytes of values.
@@ -25,6 +25,9 @@ pub(super) async fn load_missing(
 ) -> Result<(), CliError> {
     if series::is_of_series(args.workload) {
         return series::load(store, args, &mut Random::new()).await;
+    }
+    if args.workload == Workload::Queue {
+        return queue::load(store, args, &mut Random::new()).await;
     }
     let all = ScanRequest::new(keys::all(args));
     let count = ScanRequest { projection: Projection::CountOnly, ..all };

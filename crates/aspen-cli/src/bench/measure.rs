@@ -4,86 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use hdrhistogram::Histogram;
 
-use super::Target;
+use super::measured::Measured;
 use super::operation::{self, Outcome};
 use super::pace::Pace;
 use super::random::Random;
 use super::series::SeriesWriter;
 use super::watch_latency::WatchedKey;
+use super::{Target, transaction};
 use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
 
-/// Longer latencies count as this one, in microseconds.
-const LATENCY_US_MAX: u64 = 600 * 1_000_000;
-
 /// The pause of a client after an error, so that errors do not crowd out work.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
-
-/// The result of a measurement.
-pub(super) struct Measured {
-    /// Of operations that succeeded, in microseconds.
-    pub(super) latencies: Histogram<u64>,
-    /// Operations that succeeded.
-    pub(super) operations: u64,
-    /// Corrects `operations` for those that were only partly inside the measured time.
-    partial: f64,
-    /// Operations that failed.
-    pub(super) errors: u64,
-    /// Of the successful ones, those that lost a race.
-    pub(super) conflicts: u64,
-    /// Events that other watches received, counted for each of them.
-    pub(super) events: u64,
-    /// The duration of the measurement.
-    pub(super) elapsed: Duration,
-    /// The message of the first error.
-    pub(super) first_error: Option<String>,
-}
-
-impl Measured {
-    pub(super) fn new() -> Self {
-        let latencies = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3)
-            .expect("1 to LATENCY_US_MAX at 3 digits are bounds that the histogram takes");
-        Self {
-            latencies,
-            operations: 0,
-            partial: 0.0,
-            errors: 0,
-            conflicts: 0,
-            events: 0,
-            elapsed: Duration::ZERO,
-            first_error: None,
-        }
-    }
-
-    /// Counts operations that took so long together, as one latency.
-    pub(super) fn record(&mut self, micros: u64, operations: u64) {
-        self.latencies.saturating_record(micros.max(1));
-        self.operations += operations;
-    }
-
-    fn fail(&mut self, error: &CliError) {
-        self.errors += 1;
-        self.first_error.get_or_insert_with(|| error.to_string());
-    }
-
-    fn merge(&mut self, other: &Self) {
-        // Both have the same bounds, so adding cannot fail.
-        let _ = self.latencies.add(&other.latencies);
-        self.operations += other.operations;
-        self.partial += other.partial;
-        self.errors += other.errors;
-        self.conflicts += other.conflicts;
-        if self.first_error.is_none() {
-            self.first_error.clone_from(&other.first_error);
-        }
-    }
-
-    pub(super) fn operations_per_second(&self) -> f64 {
-        (self.operations as f64 + self.partial) / self.elapsed.as_secs_f64().max(1e-9)
-    }
-}
 
 /// Microseconds since an instant.
 pub(super) fn micros_since(started: Instant) -> u64 {
@@ -91,18 +24,18 @@ pub(super) fn micros_since(started: Instant) -> u64 {
     u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Runs the clients for the warm-up and then for the measured time.
+/// Runs this process's clients for the warm-up, which begins at `start`, and the measured time.
 pub(super) async fn run(
     stores: &[Arc<dyn Target>],
     args: &BenchArgs,
-    warm_up: Duration,
+    start: Instant,
 ) -> Result<Measured, CliError> {
-    let from = runtime::now() + warm_up;
+    let from = start + Duration::from_secs(args.warm_up);
     let window = Window { from, until: from + Duration::from_secs(args.seconds) };
-    let tasks: Vec<_> = (0..args.clients as usize)
-        .map(|client| {
-            let store = stores[client % stores.len()].clone();
-            runtime::spawn(run_client(store, client, args.clone(), window))
+    let tasks: Vec<_> = own_clients(args)
+        .zip(stores.iter().cycle())
+        .map(|(client, store)| {
+            runtime::spawn(run_role(store.clone(), client, args.clone(), window))
         })
         .collect();
     let mut total = Measured::new();
@@ -112,6 +45,12 @@ pub(super) async fn run(
     }
     total.elapsed = Duration::from_secs(args.seconds);
     Ok(total)
+}
+
+/// Returns the numbers of the clients that this process runs.
+fn own_clients(args: &BenchArgs) -> impl Iterator<Item = usize> {
+    let (first, step) = args.process_index.map_or((0, 1), |index| (index, args.process_count()));
+    (first as usize..args.clients as usize).step_by(step as usize)
 }
 
 /// The measured time. Operations that end inside it count.
@@ -131,6 +70,24 @@ impl Window {
         let inside = ended.min(self.until).duration_since(started.max(self.from));
         inside.as_secs_f64() / ended.duration_since(started).as_secs_f64().max(1e-9)
     }
+}
+
+/// Runs one client. Of the writers that disturb `txn-long`, only the errors count.
+async fn run_role(
+    store: Arc<dyn Target>,
+    client: usize,
+    args: BenchArgs,
+    window: Window,
+) -> Measured {
+    if args.workload != Workload::TxnLong {
+        return run_client(store, client, args, window).await;
+    }
+    let measured =
+        run_client(store, client, transaction::role_in_long(&args, client), window).await;
+    if client == 0 {
+        return measured;
+    }
+    Measured { errors: measured.errors, first_error: measured.first_error, ..Measured::new() }
 }
 
 async fn run_client(
@@ -167,7 +124,9 @@ async fn run_client(
             Ok((outcome, operations)) if counts => {
                 let micros = ended.duration_since(started).as_micros();
                 measured.record(u64::try_from(micros).unwrap_or(u64::MAX), operations);
-                measured.conflicts += u64::from(outcome == Outcome::Conflict);
+                if let Outcome::Committed { attempts } = outcome {
+                    measured.record_commit(attempts);
+                }
             }
             Ok(_) => {}
             Err(error) => {
@@ -183,7 +142,18 @@ async fn run_client(
 
 #[cfg(test)]
 mod tests {
+    use super::super::tests::args;
     use super::*;
+
+    #[test]
+    fn every_client_runs_in_one_process() {
+        let clients = |process_index| {
+            let args = BenchArgs { clients: 5, processes: 2, process_index, ..args(Workload::Put) };
+            own_clients(&args).collect::<Vec<_>>()
+        };
+        assert_eq!([clients(Some(0)), clients(Some(1))], [vec![0, 2, 4], vec![1, 3]]);
+        assert_eq!(clients(None), [0, 1, 2, 3, 4]);
+    }
 
     #[test]
     fn an_operation_at_an_edge_counts_in_part() {

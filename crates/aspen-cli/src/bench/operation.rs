@@ -8,20 +8,17 @@ use aspen_core::{
 };
 
 use super::random::Random;
-use super::{Target, keys, series, transaction};
+use super::{Target, keys, queue, series, transaction};
 use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
-
-/// The percentage of reads in the mixed workload.
-const MIXED_READS_PERCENT: u64 = 80;
 
 /// The outcome of an operation that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// It did what it should.
     Done,
-    /// Another client changed the key between the read and the write.
-    Conflict,
+    /// A transaction or a swap succeeded, in this many attempts.
+    Committed { attempts: u32 },
 }
 
 /// A fresh value of the length asked for.
@@ -38,27 +35,39 @@ pub(super) async fn run(
 ) -> Result<Outcome, CliError> {
     let store: &dyn KeyValueStore = &**target;
     let key = keys::draw(args, random)?;
-    match args.workload {
+    match choose(args.workload, random) {
+        Workload::Txn1r1w | Workload::YcsbF => transaction::run(target, args, random, 1).await,
+        Workload::Txn10r10w => transaction::run(target, args, random, 10).await,
+        Workload::TxnLong => transaction::run_long(target, args, random).await,
+        Workload::Queue => queue::run(target, args, random).await,
+        Workload::TsRollup => series::average(target, args).await.map(|()| Outcome::Done),
+        Workload::Put | Workload::Mixed | Workload::YcsbA | Workload::YcsbB => {
+            put(store, key, value(random, args)?).await
+        }
         // Clients that watch or ingest points keep state, and index-vs-scan has records: those
         // workloads run elsewhere.
-        Workload::Txn1r1w => transaction::run(target, args, random, 1).await,
-        Workload::Txn10r10w => transaction::run(target, args, random, 10).await,
-        Workload::TsRollup => series::average(target, args).await.map(|()| Outcome::Done),
-        Workload::Put
-        | Workload::Load
-        | Workload::Watch
-        | Workload::IndexVsScan
-        | Workload::TsIngest => put(store, key, value(random, args)?).await,
+        Workload::Load | Workload::Watch | Workload::IndexVsScan | Workload::TsIngest => {
+            put(store, key, value(random, args)?).await
+        }
         Workload::Put2 => put_two(store, args, random).await,
-        Workload::GetLinearizable => get(store, key, Consistency::Linearizable).await,
+        Workload::GetLinearizable | Workload::YcsbC => {
+            get(store, key, Consistency::Linearizable).await
+        }
         Workload::GetStale => get(store, key, Consistency::Stale).await,
         Workload::Scan100 => scan(store, keys::draw_neighbours(args, random)).await,
         Workload::Cas => get_and_swap(store, key, value(random, args)?).await,
-        Workload::Mixed if random.below(100) < MIXED_READS_PERCENT => {
-            get(store, key, Consistency::Linearizable).await
-        }
-        Workload::Mixed => put(store, key, value(random, args)?).await,
     }
+}
+
+/// Replaces a share of the operations of a mixed workload by reads.
+pub(super) fn choose(workload: Workload, random: &mut Random) -> Workload {
+    let reads_percent = match workload {
+        Workload::YcsbA | Workload::YcsbF => 50,
+        Workload::Mixed => 80,
+        Workload::YcsbB => 95,
+        _ => return workload,
+    };
+    if random.below(100) < reads_percent { Workload::GetLinearizable } else { workload }
 }
 
 async fn put(store: &dyn KeyValueStore, key: Key, value: Value) -> Result<Outcome, CliError> {
@@ -92,17 +101,22 @@ async fn scan(store: &dyn KeyValueStore, range: KeyRange) -> Result<Outcome, Cli
     Ok(Outcome::Done)
 }
 
-/// What an etcd user does: read, then put if the key's revision is still the same.
+/// What an etcd user does: read, then put if the key's revision is still the same, until it is.
 async fn get_and_swap(
     store: &dyn KeyValueStore,
     key: Key,
     value: Value,
 ) -> Result<Outcome, CliError> {
-    let revision = store.get(key.clone()).await?.map_or(Revision::ZERO, |kv| kv.mod_revision);
-    let command = WriteCommand::ConditionalBatch {
-        conditions: vec![Compare::mod_revision(key.clone(), revision)],
-        operations: vec![Operation::put(key, value)],
-    };
-    let outcome = store.write(command).await?;
-    Ok(if outcome.succeeded { Outcome::Done } else { Outcome::Conflict })
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let revision = store.get(key.clone()).await?.map_or(Revision::ZERO, |kv| kv.mod_revision);
+        let command = WriteCommand::ConditionalBatch {
+            conditions: vec![Compare::mod_revision(key.clone(), revision)],
+            operations: vec![Operation::put(key.clone(), value.clone())],
+        };
+        if store.write(command).await?.succeeded {
+            return Ok(Outcome::Committed { attempts });
+        }
+    }
 }

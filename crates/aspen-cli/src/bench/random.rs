@@ -14,7 +14,8 @@ impl Random {
         Self { state: runtime::random_u64() | 1 }
     }
 
-    fn next(&mut self) -> u64 {
+    /// 64 random bits.
+    pub(super) fn next(&mut self) -> u64 {
         self.state ^= self.state << 13;
         self.state ^= self.state >> 7;
         self.state ^= self.state << 17;

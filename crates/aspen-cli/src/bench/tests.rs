@@ -1,18 +1,25 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use aspen_core::MemoryStore;
-use clap::ValueEnum;
+use clap::{Parser, ValueEnum};
+use tokio::io::AsyncWriteExt;
 
 use super::*;
+use crate::args::bench::Distribution;
+use crate::args::{Cli, Command};
 use crate::output::tests::Captured;
 
 pub(super) fn args(workload: Workload) -> BenchArgs {
     BenchArgs {
         workload,
         clients: 2,
+        processes: 1,
+        process_index: None,
         rate: None,
         seconds: 1,
+        warm_up: 1,
         keys: 20,
+        distribution: None,
         partition_keys: 1,
         records: 300,
         value_bytes: 8,
@@ -143,7 +150,128 @@ async fn a_report_has_every_figure_that_scripts_rely_on() {
     let json: Json = serde_json::from_str(&sink.text()).unwrap();
     assert_eq!((&json["system"], &json["workload"]), (&json!("aspen"), &json!("load")));
     assert_eq!((&json["nodes"], &json["errors"]), (&json!(3), &json!(0)));
-    for name in ["clients", "ops_per_s", "p50_us", "p99_us", "max_us"] {
+    for name in ["clients", "processes", "ops_per_s", "mean_us", "p50_us", "p99_us", "max_us"] {
         assert!(json[name].is_number(), "{name}");
+    }
+}
+
+fn parse<'a>(words: impl IntoIterator<Item = &'a str>) -> (GlobalArgs, BenchArgs) {
+    let cli = Cli::try_parse_from(["aspen"].into_iter().chain(words)).unwrap();
+    let Command::Bench(args) = cli.command else { panic!() };
+    (cli.global, args)
+}
+
+#[test]
+fn only_ycsb_is_zipfian_by_default() {
+    let is_skewed = |workload, distribution| {
+        let args = BenchArgs { keys: 1_000_000, distribution, ..args(workload) };
+        let mut random = random::Random::new();
+        let keys = (0..2_000).map(|_| keys::draw(&args, &mut random).unwrap());
+        keys.collect::<std::collections::BTreeSet<_>>().len() < 1_900
+    };
+    assert!(is_skewed(Workload::YcsbF, None) && !is_skewed(Workload::Put, None));
+    assert!(is_skewed(Workload::Put, Some(Distribution::Zipfian)));
+    assert!(!is_skewed(Workload::YcsbA, Some(Distribution::Uniform)));
+}
+
+#[test]
+fn mixed_workloads_have_their_share_of_reads() {
+    use Workload::{GetLinearizable, Mixed, Put, YcsbA, YcsbB, YcsbF};
+    let mut random = random::Random::new();
+    for (workload, percent) in [(Put, 0), (YcsbA, 50), (YcsbF, 50), (Mixed, 80), (YcsbB, 95)] {
+        let chosen = (0..100_000).map(|_| operation::choose(workload, &mut random));
+        let reads = chosen.filter(|chosen| *chosen == GetLinearizable).count();
+        assert!(reads.abs_diff(percent * 1_000) < 2_000, "{workload}: {reads}");
+    }
+}
+
+#[test]
+fn an_option_that_the_workload_would_ignore_is_named() {
+    let ignored = |line: &str| parse(line.split(' ')).1.ignored_option();
+    assert_eq!(ignored("bench --workload load --processes 2"), Some("--processes"));
+    assert_eq!(ignored("bench --workload index-vs-scan --warm-up 0"), Some("--warm-up"));
+    assert_eq!(ignored("bench --workload queue --distribution zipfian"), Some("--distribution"));
+    assert_eq!(ignored("bench --workload queue --processes 2 --warm-up 0"), None);
+}
+
+#[test]
+fn a_child_gets_every_option_and_its_ticket_in_the_environment() {
+    let line = "bench --workload ycsb-f --clients 9 --processes 4 --rate 5 --seconds 6 --warm-up 7 \
+                --keys 8 --distribution uniform --partition-keys 2 --value-bytes 3 --connections 2 \
+                --timeout 1.5 --ticket secret";
+    let (global, args) = parse(line.split(' '));
+    let command = processes::command(&global, &args, 3).unwrap();
+    let words: Vec<_> = command.as_std().get_args().map(|word| word.to_str().unwrap()).collect();
+    assert!(!words.concat().contains("secret"), "{words:?}");
+    let ticket = ("ASPEN_TICKET".as_ref(), Some("secret".as_ref()));
+    assert!(command.as_std().get_envs().any(|variable| variable == ticket));
+    let (child_global, child) = parse(words);
+    assert_eq!(child_global.timeout, global.timeout);
+    assert_eq!(format!("{child:?}"), format!("{:?}", BenchArgs { process_index: Some(3), ..args }));
+}
+
+/// Runs the child that has one client of three, paced so that the paused clock advances.
+async fn run_child(store: Arc<dyn Target>, workload: Workload, client: u32) -> Measured {
+    let args = BenchArgs { clients: 3, processes: 3, rate: Some(30), ..args(workload) };
+    let args = BenchArgs { process_index: Some(client), ..args };
+    let (mut parent, input) = tokio::io::duplex(64);
+    // A start that is not in the past begins at once.
+    parent.write_all(format!("{}\n", u64::MAX).as_bytes()).await.unwrap();
+    let sink = Captured::default();
+    let mut output = Output::new(false, Box::new(sink.clone()));
+    processes::run_child(&[store], &args, input, &mut output).await.unwrap();
+    serde_json::from_str(sink.text().strip_prefix('\n').unwrap()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_commits_of_the_long_transaction_count() {
+    let store = Arc::new(MemoryStore::new());
+    for client in 0..3 {
+        let before = store.revision();
+        let measured = run_child(store.clone(), Workload::TxnLong, client).await;
+        assert!(store.revision() > before);
+        assert_eq!((measured.operations > 0, measured.errors), (client == 0, 0));
+        assert_eq!(measured.attempts_per_commit(), (client == 0).then_some(1.0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_child_stops_when_its_parent_is_gone() {
+    let store: Arc<dyn Target> = Arc::new(MemoryStore::new());
+    let args = BenchArgs { process_index: Some(0), rate: Some(1), ..args(Workload::Put) };
+    let mut output = Output::new(false, Box::new(Captured::default()));
+    let start = format!("{}\n", u64::MAX);
+    let error = processes::run_child(&[store], &args, start.as_bytes(), &mut output).await;
+    assert!(error.unwrap_err().to_string().contains("parent has exited"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_counted_swap_or_transaction_has_written() {
+    for workload in [Workload::Cas, Workload::Txn1r1w] {
+        let memory = Arc::new(MemoryStore::new());
+        let client = |_| {
+            let store: Arc<dyn Target> = memory.clone();
+            runtime::spawn(async move {
+                let args = BenchArgs { keys: 1, ..args(workload) };
+                operation::run(&store, &args, &mut random::Random::new()).await.unwrap()
+            })
+        };
+        for outcome in futures_util::future::join_all((0..50).map(client)).await {
+            assert!(matches!(outcome.unwrap(), operation::Outcome::Committed { attempts: 1.. }));
+        }
+        let key = keys::key(&args(workload), 0).unwrap();
+        assert_eq!(memory.get(key).await.unwrap().unwrap().version, 50);
+    }
+}
+
+#[tokio::test]
+async fn the_queue_keeps_its_backlog() {
+    let store: Arc<dyn Target> = Arc::new(MemoryStore::new());
+    let args = args(Workload::Queue);
+    for _ in 0..2 {
+        load::load_missing(&store, &args).await.unwrap();
+        operation::run(&store, &args, &mut random::Random::new()).await.unwrap();
+        let status = queue::open(&store).unwrap().status().await.unwrap();
+        assert_eq!((status.ready, status.in_flight), (queue::BACKLOG, 0));
     }
 }

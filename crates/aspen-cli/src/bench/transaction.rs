@@ -8,8 +8,11 @@ use aspen_core::{Key, Value};
 use super::operation::{Outcome, value};
 use super::random::Random;
 use super::{Target, keys};
-use crate::args::bench::BenchArgs;
+use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
+
+/// The number of keys that the long transaction reads, if there are as many.
+const LONG_READS: u64 = 1_000;
 
 /// Reads so many random keys and sets as many: the one that it has read, or several others. Retries
 /// until it commits.
@@ -27,11 +30,39 @@ pub(super) async fn run(
     };
     let values = written.into_iter().map(|key| Ok((key, value(random, args)?)));
     let writes = values.collect::<Result<Vec<(Key, Value)>, CliError>>()?;
+    commit(store, &reads, &writes).await
+}
+
+/// Reads all keys and sets a random one.
+pub(super) async fn run_long(
+    store: &Arc<dyn Target>,
+    args: &BenchArgs,
+    random: &mut Random,
+) -> Result<Outcome, CliError> {
+    let reads = (0..args.keys).map(|number| keys::key(args, number));
+    let reads = reads.collect::<Result<Vec<Key>, _>>()?;
+    commit(store, &reads, &[(keys::draw(args, random)?, value(random, args)?)]).await
+}
+
+/// Returns the workload and the keys of one client of `txn-long`.
+pub(super) fn role_in_long(args: &BenchArgs, client: usize) -> BenchArgs {
+    let workload = match client {
+        0 => Workload::TxnLong,
+        _ if client.is_multiple_of(2) => Workload::Txn1r1w,
+        _ => Workload::Put,
+    };
+    BenchArgs { workload, keys: args.keys.min(LONG_READS), ..args.clone() }
+}
+
+async fn commit(
+    store: &Arc<dyn Target>,
+    reads: &[Key],
+    writes: &[(Key, Value)],
+) -> Result<Outcome, CliError> {
     let database = Database::new(store.clone());
-    let (reads, writes) = (&reads, &writes);
-    let done = database.run(|tx| read_and_write(tx, reads, writes)).await;
-    done.map_err(|error| CliError::Failed(error.to_string()))?;
-    Ok(Outcome::Done)
+    let done = database.run_committed(|tx| read_and_write(tx, reads, writes)).await;
+    let committed = done.map_err(|error| CliError::Failed(error.to_string()))?;
+    Ok(Outcome::Committed { attempts: committed.attempts })
 }
 
 async fn read_and_write(

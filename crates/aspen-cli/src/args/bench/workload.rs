@@ -22,7 +22,7 @@ pub(crate) enum Workload {
     /// Scan exactly 100 keys, linearizably.
     #[value(name = "scan-100")]
     Scan100,
-    /// Read a random key and set it if it has not changed.
+    /// Read a random key and set it if it has not changed. Repeat until that succeeds.
     Cas,
     /// Like `cas`, but using an `aspen-txn` transaction.
     #[value(name = "txn-1r1w")]
@@ -30,8 +30,21 @@ pub(crate) enum Workload {
     /// Read ten random keys and set ten others, in one transaction.
     #[value(name = "txn-10r10w")]
     Txn10r10w,
+    /// One client reads the first 1,000 keys and sets one, in one transaction; only its commits
+    /// count. Half of the other clients run `put` on those keys, and half run `txn-1r1w`.
+    TxnLong,
     /// 80% linearizable reads, 20% puts.
     Mixed,
+    /// YCSB's workload A: 50% linearizable reads, 50% puts.
+    YcsbA,
+    /// YCSB's workload B: 95% linearizable reads, 5% puts.
+    YcsbB,
+    /// YCSB's workload C: linearizable reads only.
+    YcsbC,
+    /// YCSB's workload F: 50% linearizable reads, 50% read-modify-write transactions.
+    YcsbF,
+    /// Send a message to a shared queue with a backlog of 256, then receive and acknowledge one.
+    Queue,
     /// Set a key that no other client writes, and wait for a watch to report the change.
     Watch,
     /// Load records, then compare finding them by scan and by index. Uses one client and prints one
@@ -45,6 +58,14 @@ pub(crate) enum Workload {
     TsRollup,
     /// Only load the keys.
     Load,
+}
+
+impl Workload {
+    /// Returns whether its clients pick keys at random, so that a distribution applies.
+    pub(crate) fn picks_keys(self) -> bool {
+        use Workload::{IndexVsScan, Load, Queue, TsIngest, TsRollup, Watch};
+        !matches!(self, Queue | Watch | IndexVsScan | TsIngest | TsRollup | Load)
+    }
 }
 
 /// The name on the command line.

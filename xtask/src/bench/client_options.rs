@@ -1,0 +1,89 @@
+//! The options that shape the clients of a row: their processes, keys and warm-up.
+
+use super::workload::{Distribution, Measurement, Workload};
+use crate::failure::{Failure, Outcome};
+use std::time::Duration;
+
+/// Each is passed on only if it was given, because `--guard` runs programs that predate them.
+#[derive(Clone, Copy, clap::Args)]
+pub(super) struct ClientOptions {
+    /// Spread the clients over this many processes, at most one per client (default: 1). The etcd
+    /// driver has only one process.
+    #[arg(long, conflicts_with = "peer", value_parser = clap::value_parser!(u32).range(1..=256))]
+    processes: Option<u32>,
+    /// How clients pick keys (default: zipfian for the YCSB workloads, otherwise uniform).
+    #[arg(long, value_enum)]
+    distribution: Option<Distribution>,
+    /// Time before each row is measured (default: 1). It should be a few times the mean latency.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=86_400))]
+    warm_up: Option<u64>,
+}
+
+impl ClientOptions {
+    pub(super) const NONE: Self = Self { processes: None, distribution: None, warm_up: None };
+
+    /// Returns the flags for `aspen bench` or the etcd driver.
+    pub(super) fn flags(self) -> Vec<String> {
+        let flags = [
+            self.processes.map(|count| format!("--processes={count}")),
+            self.distribution.map(|distribution| format!("--distribution={distribution}")),
+            self.warm_up.map(|seconds| format!("--warm-up={seconds}")),
+        ];
+        flags.into_iter().flatten().collect()
+    }
+
+    /// Returns the time that `--warm-up` adds to a driver's time limit.
+    pub(super) fn extra_time(self) -> Duration {
+        Duration::from_secs(self.warm_up.unwrap_or(0))
+    }
+
+    /// Refuses options that a measurement would ignore.
+    pub(super) fn check(self, measurement: Measurement) -> Outcome {
+        let (has_clients, picks_keys) = match measurement {
+            Measurement::Clients(Workload::IndexVsScan)
+            | Measurement::Restart
+            | Measurement::Transfer => (false, false),
+            Measurement::Clients(workload) => (true, workload.picks_keys()),
+            Measurement::Etcd(..) => (true, false),
+            Measurement::Scaling => (true, true),
+        };
+        if !has_clients && !self.flags().is_empty() {
+            return Err(Failure::new(
+                "--processes, --distribution and --warm-up do not apply to `restart`, \
+                 `index-vs-scan` or `transfer`",
+            ));
+        }
+        if !picks_keys && self.distribution.is_some() {
+            return Err(Failure::new("--distribution applies only to workloads with random keys"));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ALL: ClientOptions = ClientOptions {
+        processes: Some(8),
+        distribution: Some(Distribution::Zipfian),
+        warm_up: Some(0),
+    };
+
+    #[test]
+    fn only_options_that_were_given_are_passed_on() {
+        assert!(ClientOptions::NONE.flags().is_empty());
+        assert_eq!(ALL.flags(), ["--processes=8", "--distribution=zipfian", "--warm-up=0"]);
+    }
+
+    #[test]
+    fn options_that_would_be_ignored_are_refused() {
+        let queue = Measurement::Clients(Workload::Queue);
+        let measurements = [Measurement::Clients(Workload::Put), queue, Measurement::Restart];
+        let accepted =
+            |options: ClientOptions| measurements.map(|measured| options.check(measured).is_ok());
+        assert_eq!(accepted(ClientOptions::NONE), [true; 3]);
+        assert_eq!(accepted(ClientOptions { distribution: None, ..ALL }), [true, true, false]);
+        assert_eq!(accepted(ALL), [true, false, false]);
+    }
+}
