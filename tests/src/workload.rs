@@ -18,6 +18,7 @@ mod abandon;
 mod append_once;
 mod attempt;
 mod bank;
+mod contention;
 #[cfg(madsim)]
 mod continuous_backup;
 mod coordination;
@@ -70,6 +71,7 @@ pub use stop::Stop;
 
 use append_once::AppendOnce;
 use bank::Bank;
+use contention::Contention;
 use coordination::Coordination;
 use counter::Counter;
 use indexes::Indexes;
@@ -120,6 +122,9 @@ pub struct Context {
     pub stop: Stop,
 }
 
+/// Creates a new client with the given number.
+pub type Connect<'a> = dyn Fn(u64) -> Context + Sync + 'a;
+
 /// The operations of clients and the invariant that must hold. One value serves one run: it
 /// remembers what was acknowledged.
 #[async_trait]
@@ -139,6 +144,15 @@ pub trait Workload: Send + Sync {
     /// What the client saw breaks the invariant.
     async fn run(&self, context: Context) -> Result<(), Violation>;
 
+    /// Checks that no operation starves, using new clients. Only the simulator calls it, after the
+    /// repair and before [`Workload::check`].
+    ///
+    /// # Errors
+    /// An operation starved, or a client saw something that breaks the invariant.
+    async fn check_fairness(&self, _connect: &Connect<'_>) -> Result<(), Violation> {
+        Ok(())
+    }
+
     /// Reads everything back and checks it, after the faults have stopped and the cluster serves.
     ///
     /// # Errors
@@ -154,6 +168,7 @@ pub fn all() -> Vec<Arc<dyn Workload>> {
     workloads.push(Arc::new(continuous_backup::BackupWorkload::new("")));
     #[cfg(madsim)]
     workloads.push(Arc::new(lifecycle::Lifecycle::new()));
+    workloads.push(Arc::new(Contention::new()));
     workloads
 }
 
@@ -177,7 +192,7 @@ fn etcd() -> Arc<dyn Workload> {
     Arc::new(Mixed::new("etcd", parts.into()))
 }
 
-/// Every workload that does not combine others, with `before` in front of its key prefix.
+/// The workloads that `mixed` combines, with `before` in front of its key prefix.
 fn parts(before: &str) -> Vec<Arc<dyn Workload>> {
     vec![
         Arc::new(Register::new(before)),

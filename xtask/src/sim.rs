@@ -22,7 +22,7 @@ pub(crate) struct SimArguments {
 }
 
 /// The seeds that every test run includes. `cargo xtask sim` tries new ones.
-const FIXED_SEEDS: [u64; 6] = [42, 123, 456, 789, 1_024, 2_048];
+const FIXED_SEEDS: [u64; 7] = [43, 53, 127, 446, 792, 1_036, 2_045];
 
 /// The packages of every simulating build. With fewer packages their dependencies would need fewer
 /// features, and would be built again.

@@ -208,6 +208,7 @@ pub(super) async fn play(
     stop.set();
     heal(world).await?;
     end_clients(clients).await?;
+    workload.check_fairness(&|client| context(cluster, recorder, &stop, client)).await?;
     workload.check(&context(cluster, recorder, &stop, 0)).await?;
     if !cluster.wait_for(SETTLE_PATIENCE, has_converged).await {
         return Err(Violation::new("a quiet cluster comes to rest", cluster.describe()));

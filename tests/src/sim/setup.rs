@@ -76,7 +76,7 @@ impl Setup {
         // Draws of their own leave those of the rest as they were before there were shards.
         let sharding = SeededRandom::new(seed ^ 0x54a2);
         let nodes = [1, 3, 3, 3, 3, 5, 5, 7][random.below(8) as usize];
-        Self {
+        let setup = Self {
             seed,
             workload: workload.to_owned(),
             nodes,
@@ -95,7 +95,17 @@ impl Setup {
             buggify_per_mille: [(0, 0), (250, 50), (500, 10)][random.below(3) as usize],
             buggify_always: None,
             plant: None,
-        }
+        };
+        if workload == "contention" { setup.without_random_delays() } else { setup }
+    }
+
+    /// Removes the delays that would let other transactions overtake one even without faults:
+    /// pauses before requests, latency spikes, and retries at an overloaded leader.
+    fn without_random_delays(mut self) -> Self {
+        self.think_ms_max = 0;
+        self.latency.spikes_per_mille = 0;
+        self.raft.operations_in_flight_max = RaftOptions::default().operations_in_flight_max;
+        self
     }
 
     /// Switches the rare paths on.
@@ -138,8 +148,8 @@ fn shards(random: &SeededRandom, workload: &str) -> u16 {
     if OF_SEVERAL_SHARDS.contains(&workload) {
         return 2 + random.below(3) as u16;
     }
-    // Where indexes live is drawn too, and most of those places are many partitions.
-    let several_one_in = if workload == "indexes" { 2 } else { 4 };
+    // The keys of these two usually span many partitions.
+    let several_one_in = if matches!(workload, "indexes" | "contention") { 2 } else { 4 };
     if OF_ONE_SHARD.contains(&workload) || !random.one_in(several_one_in) {
         return 1;
     }

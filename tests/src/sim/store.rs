@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::sim::sleep;
+use aspen_core::turn::Turns;
 use aspen_core::{
     Key, KeyRange, KeyValue, KeyValueStore, Position, ReadAt, ReadConflict, ReadError, ReadReply,
     ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, Transaction, TransactionOutcome,
@@ -69,6 +70,10 @@ impl KeyValueStore for ThinkingStore {
 
     fn shards(&self) -> Option<&dyn Shards> {
         self.store.shards().map(|_| self as &dyn Shards)
+    }
+
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        self.store.turns(shard)
     }
 
     async fn with_fixed_shards(
@@ -139,6 +144,18 @@ impl Shards for ThinkingStore {
         let bug = || WriteError::not_applied(WriteFailure::Bug(ONE_SHARD.to_owned()));
         let result = self.store.shards().ok_or_else(bug)?.commit(coordinator, parts).await;
         self.record("commit over shards", &result, 0);
+        result
+    }
+
+    async fn try_commit(
+        &self,
+        coordinator: ShardId,
+        parts: BTreeMap<ShardId, Transaction>,
+    ) -> Result<Revision, WriteError> {
+        self.think().await;
+        let bug = || WriteError::not_applied(WriteFailure::Bug(ONE_SHARD.to_owned()));
+        let result = self.store.shards().ok_or_else(bug)?.try_commit(coordinator, parts).await;
+        self.record("try to commit over shards", &result, 0);
         result
     }
 

@@ -9,7 +9,7 @@ mod world;
 
 use super::{all, named};
 use store_bug::StoreBug;
-use world::{WorkloadRun, simulate};
+use world::{WorkloadRun, check_fairness, simulate};
 
 /// How many seeds must pass on a correct store.
 const CORRECT_SEEDS: u64 = 12;
@@ -86,6 +86,16 @@ workload_tests! {
     serializability: StaleReads, LostWrites, TornWrites, ForgottenConditions, FalseRevisions,
         FalseFailures, Rollbacks;
     mixed: LostWrites;
+    contention: LostWrites, RepeatedWrites, TornWrites, ForgottenConditions, FalseFailures;
+}
+
+/// The model grants no turns, so its transactions back off.
+#[test]
+fn contention_finds_starvation_on_a_store_without_turns() {
+    for seed in 0..CORRECT_SEEDS {
+        let violation = check_fairness(&named("contention").unwrap(), seed).unwrap_err();
+        assert_eq!(violation.invariant, "nothing starves under contention", "seed {seed}");
+    }
 }
 
 #[test]

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::turn::Turns;
 use aspen_core::{
-    KeyRange, KeyValueStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
-    Shards, TransactionOutcome, WriteCommand, WriteError,
+    KeyRange, KeyValueStore, Position, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
+    ShardId, Shards, TransactionOutcome, WriteCommand, WriteError,
 };
 use aspen_tests::ProcessCluster;
 use aspen_tests::check::Violation;
@@ -46,11 +47,10 @@ impl Load {
         seed: u64,
     ) -> Self {
         let client = cluster.client().await;
-        let store =
-            Arc::new(CountingStore { client: client.clone(), acknowledged: AtomicU64::new(0) });
+        let store = CountingStore { store: Arc::new(client.clone()), acknowledged: Arc::default() };
         let mut load = Self {
             client,
-            store,
+            store: Arc::new(store),
             recorder: Recorder::new(),
             random: SeededRandom::new(seed),
             stop: Stop::new(),
@@ -115,36 +115,50 @@ impl Load {
 
 /// A client that counts the writes that were acknowledged.
 struct CountingStore {
-    client: Client,
-    acknowledged: AtomicU64,
+    store: Arc<dyn KeyValueStore>,
+    acknowledged: Arc<AtomicU64>,
 }
 
 #[async_trait]
 impl KeyValueStore for CountingStore {
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
-        self.client.read(request).await
+        self.store.read(request).await
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
-        self.client.scan(request).await
+        self.store.scan(request).await
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
-        let outcome = self.client.write(command).await?;
+        let outcome = self.store.write(command).await?;
         self.acknowledged.fetch_add(1, Ordering::SeqCst);
         Ok(outcome)
     }
 
     // Without these three methods a transaction assumes a single shard, and is not isolated.
     async fn learn_shards(&self) -> Result<(), ReadError> {
-        self.client.learn_shards().await
+        self.store.learn_shards().await
     }
 
     fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
-        self.client.sole_shard(range)
+        self.store.sole_shard(range)
     }
 
     fn shards(&self) -> Option<&dyn Shards> {
-        self.client.shards()
+        self.store.shards()
+    }
+
+    fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
+        self.store.turns(shard)
+    }
+
+    async fn with_fixed_shards(
+        &self,
+        position: Option<&Position>,
+    ) -> Result<Option<Arc<dyn KeyValueStore>>, ReadError> {
+        // Transactions commit through the returned store, so it counts too.
+        let fixed = self.store.with_fixed_shards(position).await?;
+        let acknowledged = self.acknowledged.clone();
+        Ok(fixed.map(|store| Arc::new(Self { store, acknowledged }) as Arc<dyn KeyValueStore>))
     }
 }

@@ -17,6 +17,7 @@ mod access;
 mod alerts;
 mod backup;
 mod containers;
+mod contention;
 mod damage;
 mod discovery;
 mod disk_full;

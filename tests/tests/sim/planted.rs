@@ -138,3 +138,8 @@ fn slow_a_recovery_that_reuses_revisions_is_found() {
 fn slow_a_stale_read_through_an_etcd_gateway_is_found() {
     is_found("etcd-read-skips-quorum", "etcd", 20);
 }
+
+#[test]
+fn slow_a_transaction_that_starves_without_turns_is_found() {
+    is_found("no-turns", "contention", 5);
+}

@@ -35,22 +35,38 @@ pub(super) fn simulate(
     on_paused_clock(replay(seed, async {
         let stop = Stop::new();
         let store = Arc::new(FaultyStore::new(seed, bug, stop.clone(), OPERATIONS));
-        let (recorder, random) = (Recorder::new(), SeededRandom::new(!seed));
-        let context = |client| Context {
-            history: std::time::Duration::from_secs(300),
-            client: ClientId(client),
-            clients: CLIENTS,
-            store: store.clone(),
-            watch: Arc::new(FaultyWatch(store.clone())),
-            leases: Arc::new(FaultyLeases(store.clone())),
-            recorder: recorder.clone(),
-            random: random.fork(),
-            stop: stop.clone(),
-        };
-        let contexts = (0..=CLIENTS).map(context).collect();
+        let contexts = (0..=CLIENTS).map(connector(&store, &stop, seed)).collect();
         let result = phases(workload, contexts).await;
         WorkloadRun { result, changes: store.changes(), trace: store.trace() }
     }))
+}
+
+/// Runs only the fairness check of a workload, on a store without faults.
+pub(super) fn check_fairness(workload: &Arc<dyn Workload>, seed: u64) -> Result<(), Violation> {
+    on_paused_clock(replay(seed, async {
+        let stop = Stop::new();
+        stop.set();
+        let store = Arc::new(FaultyStore::new(seed, None, stop.clone(), OPERATIONS));
+        let connect = connector(&store, &stop, seed);
+        workload.prepare(&connect(0)).await?;
+        workload.check_fairness(&connect).await
+    }))
+}
+
+/// Returns a function that creates clients of the store.
+fn connector(store: &Arc<FaultyStore>, stop: &Stop, seed: u64) -> impl Fn(u64) -> Context {
+    let (recorder, random) = (Recorder::new(), SeededRandom::new(!seed));
+    move |client| Context {
+        history: std::time::Duration::from_secs(300),
+        client: ClientId(client),
+        clients: CLIENTS,
+        store: store.clone(),
+        watch: Arc::new(FaultyWatch(store.clone())),
+        leases: Arc::new(FaultyLeases(store.clone())),
+        recorder: recorder.clone(),
+        random: random.fork(),
+        stop: stop.clone(),
+    }
 }
 
 /// Runs a future on a clock that jumps to the next timer whenever everything waits.
