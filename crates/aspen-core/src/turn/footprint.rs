@@ -183,7 +183,8 @@ mod tests {
         #[test]
         fn footprints_conflict_exactly_if_their_accesses_do(a in part(), b in part()) {
             let any_pair = |modes: fn(LockMode, LockMode) -> bool| {
-                let meets = |x: &Access, y: Access| modes(x.mode, y.mode) && x.span.overlaps(&y.span);
+                let meets =
+                    |x: &Access, y: Access| modes(x.mode, y.mode) && x.span.overlaps(&y.span);
                 a.accesses().any(|x| b.accesses().any(|y| meets(&x, y)))
             };
             let [of_a, of_b] = [&a, &b].map(|part| Footprint::of([part].into_iter()));

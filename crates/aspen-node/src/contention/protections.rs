@@ -61,7 +61,7 @@ impl Protections {
         self.with_shard(group, Vec::clear);
     }
 
-    /// Returns whether `writer` must wait with a write, because it would invalidate protected reads.
+    /// Returns whether a write must wait, because it would invalidate protected reads.
     pub(crate) fn holds_back(
         &self,
         group: GroupId,
@@ -85,7 +85,7 @@ impl Protections {
             let footprint = Footprint::of(std::iter::once(write));
             let own =
                 claims().filter(|claim| claim.owner == writer && claim.footprint == footprint);
-            // Protected commits go in the order of their ids, so that two never wait for each other.
+            // Protected commits go in the order of their ids, so two never wait for each other.
             // As in the queue, none of them waits for another ticket's scope.
             let Some(own) = own.min_by_key(|claim| claim.id) else { return true };
             invalidated.any(|other| {

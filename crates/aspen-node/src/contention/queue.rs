@@ -25,9 +25,9 @@ const OVERDUE_FACTOR: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct TurnQueue {
-    holders: Vec<Entry>,
+    holders: Vec<Contender>,
     /// In order of arrival.
-    waiters: Vec<Entry>,
+    waiters: Vec<Contender>,
     arrivals: u64,
     /// No entry expires earlier.
     next_expiry: Option<Instant>,
@@ -44,7 +44,7 @@ pub(super) enum Place {
     Absent,
 }
 
-struct Entry {
+struct Contender {
     claim: Arc<OwnedClaim>,
     arrival: u64,
     expires: Instant,
@@ -57,7 +57,7 @@ struct Entry {
     wake: Arc<Notify>,
 }
 
-impl Entry {
+impl Contender {
     /// Returns the key for which `waiter` must wait for this entry.
     fn blocks<'a>(&'a self, waiter: &'a Self) -> Option<&'a [u8]> {
         // A scoped ticket delays only itself: those that waited for it would hold up others outside
@@ -80,7 +80,7 @@ impl TurnQueue {
         now: Instant,
         report: impl FnOnce(Option<&[u8]>),
     ) -> Result<Place, ReadError> {
-        let is_same = |entry: &Entry| entry.claim.is(claim.owner, claim.id);
+        let is_same = |entry: &Contender| entry.claim.is(claim.owner, claim.id);
         if let Some(waiter) = self.waiters.iter_mut().find(|waiter| is_same(waiter)) {
             (waiter.expires, waiter.is_suspect) = (now + PLACE_KEPT_FOR, false);
         } else if !self.holders.iter().any(is_same) {
@@ -102,7 +102,7 @@ impl TurnQueue {
     }
 
     pub(super) fn place_of(&self, owner: EndpointKey, id: TransactionId) -> Place {
-        let is_same = |entry: &&Entry| entry.claim.is(owner, id);
+        let is_same = |entry: &&Contender| entry.claim.is(owner, id);
         if let Some(holder) = self.holders.iter().find(is_same) {
             return Place::Granted { waits: holder.waits };
         }
@@ -111,7 +111,7 @@ impl TurnQueue {
     }
 
     pub(super) fn leave(&mut self, owner: EndpointKey, id: TransactionId, now: Instant) {
-        let is_same = |entry: &Entry| entry.claim.is(owner, id);
+        let is_same = |entry: &Contender| entry.claim.is(owner, id);
         let left = [&mut self.holders, &mut self.waiters].into_iter().find_map(|entries| {
             entries.iter().position(is_same).map(|index| entries.remove(index))
         });
@@ -133,7 +133,7 @@ impl TurnQueue {
         for holder in self.holders.extract_if(.., |holder| holder.expires <= now) {
             counters.expired_turns.fetch_add(1, Relaxed);
             gone.push(holder.arrival);
-            let own = |waiter: &&mut Entry| {
+            let own = |waiter: &&mut Contender| {
                 waiter.claim.owner == holder.claim.owner && !waiter.is_suspect
             };
             for waiter in self.waiters.iter_mut().filter(own) {
@@ -162,13 +162,13 @@ impl TurnQueue {
         self.entries().next().is_none()
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
+    fn entries(&self) -> impl Iterator<Item = &Contender> {
         self.holders.iter().chain(&self.waiters)
     }
 
-    fn new_entry(&mut self, claim: Arc<OwnedClaim>, now: Instant) -> Entry {
+    fn new_entry(&mut self, claim: Arc<OwnedClaim>, now: Instant) -> Contender {
         self.arrivals += 1;
-        Entry {
+        Contender {
             claim,
             arrival: self.arrivals,
             expires: now + PLACE_KEPT_FOR,
@@ -181,7 +181,7 @@ impl TurnQueue {
     }
 
     /// Returns an entry that blocks a waiter with `older` others before it, and the key.
-    fn blocker_of<'a>(&'a self, waiter: &'a Entry, older: usize) -> Option<(u64, &'a [u8])> {
+    fn blocker_of<'a>(&'a self, waiter: &'a Contender, older: usize) -> Option<(u64, &'a [u8])> {
         let barriers = self.waiters.iter().take(older).filter(|other| other.is_barrier());
         // The youngest holders come first, because they stay longest.
         let mut entries = self.holders.iter().rev().chain(barriers);
@@ -207,7 +207,7 @@ impl TurnQueue {
         }
     }
 
-    fn grant(&mut self, mut entry: Entry, now: Instant) {
+    fn grant(&mut self, mut entry: Contender, now: Instant) {
         entry.expires = now + entry.claim.hold;
         entry.wake.notify_one();
         self.expires_by(entry.expires);
