@@ -1,6 +1,6 @@
 //! The record of `cargo xtask test --full`, which lets a run be completed in pieces.
 
-use crate::check::{Check, run_one, summary_line};
+use crate::check::{Check, Verdict, run_one, summary_line};
 use crate::exec::output_within;
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
@@ -54,12 +54,19 @@ fn run_recorded(
     let mut failed = Vec::new();
     for (index, check) in selected.iter().enumerate() {
         let (verdict, took) = run_one(check, index, selected.len(), &Scope::Workspace);
+        let verdict = verdict.and_then(|verdict| match verdict {
+            Verdict::Skipped(why) => Err(Failure::of("a full run skips nothing", why)),
+            Verdict::Passed => Ok(verdict),
+        });
         if let Err(cause) = &verdict {
             eprintln!("error: {cause}");
             failed.push(check.id);
         }
         if sources()? != record.sources {
-            return Err(Failure::new("the sources changed during the run; start it again"));
+            return Err(Failure::new(
+                "a file that git does not ignore changed during the run (see `git status`); start \
+                 the run again",
+            ));
         }
         let line = summary_line(check.name, &verdict, took);
         record.steps.insert(check.id.to_owned(), StepResult { passed: verdict.is_ok(), line });
@@ -125,7 +132,6 @@ fn source_tree(target: &Path) -> Outcome<String> {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
-    use crate::check::Verdict;
 
     const FIRST: Check = Check { id: "first", name: "one", run: |_| Ok(Verdict::Passed) };
     const SECOND: Check = Check { id: "second", name: "two", run: |_| Ok(Verdict::Passed) };
@@ -151,6 +157,9 @@ mod tests {
         let failure = run_recorded(&[FAILS, unreached(SECOND)], &RESUME, &path, sources);
         assert_eq!(failure.unwrap_err().to_string(), "failed steps: first");
         assert!(summary().contains("FAILED   one"), "{}", summary());
+
+        let skips = Check { run: |_| Ok(Verdict::Skipped("no tool")), ..FIRST };
+        run_recorded(&[skips, unreached(SECOND)], &RESUME, &path, sources).unwrap_err();
 
         run_recorded(&[FIRST, unreached(SECOND)], &RESUME, &path, sources).unwrap();
         assert!(summary().contains("All 2 steps have passed"), "{}", summary());

@@ -13,7 +13,7 @@ use std::time::Duration;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Directories that belong to no package. Their files affect only the tests that read them.
-const OUTSIDE: [&str; 4] = ["docs/", "fuzz/", "bench/", "packaging/"];
+const OUTSIDE: [&str; 3] = ["docs/", "fuzz/", "bench/"];
 
 /// The tests of real clusters, a module for each topic.
 const PROCESS_TESTS: &str = "tests/tests/process/";

@@ -40,6 +40,11 @@ const TESTS: [&str; 4] = ["--test", "sim", "--test", "planted"];
 pub(crate) const SLOW_SIMULATION: Check =
     Check { id: "slow-sim", name: "slow simulations", run: slow_simulation };
 
+/// Returns whether a change can affect the simulator or its tests.
+pub(crate) fn is_in(scope: &Scope) -> bool {
+    PACKAGES.iter().any(|package| scope.includes(package))
+}
+
 /// Runs the simulator with these arguments.
 pub(crate) fn run(arguments: &SimArguments) -> Outcome {
     let profile = if arguments.optimized { "sim-optimized" } else { PROFILE };

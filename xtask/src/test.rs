@@ -104,12 +104,19 @@ fn default_tests(scope: &Scope) -> Outcome<Verdict> {
     // A process test that was edited, or whose page was, is worth running at once.
     let edited = scope.edited_process_tests().map(|module| format!(" or test(/^{module}::/)"));
     let filter = format!("not {EXTENDED_FILTER}{}", edited.collect::<String>());
-    tests(scope, &filter, &[], &["--skip", "::slow_", "--skip", "::process_"])
+    let verdict = tests(scope, &filter, &[], &["--skip", "::slow_", "--skip", "::process_"])?;
+    if is_installed("cargo-nextest") || !scope.includes("aspen-tests") {
+        return Ok(verdict);
+    }
+    // `cargo test` cannot make exceptions to `--skip`.
+    let mut names = vec!["process_kill_each_node_under_load".to_owned()];
+    names.extend(scope.edited_process_tests().map(|module| format!("{module}::process_")));
+    tests(scope, &filter, &[], &names.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
     let tests = || tests(scope, EXTENDED_FILTER, &[], &["::slow_", "::process_"]);
-    if !scope.includes("aspen-tests") {
+    if !sim::is_in(scope) {
         return tests();
     }
     // Process tests mostly wait for timers, which leaves time to simulate.

@@ -1,6 +1,6 @@
 //! The simulation finds what is planted, and finds nothing where nothing is.
 //!
-//! Empty without `--cfg madsim`: `cargo xtask test` builds it with.
+//! Empty without `--cfg madsim`: `cargo xtask test --extended` sets that flag.
 #![cfg(madsim)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test stops where it fails")]
 
