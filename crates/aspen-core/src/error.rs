@@ -50,7 +50,7 @@ impl InvalidRequest {
     /// Checks a number against a limit.
     ///
     /// # Errors
-    /// Names the limit when the number exceeds it.
+    /// Returns an error that names the limit if the number exceeds it.
     pub fn check_limit<N>(name: &str, limit: N, actual: N) -> Result<(), Self>
     where
         N: PartialOrd + TryInto<usize>,

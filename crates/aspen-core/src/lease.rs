@@ -131,7 +131,7 @@ impl LeaseId {
 /// Checks a TTL against its limits.
 ///
 /// # Errors
-/// Names the limit that is exceeded.
+/// Returns an error that names the exceeded limit.
 pub fn validate_ttl(ttl_ms: u64) -> Result<(), InvalidRequest> {
     let outside = |relation: &str, limit: u64, name: &str| {
         let detail = format!("a TTL of {ttl_ms} ms is {relation} the limit of {limit} ms ({name})");

@@ -74,7 +74,7 @@ impl ReadRequest {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         InvalidRequest::check_limit("READ_KEYS_MAX", READ_KEYS_MAX, self.keys.len())
     }
@@ -168,7 +168,7 @@ impl ScanRequest {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         InvalidRequest::check_limit("SCAN_RESULTS_MAX", SCAN_RESULTS_MAX, self.limit)?;
         InvalidRequest::check_limit("SCAN_BYTES_MAX", SCAN_BYTES_MAX, self.bytes_max)?;

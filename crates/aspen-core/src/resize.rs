@@ -90,7 +90,7 @@ pub struct ResizeSource {
     pub shard: ShardId,
     /// The estimated fraction of its keys that has been copied, in thousandths.
     pub copied_permille: u16,
-    /// How many of its revisions are not copied yet.
+    /// The number of revisions by which the copy lags behind this shard.
     pub lag_revisions: u64,
 }
 

@@ -87,7 +87,7 @@ impl SqlRequest {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit or field.
+    /// Returns an error that names the limit or field.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         let len = self.query.len();
         InvalidRequest::check_limit("SQL_QUERY_BYTES_MAX", SQL_QUERY_BYTES_MAX, len)?;

@@ -60,7 +60,7 @@ impl PartsRequest {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         let asked = self.transactions.len();
         InvalidRequest::check_limit("PARTS_LISTED_MAX", PARTS_LISTED_MAX, asked)

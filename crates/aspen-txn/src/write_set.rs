@@ -161,7 +161,7 @@ impl WriteSet {
     /// Checks the limits of a transaction.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub(crate) fn check_limits(&self) -> Result<(), InvalidRequest> {
         let operations = self.operations + self.cleared.len();
         let (most, name) = (TRANSACTION_OPERATIONS_MAX, "TRANSACTION_OPERATIONS_MAX");

@@ -139,8 +139,8 @@ fn no_etcd() -> CliError {
 fn restore_failed(error: BackupError) -> CliError {
     if error.to_string().contains("is not empty") {
         eprintln!(
-            "aspen: if you are running an interrupted restore again, it has already finished, \
-             unless it was given up or `aspen cluster status` reports it"
+            "aspen: the store is not empty. If you meant to resume a restore, it has already \
+             finished, unless it was given up or `aspen cluster status` lists it as unfinished"
         );
     }
     failed(error)

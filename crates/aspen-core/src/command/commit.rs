@@ -158,7 +158,7 @@ impl CommitStep {
     /// milliseconds.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate_at(&self, clock_ms: u64) -> Result<(), InvalidRequest> {
         let begun_ms = match self {
             Self::Prepare { id, .. } | Self::Decide { id, .. } | Self::Resolve { id, .. } => {
@@ -178,7 +178,7 @@ impl CommitStep {
     /// Checks the step's limits, except the one that depends on the clock.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
             Self::Prepare { lock_ms, transaction, .. } => {

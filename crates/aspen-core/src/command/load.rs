@@ -236,7 +236,7 @@ impl LoadStep {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded, or the key that cannot be loaded.
+    /// Returns an error that names the exceeded limit, or the key that cannot be loaded.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
             Self::Begin { revision, .. }

@@ -49,7 +49,7 @@ impl Transaction {
     /// Checks every limit of the transaction.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         self.check_count()?;
         let bytes = self.len_bytes();

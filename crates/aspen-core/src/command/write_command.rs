@@ -94,7 +94,7 @@ impl WriteCommand {
     /// Reduces the command to the replicated form and checks its limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn into_transaction(self) -> Result<Transaction, InvalidRequest> {
         let transaction = self.reduce();
         transaction.validate()?;

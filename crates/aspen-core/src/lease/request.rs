@@ -48,7 +48,7 @@ impl LeaseRequest {
     /// Checks the limits.
     ///
     /// # Errors
-    /// Names the limit that is exceeded.
+    /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
             Self::KeepAlive { leases } | Self::Ttls { leases } => {

@@ -98,7 +98,7 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    /// Replaces the value, receivers or not, and returns the one before.
+    /// Replaces the value, even if there are no receivers, and returns the previous one.
     pub fn send_replace(&self, mut value: T) -> T {
         self.send_modify(|held| std::mem::swap(held, &mut value));
         value

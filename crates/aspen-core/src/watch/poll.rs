@@ -109,7 +109,7 @@ pub struct WatchAdd {
     pub range: KeyRange,
     /// Which kinds of changes.
     pub filter: WatchFilter,
-    /// Whether events carry the state before.
+    /// Whether each event includes the key's previous value.
     pub previous: bool,
     /// Changes up to this revision are skipped. `None` skips those made before the poll.
     pub after: Option<Revision>,
@@ -142,7 +142,7 @@ pub struct WatchSet(#[serde(with = "watches_bound")] pub Vec<WatchId>);
 /// An event, with the watches that receive it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchedEvent {
-    /// The index of their set in [`WatchReply::sets`].
+    /// The index in [`WatchReply::sets`] of the watches that receive these events.
     pub set: u32,
     /// What happened.
     pub event: WatchEvent,

@@ -160,7 +160,7 @@ async fn hand_over(core: &Core) -> Outcome {
     let voters = core.meta().metrics().voters;
     let online = |id: &&NodeId| **id != core.node && core.links.peer_online(**id);
     let Some(to) = voters.iter().find(online).copied() else {
-        let detail = "no other voter is online: make another node a voter before this one goes";
+        let detail = "no other voter is online; make another node a voter first";
         return Err(ControlError::Invalid(detail.to_owned()));
     };
     core.host.transfer_leader(GroupId::META, to).await?;

@@ -45,7 +45,7 @@ pub async fn init_cluster(dir: &Path, timeout: Duration) -> Result<ClusterId, St
 
 fn no_cluster(dir: &Path, timeout: Duration) -> DataDirError {
     let detail = format!(
-        "no node has entered a cluster here within {} s; start the node with `discover`, `seeds` \
+        "no node has formed a cluster here within {} s; start the node with `discover`, `seeds` \
          or `peer` and without a ticket, check its log, and run this again",
         timeout.as_secs()
     );
