@@ -17,7 +17,9 @@ use crate::wire::*;
 type Counts = Arc<Mutex<BTreeMap<NodeId, u64>>>;
 
 fn entries_of(envelope: &Envelope) -> Option<Append> {
-    let append: Append = (envelope.kind == APPEND).then(|| decode(&envelope.payload))?;
+    // Entries go as a pipelined append whenever an earlier append is still unanswered.
+    let is_append = [APPEND, PIPELINED_APPEND].contains(&envelope.kind);
+    let append: Append = is_append.then(|| decode(&envelope.payload))?;
     (!append.3.is_empty()).then_some(append)
 }
 
