@@ -132,17 +132,10 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} proposals have failed on {{ $labels.instance }} in 15 minutes."
 
-      # Writes that are held back for a protected transaction are answered `overloaded`. That is
-      # normal, so this rule and the next subtract them.
       - alert: AspenRequestErrors
         expr: |
           sum by (job, instance, kind) (
-            clamp_min(
-              rate(aspen_request_errors_total{kind="write", error="overloaded"}[5m])
-                - ignoring (kind, error) group_left () rate(aspen_writes_delayed_total[5m]),
-              0
-            )
-              or rate(aspen_request_errors_total{error=~"bug|corrupt|overloaded|timeout|unavailable"}[5m])
+            rate(aspen_request_errors_total{error=~"bug|corrupt|overloaded|timeout|unavailable"}[5m])
           )
             > 0.01 * sum by (job, instance, kind) (rate(aspen_request_duration_seconds_count[5m]))
         for: 10m
@@ -154,12 +147,7 @@ groups:
       - alert: AspenManyRequestErrors
         expr: |
           sum by (job, instance, kind) (
-            clamp_min(
-              rate(aspen_request_errors_total{kind="write", error="overloaded"}[5m])
-                - ignoring (kind, error) group_left () rate(aspen_writes_delayed_total[5m]),
-              0
-            )
-              or rate(aspen_request_errors_total{error=~"bug|corrupt|overloaded|timeout|unavailable"}[5m])
+            rate(aspen_request_errors_total{error=~"bug|corrupt|overloaded|timeout|unavailable"}[5m])
           )
             > 0.05 * sum by (job, instance, kind) (rate(aspen_request_duration_seconds_count[5m]))
         for: 5m

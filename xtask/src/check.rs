@@ -72,6 +72,7 @@ fn format(_: &Scope) -> Outcome<Verdict> {
     run(&mut cargo(["fmt", "--all", "--check"]))?;
     // Outside the workspace, but part of the repository.
     run(&mut cargo(["fmt", "--check", "--manifest-path", "bench/peer-etcd/Cargo.toml"]))?;
+    run(&mut cargo(["fmt", "--check", "--manifest-path", "bench/peer-hiqlite/Cargo.toml"]))?;
     run(&mut cargo(["fmt", "--check", "--manifest-path", "bench/testbed/Cargo.toml"]))?;
     Ok(Verdict::Passed)
 }

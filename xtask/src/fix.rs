@@ -9,5 +9,6 @@ pub(crate) fn run() -> Outcome {
     run_command(cargo(clippy).arg("--allow-staged"))?;
     run_command(&mut cargo(["fmt", "--all"]))?;
     run_command(&mut cargo(["fmt", "--manifest-path", "bench/testbed/Cargo.toml"]))?;
+    run_command(&mut cargo(["fmt", "--manifest-path", "bench/peer-hiqlite/Cargo.toml"]))?;
     run_command(&mut cargo(["fmt", "--manifest-path", "bench/peer-etcd/Cargo.toml"]))
 }

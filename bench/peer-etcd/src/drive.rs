@@ -1,16 +1,26 @@
 //! The closed loops and what they measure.
 
 use crate::keys::{Keys, Random};
-use crate::kubernetes::ApiServer;
-use crate::watched::Watched;
-use crate::workload::Workload;
-use etcd_client::{Client, KvClient};
+use crate::options::Options;
 use hdrhistogram::{CreationError, Histogram};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 /// Digits of each latency that are exact.
 const DIGITS: u8 = 3;
+
+/// One client's operation, which its loop repeats.
+pub trait Operation: Send + 'static {
+    /// The error of the system's client library.
+    type Error;
+
+    /// Does it once. Returns the number of attempts if it was a transaction or a swap.
+    fn run(
+        &mut self,
+        keys: &Keys,
+        random: &mut Random,
+    ) -> impl Future<Output = Result<Option<u32>, Self::Error>> + Send;
+}
 
 /// What all clients measured together.
 pub struct Measured {
@@ -41,27 +51,18 @@ impl Measured {
     }
 }
 
-/// Runs one loop per client for `measure` after a warm-up.
+/// Runs one loop per client for the measured time, after a warm-up.
 pub async fn drive(
-    clients: &[Client],
-    workload: Workload,
+    clients: impl Iterator<Item = impl Operation>,
     keys: &Keys,
-    warm_up: Duration,
-    measure: Duration,
+    options: &Options,
 ) -> Result<Measured, CreationError> {
+    let [warm_up, measure] = [options.warm_up, options.seconds].map(Duration::from_secs);
     let begin = Instant::now() + warm_up;
     let window = Window { begin, end: begin + measure };
     let mut loops = JoinSet::new();
-    for (index, client) in clients.iter().enumerate() {
-        let watched = Watched::new(client.watch_client(), index);
-        loops.spawn(closed_loop(
-            client.kv_client(),
-            watched,
-            workload,
-            keys.clone(),
-            index as u64,
-            window,
-        ));
+    for (seed, client) in (1..).zip(clients) {
+        loops.spawn(closed_loop(client, keys.clone(), Random::new(seed), window));
     }
     let mut all = Measured::new(measure)?;
     while let Some(one) = loops.join_next().await {
@@ -84,26 +85,18 @@ struct Window {
 }
 
 async fn closed_loop(
-    mut client: KvClient,
-    mut watched: Watched,
-    workload: Workload,
+    mut client: impl Operation,
     keys: Keys,
-    index: u64,
+    mut random: Random,
     window: Window,
 ) -> Result<Measured, CreationError> {
     let mut measured = Measured::new(window.end - window.begin)?;
-    let (mut random, mut api_server) = (Random::new(index + 1), ApiServer::default());
     loop {
         let start = Instant::now();
         if start >= window.end {
             return Ok(measured);
         }
-        let result = match workload {
-            Workload::Watch => watched.run(&mut client, &keys).await.map(|()| None),
-            Workload::Update => api_server.update(&mut client, &keys, index).await.map(|()| None),
-            Workload::List => api_server.list(&mut client, &keys).await.map(|()| None),
-            _ => workload.run(&mut client, &keys, &mut random).await,
-        };
+        let result = client.run(&keys, &mut random).await;
         let now = Instant::now();
         if result.is_ok() {
             let inside = now.min(window.end).duration_since(start.max(window.begin));

@@ -39,6 +39,11 @@ impl KeyRange {
         Self { start: key.clone().into_bytes(), end: Some(key.successor()) }
     }
 
+    /// Returns the key, if this range is [`KeyRange::single`] of it.
+    pub fn single_key(&self) -> Option<Key> {
+        Key::new(self.start.clone()).ok().filter(|key| Self::single(key) == *self)
+    }
+
     /// Every key that begins with `prefix`; all keys when it is empty or all `0xff`.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let start = prefix.into();

@@ -45,6 +45,9 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A grant carries the values of at most this many keys, which spares the next attempt its read.
 const PREFETCHED_KEYS_MAX: usize = 64;
 
+/// The reason given for a write that a protection keeps out.
+pub(crate) const HELD_BACK: &str = "a transaction that kept conflicting goes first";
+
 /// A node's claims, and its statistics of contention.
 #[derive(Default)]
 pub(crate) struct Contention {
@@ -140,6 +143,29 @@ impl Contention {
         self.protections.close_group(group);
     }
 
+    /// Returns the turns of a client that these proposals would complete, with their positions.
+    pub(crate) fn turns_of<'a>(
+        &self,
+        group: GroupId,
+        owner: EndpointKey,
+        proposals: impl Iterator<Item = (usize, &'a Proposal)>,
+    ) -> Vec<(usize, TransactionId)> {
+        let held = self.queues.lock().get(&group).map(|queue| queue.held_by(owner));
+        let Some(held) = held.filter(|held| !held.is_empty()) else { return Vec::new() };
+        let turn_of = |(position, proposal): (usize, &Proposal)| {
+            let Command::Transaction(write) = &proposal.command else { return None };
+            let footprint = Footprint::of(std::iter::once(write));
+            Some((position, held.iter().find(|claim| claim.footprint == footprint)?.id))
+        };
+        proposals.filter_map(turn_of).collect()
+    }
+
+    /// Ends a turn and its protection.
+    pub(crate) fn end(&self, group: GroupId, owner: EndpointKey, id: TransactionId) {
+        self.protections.remove(group, owner, id);
+        self.with_queue(group, |queue| queue.leave(owner, id, runtime::now()));
+    }
+
     fn with_queue<T>(&self, group: GroupId, action: impl FnOnce(&mut TurnQueue) -> T) -> T {
         let mut queues = self.queues.lock();
         let queue = queues.entry(group).or_default();
@@ -190,9 +216,7 @@ pub(crate) fn led_shard(core: &Core, id: GroupId) -> Result<Arc<Group>, ReadErro
     if id.shard_id().is_none() {
         return Err(InvalidRequest::new("only shards have turns").into());
     }
-    let Some(group) = core.host.group(id) else {
-        return Err(core.locate_group(id).map_or(ReadError::NoSuchGroup(id), ReadError::NotLeader));
-    };
+    let group = core.host.group(id).ok_or_else(|| service::not_here(core, id))?;
     match group.leader() {
         Some(leader) if leader == core.node => Ok(group),
         leader => Err(ReadError::NotLeader(NotLeader { group: id, leader, address: None })),
@@ -242,8 +266,7 @@ pub(crate) async fn end_claim(
     EndClaim { group, id }: EndClaim,
 ) -> Result<(), RequestError> {
     led_shard(core, group)?;
-    core.contention.protections.remove(group, caller.endpoint, id);
-    core.contention.with_queue(group, |queue| queue.leave(caller.endpoint, id, runtime::now()));
+    core.contention.end(group, caller.endpoint, id);
     Ok(())
 }
 

@@ -6,13 +6,13 @@ pub(crate) mod backup;
 pub(crate) mod checks;
 mod closed_shard;
 mod connect_peer;
+mod contended_writes;
 mod control;
 mod damage;
 mod data;
 mod named_ticket;
 mod node_reports;
 mod owners;
-mod protected_reads;
 mod refusal;
 mod replacement;
 mod replication;
@@ -39,6 +39,7 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use self::all_shards_sql::AllShardsSql;
+pub(crate) use self::data::not_here;
 use self::slow_requests::SlowLog;
 use self::stranded_watches::StrandedWatches;
 use crate::core::Core;

@@ -1,7 +1,7 @@
 //! The errors of transactions.
 
 use aspen_core::{
-    Applied, Conflict, ErrorKind, InvalidKey, InvalidRequest, Key, KeyRange, ReadError, Rejection,
+    Applied, Conflict, ErrorKind, InvalidKey, InvalidRequest, KeyRange, ReadError, Rejection,
     Revision, ValueTooLarge, WriteError, WriteFailure,
 };
 
@@ -97,8 +97,7 @@ fn describe(conflict: &Conflict) -> String {
 }
 
 fn name_of(range: &KeyRange) -> String {
-    let single = Key::new(range.start.clone()).ok().filter(|key| KeyRange::single(key) == *range);
-    match (single, &range.end) {
+    match (range.single_key(), &range.end) {
         (Some(key), _) => format!("key {key}"),
         (None, Some(end)) => {
             format!("[{}, {})", range.start.escape_ascii(), end.escape_ascii())

@@ -94,7 +94,7 @@ impl Load {
         Duration::from_secs(self.seconds) + self.client_options.extra_time()
     }
 
-    /// The flags that `aspen bench` and the etcd driver share.
+    /// The flags that `aspen bench` and the peers' drivers share.
     pub(super) fn arguments(&self, clients: u64) -> [String; 10] {
         let flags = [
             ("--clients", clients),

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Each is passed on only if it was given, because `--guard` runs programs that predate them.
 #[derive(Clone, Copy, clap::Args)]
 pub(super) struct ClientOptions {
-    /// Spread the clients over this many processes, at most one per client (default: 1). The etcd
+    /// Spread the clients over this many processes, at most one per client (default: 1). A peer's
     /// driver has only one process.
     #[arg(long, conflicts_with = "peer", value_parser = clap::value_parser!(u32).range(1..=256))]
     processes: Option<u32>,
@@ -22,7 +22,7 @@ pub(super) struct ClientOptions {
 impl ClientOptions {
     pub(super) const NONE: Self = Self { processes: None, distribution: None, warm_up: None };
 
-    /// Returns the flags for `aspen bench` or the etcd driver.
+    /// Returns the flags for `aspen bench` or a peer's driver.
     pub(super) fn flags(self) -> Vec<String> {
         let flags = [
             self.processes.map(|count| format!("--processes={count}")),

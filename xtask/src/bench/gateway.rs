@@ -1,8 +1,8 @@
 //! Aspen's etcd gateway against etcd, both driven by the same etcd client.
 
 use super::aspen::LOADS_WITHIN;
-use super::etcd::MeasuredEtcd;
 use super::free_port::free_ports;
+use super::peer::{MeasuredPeer, Peer};
 use super::processor::wait_until_quiet;
 use super::row::Row;
 use super::rows::measure_row;
@@ -32,7 +32,7 @@ pub(super) fn measure(arguments: &BenchArguments, plan: Plan<'_>) -> Outcome {
     running.wait_until_serving(&interrupt)?;
     drive(&layout.etcd_urls, "load", 1).map_err(|cause| measuring("aspen", cause))?;
     let pids: Vec<u32> = layout.running().into_iter().map(|(_, pid)| pid).collect();
-    let etcd = MeasuredEtcd::start(&driver, &scratch, load, hosts)?;
+    let etcd = MeasuredPeer::start(&driver, &scratch, load, hosts)?;
     wait_until_quiet(&[&pids, etcd.pids()].concat(), &interrupt)?;
     let systems =
         [("aspen", &layout.etcd_urls[..], &pids[..]), ("etcd", etcd.endpoints(), etcd.pids())];
@@ -51,7 +51,7 @@ pub(super) fn measure(arguments: &BenchArguments, plan: Plan<'_>) -> Outcome {
 
 fn task(measurement: &Measurement) -> Outcome<String> {
     match measurement {
-        Measurement::Clients(workload) if workload.has_peer() => Ok(workload.to_string()),
+        Measurement::Clients(workload) if Peer::Etcd.has(*workload) => Ok(workload.to_string()),
         Measurement::Etcd(name, _) => Ok((*name).to_owned()),
         other => Err(Failure::new(format!("the etcd client has no workload like {other:?}"))),
     }

@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: measurements of Aspen, and of etcd on the same machine in the same run.
+//! `cargo xtask bench`: measurements of Aspen, and of a peer on the same machine in the same run.
 
 mod aspen;
 mod client_options;
@@ -6,9 +6,11 @@ mod etcd;
 mod free_port;
 mod gateway;
 mod guard;
+mod hiqlite;
 mod index_vs_scan;
 mod instructions;
 mod memory;
+mod peer;
 mod processor;
 mod report;
 mod restart;
@@ -27,6 +29,7 @@ use crate::cluster::{Binaries, Interrupt, Profile};
 use crate::failure::{Failure, Outcome};
 use clap::builder::ArgPredicate::IsPresent;
 use client_options::ClientOptions;
+use peer::{Driver, Peer};
 use report::Report;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -100,7 +103,7 @@ pub(crate) struct BenchArguments {
     peer: Option<Peer>,
     /// Drive Aspen through its gateway, with the same etcd client as the peer.
     #[arg(long, value_enum, requires = "peer", conflicts_with = "partition_keys")]
-    protocol: Option<Peer>,
+    protocol: Option<Protocol>,
     /// With --protocol: keep this many watches of other keys open.
     #[arg(long, default_value_t = 0, requires = "protocol")]
     idle_watches: u32,
@@ -117,10 +120,10 @@ pub(crate) struct BenchArguments {
     dir: Option<PathBuf>,
 }
 
-/// A system to compare with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Peer {
-    /// etcd 3.5, the first `etcd` on the PATH.
+/// A protocol of Aspen's gateway.
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Protocol {
+    /// etcd's gRPC API. Needs --peer etcd.
     Etcd,
 }
 
@@ -144,6 +147,7 @@ struct Load {
 /// Runs the measurements that `arguments` select.
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     arguments.check_cluster()?;
+    arguments.check_peer()?;
     for measurement in &arguments.workload {
         arguments.client_options.check(*measurement)?;
     }
@@ -194,7 +198,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
 /// The built programs, and the report.
 struct BenchRun {
     binaries: Binaries,
-    peer: Option<etcd::Driver>,
+    peer: Option<Driver>,
     scratch: PathBuf,
     report: Report,
     interrupt: Interrupt,
@@ -204,7 +208,7 @@ impl BenchRun {
     /// Builds everything first, so that no compiler runs beside a measurement.
     fn prepare(arguments: &BenchArguments) -> Outcome<Self> {
         let interrupt = Interrupt::install()?;
-        let peer = arguments.peer.map(|Peer::Etcd| etcd::Driver::build()).transpose()?;
+        let peer = arguments.peer.map(Driver::build).transpose()?;
         // Otherwise every commit would rebuild the programs.
         crate::exec::set_for_cargo("ASPEN_BUILD_COMMIT", "");
         let binaries = Binaries::build(arguments.profile())?;
@@ -273,6 +277,22 @@ impl BenchArguments {
             ));
         }
         Ok(())
+    }
+
+    /// Refuses comparisons that hiqlite's driver cannot make, or not on equal terms.
+    fn check_peer(&self) -> Outcome {
+        let refusal = if self.peer != Some(Peer::Hiqlite) {
+            return Ok(());
+        } else if self.protocol.is_some() {
+            "--protocol etcd needs --peer etcd"
+        } else if self.workload.contains(&Measurement::Restart) {
+            "--peer hiqlite does not apply to `restart`"
+        } else if self.sync_delay.is_some_and(|delay| !delay.is_zero()) {
+            "--sync-delay does not delay msync, which hiqlite uses for its log"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(refusal))
     }
 
     fn testbed(&self) -> Outcome<Testbed> {

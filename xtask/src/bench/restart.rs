@@ -2,9 +2,10 @@
 
 use super::aspen::LOADERS;
 use super::client_options::ClientOptions;
+use super::peer::{Cluster, Driver};
 use super::report::Report;
 use super::scratch::Scratch;
-use super::{Load, aspen, etcd, measuring};
+use super::{Load, aspen, measuring};
 use crate::cluster::{Binaries, Client, Hosts, Interrupt, Layout, Running, kill};
 use crate::failure::{Failure, Outcome};
 use serde::Serialize;
@@ -99,7 +100,7 @@ fn is_answered(client: &Client) -> Outcome<bool> {
 
 /// Does the same with one etcd member.
 pub(super) fn measure_etcd(
-    driver: &etcd::Driver,
+    driver: &Driver,
     scratch: &Path,
     value_bytes: u64,
     report: &Report,
@@ -108,7 +109,7 @@ pub(super) fn measure_etcd(
     interrupt.check()?;
     let scratch = Scratch::create(scratch, "etcd-restart")?;
     let load = load_of(value_bytes);
-    let mut cluster = etcd::Cluster::start(scratch.path(), 1, &Hosts::default())?;
+    let mut cluster = Cluster::start(driver, scratch.path(), 1, &Hosts::default())?;
     cluster.wait_until_serving(driver, load).map_err(|cause| measuring("etcd", cause))?;
     driver
         .run(&cluster, "load", LOADERS, load, LOADS_WITHIN)

@@ -1,10 +1,10 @@
 //! The measurement of a table's rows, each on both systems in turn.
 
-use super::etcd::Driver;
+use super::peer::{Driver, MeasuredPeer};
 use super::processor::{ChildMeter, Meter, wait_until_quiet};
 use super::report::Report;
 use super::row::Row;
-use super::{Plan, aspen, etcd, memory};
+use super::{Plan, aspen, memory};
 use crate::cluster::{Binaries, Interrupt};
 use crate::failure::Outcome;
 use std::iter::repeat_n;
@@ -24,16 +24,17 @@ pub(super) fn measure(
 ) -> Outcome {
     let hosts = &plan.testbed.hosts;
     let aspen = aspen::MeasuredAspen::start(binaries, scratch, plan.load, hosts, interrupt)?;
-    let wanted = plan.workloads.iter().any(|workload| workload.has_peer());
-    let start = |driver| etcd::MeasuredEtcd::start(driver, scratch, plan.load, hosts);
-    let etcd = peer.filter(|_| wanted).map(start).transpose()?;
-    let pids = [aspen.pids(), etcd.as_ref().map_or(&[], |etcd| etcd.pids())].concat();
+    let has = |workload| peer.is_some_and(|driver| driver.peer.has(workload));
+    let wanted = plan.workloads.iter().copied().any(has);
+    let start = |driver| MeasuredPeer::start(driver, scratch, plan.load, hosts);
+    let peer = peer.filter(|_| wanted).map(start).transpose()?;
+    let pids = [aspen.pids(), peer.as_ref().map_or(&[], |peer| peer.pids())].concat();
     wait_until_quiet(&pids, interrupt)?;
     for (workload, clients) in plan.pairs().flat_map(|pair| repeat_n(pair, plan.runs.into())) {
         interrupt.check()?;
         report.add(plan.testbed.annotate(aspen.row(workload, clients)?, workload))?;
-        if let Some(etcd) = etcd.as_ref().filter(|_| workload.has_peer()) {
-            report.add(plan.testbed.annotate(etcd.row(workload, clients)?, workload))?;
+        if let Some(peer) = peer.as_ref().filter(|_| has(workload)) {
+            report.add(plan.testbed.annotate(peer.row(workload, clients)?, workload))?;
         }
     }
     aspen.stop(interrupt)

@@ -10,14 +10,14 @@ const HEAD: [&str; 18] = [
     "p50 ms",
     "p99 ms",
     "attempts",
-    "etcd op/s",
+    "peer op/s",
     "p50 ms",
     "p99 ms",
     "attempts",
     "op/s ratio",
     "RSS MiB",
     "CPU us/op",
-    "etcd CPU",
+    "peer CPU",
     "busiest node CPU",
     "client CPU",
     "limit ms",
@@ -27,7 +27,9 @@ const HEAD: [&str; 18] = [
 /// the peer's; a cell without a figure is a dash.
 pub(super) fn table(rows: &[Row]) -> String {
     let lines: Vec<_> = rows.chunk_by(Row::matches).filter_map(cells).collect();
-    render(HEAD, &lines)
+    let peer = rows.iter().find(|row| row.system != "aspen").map_or("peer", |row| &row.system);
+    let head = HEAD.map(|heading| heading.replace("peer", peer));
+    render(head.each_ref().map(String::as_str), &lines)
 }
 
 /// Aligns cells under their headings.
@@ -125,6 +127,12 @@ mod tests {
         let text = table([(100.0, 50.0), (900.0, 300.0), (200.0, 400.0)].map(pair).as_flattened());
         assert_eq!(text.lines().count(), 3, "{text}");
         assert!(text.contains(" 2.00 (0.50-3.00) ") && text.contains(" 200 "), "{text}");
+    }
+
+    #[test]
+    fn the_headings_name_the_peer() {
+        let text = table(&[row("aspen", 1, 100.0), row("hiqlite", 1, 50.0)]);
+        assert!(text.contains(" hiqlite op/s ") && text.contains(" hiqlite CPU "), "{text}");
     }
 
     #[test]

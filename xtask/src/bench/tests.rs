@@ -1,13 +1,15 @@
-//! Tests of whole measurements, on a scripted cluster and on a real etcd.
+//! Tests of whole measurements, on a scripted cluster and on real peers.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::client_options::ClientOptions;
+use super::peer::{Driver, Peer};
 use super::report::Report;
 use super::testbed::Testbed;
 use super::workload::Workload;
-use super::{Load, Plan, etcd, index_vs_scan, restart, rows, table};
+use super::{BenchArguments, Load, Plan, index_vs_scan, restart, rows, table};
 use crate::cluster::Interrupt;
 use crate::cluster::fixture::{Fixture, NODE};
+use clap::{Args, FromArgMatches};
 use std::time::Duration;
 
 const LOAD: Load = Load {
@@ -66,12 +68,42 @@ fn etcd_is_measured() {
     let fixture = Fixture::new("bench-etcd", NODE);
     let mut report = Report::new(None);
     let interrupt = Interrupt::install().unwrap();
-    let driver = etcd::Driver::build().unwrap();
+    let driver = Driver::build(Peer::Etcd).unwrap();
     let (binaries, dir) = (fixture.binaries(), fixture.dir());
     let loopback = Testbed::default();
     rows::measure(&binaries, Some(&driver), dir, plan(&loopback), &mut report, &interrupt).unwrap();
     assert_eq!(report.rows().len(), 8);
     assert!(report.rows().iter().all(|row| row.ops_per_s > 0.0 && row.errors == 0));
+}
+
+#[test]
+#[ignore = "builds hiqlite"]
+fn hiqlite_is_measured_where_it_has_the_workload() {
+    let fixture = Fixture::new("bench-hiqlite", NODE);
+    let mut report = Report::new(None);
+    let interrupt = Interrupt::install().unwrap();
+    let driver = Driver::build(Peer::Hiqlite).unwrap();
+    let (binaries, dir) = (fixture.binaries(), fixture.dir());
+    let loopback = Testbed::default();
+    rows::measure(&binaries, Some(&driver), dir, plan(&loopback), &mut report, &interrupt).unwrap();
+    let systems: Vec<_> = report.rows().iter().map(|row| row.system.as_str()).collect();
+    assert_eq!(systems, ["aspen", "hiqlite", "aspen", "hiqlite", "aspen", "aspen"]);
+    assert!(report.rows().iter().all(|row| row.ops_per_s > 0.0 && row.errors == 0));
+}
+
+#[test]
+fn comparisons_that_only_etcd_allows_are_refused_for_hiqlite() {
+    let accepts = |peer: &str, options: &str| {
+        let line = format!("bench --workload put --peer {peer} {options}");
+        let command = BenchArguments::augment_args(clap::Command::new("bench"));
+        let matches = command.try_get_matches_from(line.split(' '));
+        let arguments = matches.and_then(|matches| BenchArguments::from_arg_matches(&matches));
+        arguments.is_ok_and(|arguments| arguments.check_peer().is_ok())
+    };
+    for options in ["--protocol etcd", "--workload restart", "--sync-delay 5"] {
+        assert!(accepts("etcd", options) && !accepts("hiqlite", options), "{options}");
+    }
+    assert!(accepts("hiqlite", "--rtt 10") && !accepts("etcd", "--protocol hiqlite"));
 }
 
 #[test]
@@ -96,7 +128,7 @@ fn the_restart_of_etcd_is_measured() {
     let file = fixture.dir().join("rows.json");
     let report = Report::new(Some(file.clone()));
     let interrupt = Interrupt::install().unwrap();
-    let driver = etcd::Driver::build().unwrap();
+    let driver = Driver::build(Peer::Etcd).unwrap();
     restart::measure_etcd(&driver, fixture.dir(), 256, &report, &interrupt).unwrap();
     assert!(std::fs::read_to_string(file).unwrap().contains("\"workload\":\"restart\""));
 }

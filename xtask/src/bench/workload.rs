@@ -58,21 +58,6 @@ impl ValueEnum for Measurement {
     }
 }
 
-impl Workload {
-    /// Whether the etcd driver has the same workload, under the same name.
-    pub(super) fn has_peer(self) -> bool {
-        !matches!(
-            self,
-            Self::Put2
-                | Self::TxnLong
-                | Self::Queue
-                | Self::IndexVsScan
-                | Self::TsIngest
-                | Self::TsRollup
-        )
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]

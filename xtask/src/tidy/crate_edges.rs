@@ -49,8 +49,9 @@ const EDGES: &[(&str, &[&str])] = &[
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     ("aspen-cli", &["aspen-core", "aspen-backup", "aspen-client", "aspen-etcd", "aspen-layers"]),
     ("xtask", &[]),
-    // It measures another system and must not be able to borrow from this one.
+    // They measure other systems and must not be able to borrow from this one.
     ("peer-etcd", &[]),
+    ("peer-hiqlite", &[]),
     ("testbed", &[]),
     // It bombards what takes bytes from outside, wherever that is.
     (

@@ -19,15 +19,12 @@ use crate::args::bench::BenchArgs;
 use crate::exit::CliError;
 use crate::output::Output;
 
-/// The longest ticket file, in bytes.
-const TICKET_BYTES_MAX: usize = 1024 * 1024;
-
 /// Replaces a ticket file by its contents. It may be a pipe, which only one process can read.
 pub(super) fn read_ticket_file(global: &GlobalArgs) -> Result<GlobalArgs, CliError> {
     let mut global = global.clone();
-    if let Some(path) = global.ticket_file.take() {
-        let text = crate::reader::text_from(&path, TICKET_BYTES_MAX)?;
-        global.ticket = Some(String::from_utf8_lossy(&text).into_owned());
+    if global.ticket_file.is_some() {
+        global.ticket = Some(crate::commands::ticket_text(&global)?);
+        global.ticket_file = None;
     }
     Ok(global)
 }

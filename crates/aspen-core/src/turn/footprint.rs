@@ -105,7 +105,7 @@ impl Spans {
     fn add(&mut self, span: Span) {
         match span {
             Span::Key(key) => self.keys.push(key),
-            Span::Range(range) => match single_key(&range) {
+            Span::Range(range) => match range.single_key() {
                 Some(key) => self.keys.push(key),
                 None => self.ranges.push(range),
             },
@@ -142,10 +142,6 @@ impl Spans {
         let first = self.keys.partition_point(|key| key.as_bytes() < &range.start[..]);
         self.keys.get(first).map(Key::as_bytes).filter(|key| range.contains(key))
     }
-}
-
-fn single_key(range: &KeyRange) -> Option<Key> {
-    Key::new(range.start.clone()).ok().filter(|key| KeyRange::single(key) == *range)
 }
 
 #[cfg(test)]

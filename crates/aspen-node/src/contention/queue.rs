@@ -110,6 +110,11 @@ impl TurnQueue {
         waiter.map_or(Place::Absent, |waiter| Place::Waiting(waiter.wake.clone()))
     }
 
+    pub(super) fn held_by(&self, owner: EndpointKey) -> Vec<Arc<OwnedClaim>> {
+        let claims = self.holders.iter().map(|holder| &holder.claim);
+        claims.filter(|claim| claim.owner == owner).cloned().collect()
+    }
+
     pub(super) fn leave(&mut self, owner: EndpointKey, id: TransactionId, now: Instant) {
         let is_same = |entry: &Contender| entry.claim.is(owner, id);
         let left = [&mut self.holders, &mut self.waiters].into_iter().find_map(|entries| {

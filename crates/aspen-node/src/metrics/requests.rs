@@ -17,6 +17,8 @@ use aspen_core::{
 };
 use parking_lot::Mutex;
 
+use crate::contention::HELD_BACK;
+
 /// The kinds of requests, as labels.
 pub(crate) const REQUESTS: [&str; 9] =
     ["read", "scan", "write", "control", "watch", "lease", "sql", "validate", "parts"];
@@ -220,6 +222,7 @@ fn write_error(result: &Result<Reply, WriteError>) -> Option<ErrorLabel> {
         Ok(_) => None,
         Err(error) => Some(match &error.failure {
             WriteFailure::Timeout(_) => ErrorLabel::Timeout,
+            WriteFailure::Overloaded(reason) if reason == HELD_BACK => ErrorLabel::Retry,
             WriteFailure::Overloaded(_) => ErrorLabel::Overloaded,
             other => other.kind().into(),
         }),

@@ -15,8 +15,8 @@ use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
+use super::contended_writes::propose_in_turn;
 use super::damage;
-use super::protected_reads::propose_unless_held;
 use super::waiting_snapshots::SnapshotLock;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
@@ -78,7 +78,7 @@ impl Batch {
         let writes = self
             .proposals
             .into_iter()
-            .map(|(group, proposals)| propose_unless_held(core, caller, group, proposals));
+            .map(|(group, proposals)| propose_in_turn(core, caller, group, proposals));
         let others = others.into_iter().map(|(position, request)| async move {
             vec![(position, other(service, caller, request).await)]
         });
@@ -341,7 +341,7 @@ async fn sql_all_shards(service: &Service, request: SqlRequest) -> Result<SqlRep
 }
 
 /// The error that names a node with a group that is not here.
-pub(super) fn not_here(core: &Core, id: GroupId) -> ReadError {
+pub(crate) fn not_here(core: &Core, id: GroupId) -> ReadError {
     if let Some(damage) = damage::without_source(core, id) {
         return ReadError::Corrupt(damage);
     }

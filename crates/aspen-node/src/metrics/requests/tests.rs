@@ -33,6 +33,9 @@ fn a_request_that_succeeds_has_a_duration_and_no_error() {
 fn a_request_that_fails_is_counted_by_its_error() {
     let late = || "late".to_owned();
     let locked = Rejection::Invalid("too long".to_owned());
+    let overloaded = |reason| {
+        ClientResponse::Propose(Err(WriteError::not_applied(WriteFailure::Overloaded(reason))))
+    };
     for (response, error) in [
         (ClientResponse::Read(Err(ReadError::Timeout(late()))), "read timeout"),
         (ClientResponse::Scan(Err(ReadError::Corrupt(late()))), "scan corrupt"),
@@ -43,10 +46,8 @@ fn a_request_that_fails_is_counted_by_its_error() {
         (ClientResponse::Sql(Err(SqlError::InvalidSql(late()))), "sql invalid"),
         (ClientResponse::Control(Err(ControlError::Timeout(late()))), "control retry"),
         (ClientResponse::Propose(Ok(Reply::Rejected(locked))), "write invalid"),
-        (
-            ClientResponse::Propose(Err(WriteError::not_applied(WriteFailure::Overloaded(late())))),
-            "write overloaded",
-        ),
+        (overloaded(late()), "write overloaded"),
+        (overloaded(super::HELD_BACK.to_owned()), "write retry"),
     ] {
         let (durations, errors) = recorded(response);
         let request = error.split(' ').next().unwrap();

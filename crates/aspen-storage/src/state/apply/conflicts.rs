@@ -3,7 +3,7 @@
 use aspen_core::{Conflict, Key, KeyRange, ReadConflict, Rejection, Revision, runtime};
 
 use super::transaction::Refusal;
-use crate::state::{GroupState, Tables, Version};
+use crate::state::{GroupState, Summary, Tables};
 
 /// Checks conflicts in the order given; the first that fails rejects.
 pub(super) fn check<T: Tables + ?Sized>(
@@ -17,11 +17,11 @@ pub(super) fn check<T: Tables + ?Sized>(
 }
 
 fn check_key<T: Tables + ?Sized>(tables: &T, key: &Key, expected: Revision) -> Result<(), Refusal> {
-    let latest = tables.latest(key)?.filter(|version| version.live.is_some());
-    if runtime::planted("check-on-version") && was_recreated(latest.as_ref(), expected) {
+    let latest = tables.latest_summary(key)?.filter(|summary| summary.live.is_some());
+    if runtime::planted("check-on-version") && was_recreated(latest, expected) {
         return Ok(());
     }
-    let actual = latest.map_or(Revision::ZERO, |version| version.mod_revision);
+    let actual = latest.map_or(Revision::ZERO, |summary| summary.mod_revision);
     match actual == expected {
         true => Ok(()),
         false => {
@@ -32,9 +32,9 @@ fn check_key<T: Tables + ?Sized>(tables: &T, key: &Key, expected: Revision) -> R
 
 /// Whether a key was read at its first version, deleted and created again. A check that compares
 /// versions alone takes it for unchanged. Only for the planted bug.
-fn was_recreated(latest: Option<&Version>, expected: Revision) -> bool {
-    let live = latest.and_then(|version| version.live.as_ref());
-    expected > Revision::ZERO && live.is_some_and(|live| live.version == 1)
+fn was_recreated(latest: Option<Summary>, expected: Revision) -> bool {
+    let live = latest.and_then(|summary| summary.live);
+    expected > Revision::ZERO && live.is_some_and(|(version, _)| version == 1)
 }
 
 /// Checks that every change after a revision is known. Below the horizon deletions are forgotten,

@@ -1,13 +1,15 @@
 //! The layers of the head: recent changes in memory, by key and by revision.
 
 use std::collections::btree_map::Entry as MapEntry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use aspen_core::{
     ClientId, Key, KeyRange, KeyValue, LeaseId, Revision, TransactionId, TransactionPart,
 };
 use bytes::Bytes;
+use foldhash::fast::RandomState;
 
 use super::block::Block;
 use super::block_cache::BlockCache;
@@ -54,6 +56,9 @@ impl Chain {
 #[derive(Debug, Default)]
 pub(crate) struct Layer {
     pub(crate) keys: BTreeMap<Key, Chain>,
+    /// The hashes of the keys. Most lookups find nothing, and a search of the tree would miss the
+    /// CPU's cache at every comparison.
+    hashes: HashSet<u64, RandomState>,
     changes: Vec<(Revision, Key)>,
     /// Each lease with the keys whose newest version here is attached to it.
     leased: BTreeMap<LeaseId, BTreeSet<Key>>,
@@ -73,6 +78,7 @@ impl Layer {
                 self.bytes += key.as_bytes().len() + LEASED_OVERHEAD_BYTES;
             }
             let version = Version { mod_revision: revision, live };
+            self.hashes.insert(self.hash(&key));
             match self.keys.entry(key) {
                 MapEntry::Vacant(entry) => {
                     entry.insert(Chain { older: Vec::new(), newest: version });
@@ -102,6 +108,7 @@ impl Layer {
                 self.bytes += key.as_bytes().len() + LEASED_OVERHEAD_BYTES;
             }
             let chain = Chain { older: Vec::new(), newest };
+            self.hashes.insert(self.hash(&key));
             match self.keys.entry(key) {
                 MapEntry::Vacant(entry) => drop(entry.insert(chain)),
                 MapEntry::Occupied(mut entry) => {
@@ -112,6 +119,15 @@ impl Layer {
                 }
             }
         }
+    }
+
+    fn hash(&self, key: &Key) -> u64 {
+        self.hashes.hasher().hash_one(key)
+    }
+
+    fn chain(&self, key: &Key) -> Option<&Chain> {
+        let may_have = !self.keys.is_empty() && self.hashes.contains(&self.hash(key));
+        may_have.then(|| self.keys.get(key))?
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -125,7 +141,7 @@ impl Layer {
 
     /// A key's newest version at or below a revision, of those that the layer holds.
     pub(crate) fn at(&self, key: &Key, at: Revision) -> Option<&Version> {
-        self.keys.get(key)?.at(at)
+        self.chain(key)?.at(at)
     }
 
     /// The keys whose newest version here is attached to a lease.
@@ -288,7 +304,7 @@ impl Head {
 
     /// A summary of a key's newest version; `None` when only the body knows.
     pub(crate) fn summary(&self, key: &Key) -> Option<Summary> {
-        let recent = self.layers().find_map(|layer| layer.keys.get(key));
+        let recent = self.layers().find_map(|layer| layer.chain(key));
         let recent = recent.map(|chain| Summary::from(&chain.newest));
         let kept = || self.summaries.get(key).copied();
         // A block does not tell when a key that it lacks was deleted.
@@ -302,7 +318,7 @@ impl Head {
     /// The keys of a lease, in order, given those that the body names. What the head knows of a key
     /// is newer than the body.
     pub(crate) fn leased(&self, lease: LeaseId, in_body: Vec<Key>) -> BTreeSet<Key> {
-        let here = |key: &Key| self.layers().find_map(|layer| layer.keys.get(key));
+        let here = |key: &Key| self.layers().find_map(|layer| layer.chain(key));
         let mut keys: BTreeSet<Key> =
             in_body.into_iter().filter(|key| here(key).is_none()).collect();
         for key in self.layers().flat_map(|layer| layer.leased(lease)) {
@@ -359,7 +375,7 @@ impl Head {
     /// Caches what a reader found in the body at a revision, if it is certainly the newest there:
     /// the body holds nothing later, and no layer with a later version is just moving into it.
     pub(crate) fn keep_warm(&mut self, entry: &KeyValue, at: Revision) {
-        let moving = |frozen: &Arc<FrozenLayer>| frozen.layer.keys.contains_key(&entry.key);
+        let moving = |frozen: &Arc<FrozenLayer>| frozen.layer.chain(&entry.key).is_some();
         if self.body_revision <= at && !self.frozen.as_ref().is_some_and(moving) {
             self.warm.insert(entry.key.clone(), Version::of(entry));
         }

@@ -1,16 +1,16 @@
-//! Holding back writes that would invalidate a transaction's protected reads.
+//! Writes among claims: those that would invalidate protected reads wait, and commits end turns.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use aspen_core::{
-    Caller, ClientResponse, Command, GroupId, LOCK_MS_MAX, LockHeld, Proposal, Rejection,
+    Caller, ClientResponse, Command, GroupId, LOCK_MS_MAX, LockHeld, Proposal, Rejection, Reply,
     TransactionId, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::join;
 
 use super::data::{Answers, propose};
-use crate::contention::led_shard;
+use crate::contention::{HELD_BACK, led_shard};
 use crate::core::Core;
 
 /// How long a write waits here before its client is told to try again. The other writes of its
@@ -20,17 +20,28 @@ const PROTECTION_PATIENCE: Duration = Duration::from_millis(10);
 type Proposals = (Vec<usize>, Vec<Proposal>);
 
 /// Proposes the writes at these positions of a batch, unless a protection keeps them out.
-pub(super) async fn propose_unless_held(
+pub(super) async fn propose_in_turn(
     core: &Core,
     caller: Caller,
     group: GroupId,
     (positions, proposals): Proposals,
 ) -> Answers {
-    if core.contention.protections.is_empty() || led_shard(core, group).is_err() {
-        return propose(core, group, positions, proposals).await;
+    let (contention, owner) = (&core.contention, caller.endpoint);
+    let turns = contention.turns_of(group, owner, positions.iter().copied().zip(&proposals));
+    let answers = if contention.protections.is_empty() || led_shard(core, group).is_err() {
+        propose(core, group, positions, proposals).await
+    } else {
+        // Boxed, so that other writes do not pay for the size of this future.
+        Box::pin(propose_around(core, caller, group, (positions, proposals))).await
+    };
+    // Waiting for the client to end its turn would idle the keys for a round trip.
+    for (position, id) in turns {
+        let answer = answers.iter().find(|(answered, _)| *answered == position);
+        if let Some((_, ClientResponse::Propose(Ok(Reply::Transaction(_))))) = answer {
+            contention.end(group, owner, id);
+        }
     }
-    // Boxed, so that other writes do not pay for the size of this future.
-    Box::pin(propose_around(core, caller, group, (positions, proposals))).await
+    answers
 }
 
 async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Proposals) -> Answers {
@@ -76,7 +87,7 @@ fn refusal(group: GroupId, command: &Command) -> ClientResponse {
             lock_ms: LOCK_MS_MAX,
         })),
         // Clients of every release send the write again under the same stamp.
-        _ => WriteFailure::Overloaded("a transaction that kept conflicting goes first".to_owned()),
+        _ => WriteFailure::Overloaded(HELD_BACK.to_owned()),
     };
     ClientResponse::Propose(Err(WriteError::not_applied(failure)))
 }
