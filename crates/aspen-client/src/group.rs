@@ -1,10 +1,11 @@
 //! A client's state for one group, which all handles share.
 
 use aspen_core::{GroupId, TRANSACTION_BYTES_MAX};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::ClientOptions;
+use crate::admission::Admission;
 use crate::session::GroupSession;
+use crate::succession::Succession;
 use crate::turns::GroupTurns;
 use crate::watching::Hub;
 
@@ -23,31 +24,32 @@ pub(crate) struct ClientGroup {
     pub(crate) session: GroupSession,
     pub(crate) hub: Hub,
     pub(crate) turns: GroupTurns,
-    /// One permit per write in flight.
-    pub(crate) writes: Semaphore,
-    write_bytes: Semaphore,
-    /// One permit per read or scan in flight.
-    pub(crate) reads: Semaphore,
+    pub(crate) succession: Succession,
+    pub(crate) writes: Admission,
+    pub(crate) write_bytes: Admission,
+    pub(crate) reads: Admission,
+    /// Apart from the reads, because a lease expires if its keep-alive waits for too long.
+    pub(crate) keep_alives: Admission,
 }
 
 impl ClientGroup {
     pub(crate) fn new(id: GroupId, options: &ClientOptions) -> Self {
+        let admission = |capacity| Admission::new(capacity, options.request_timeout());
         Self {
             id,
             session: GroupSession::default(),
             hub: Hub::default(),
             turns: GroupTurns::default(),
-            writes: Semaphore::new(options.writes_permitted()),
-            write_bytes: Semaphore::new(WRITE_WINDOW_BYTES),
-            reads: Semaphore::new(options.reads_permitted()),
+            succession: Succession::default(),
+            writes: admission(options.writes_permitted()),
+            write_bytes: admission(WRITE_WINDOW_BYTES),
+            reads: admission(options.reads_permitted()),
+            keep_alives: admission(options.reads_permitted()),
         }
     }
+}
 
-    /// Waits until a write fits into [`WRITE_WINDOW_BYTES`].
-    pub(crate) async fn reserve_bytes(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        if bytes < LARGE_WRITE_BYTES {
-            return None;
-        }
-        self.write_bytes.acquire_many(bytes.min(WRITE_WINDOW_BYTES) as u32).await.ok()
-    }
+/// Returns a write's share of [`WRITE_WINDOW_BYTES`], or `None` for a small write.
+pub(crate) fn window_share(bytes: usize) -> Option<u32> {
+    (bytes >= LARGE_WRITE_BYTES).then(|| bytes.min(WRITE_WINDOW_BYTES) as u32)
 }

@@ -41,6 +41,8 @@
 //!   client retries failures that another attempt or node might avoid, with exponential backoff and
 //!   jitter. It gives up early only if the cluster reports that it cannot serve the request (no
 //!   quorum, disk full).
+//! * **Overload is shed.** Once requests arrive faster than a shard can serve them within their
+//!   timeout, the excess fails at once as `Overloaded`, without having been sent.
 //! * **Any minority of nodes can fail.** The client refreshes its node list in the background, so
 //!   it also survives the loss of every node in the ticket once it has learned of others.
 //! * **The cluster can be resized** while requests, transactions and watches are in progress.
@@ -61,6 +63,7 @@
 
 pub mod version;
 
+mod admission;
 mod attempts;
 mod backoff;
 mod channel;
@@ -88,6 +91,7 @@ mod shards;
 mod shared;
 mod sql;
 mod store_watch;
+mod succession;
 mod topology_cache;
 mod turns;
 mod watching;

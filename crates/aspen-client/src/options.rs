@@ -39,11 +39,17 @@ pub struct ClientOptions {
     /// `backoff_ms_min`.
     pub backoff_ms_max: u64,
     /// The maximum number of in-flight writes per shard, in `1..SESSION_WINDOW_MAX`. Further writes
-    /// wait. A higher limit allows larger batches; a lower one bounds memory use and latency under
-    /// overload.
+    /// wait in order. A higher limit allows larger batches; a lower one puts less load on the
+    /// shard's leader.
+    ///
+    /// If the queue grows longer than the shard can serve within `request_timeout_ms`, the client
+    /// shortens it to a twentieth of that time until the overload ends. The excess fails at once as
+    /// `Overloaded`, and is not applied. Measuring the shard's rate takes half of the timeout, so a
+    /// burst or a failover causes no early refusals.
     pub writes_in_flight_max: usize,
-    /// The maximum number of in-flight reads and scans per shard. Further reads wait. The trade-off
-    /// is the same as for `writes_in_flight_max`.
+    /// The maximum number of in-flight reads and scans per shard. Further reads wait or are
+    /// refused, as described for `writes_in_flight_max`. Lease keep-alives have a separate limit of
+    /// the same size, and do not wait for reads.
     pub reads_in_flight_max: usize,
     /// The maximum age of the client's list of nodes and leaders, in milliseconds. Any failure
     /// refreshes it immediately, and a list of one or two nodes is refreshed every 2 seconds. A

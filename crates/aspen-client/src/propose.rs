@@ -16,7 +16,6 @@ use crate::ShardClient;
 use crate::attempts::{Attempts, DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
 use crate::deadline::Deadline;
 use crate::routes::Affinity;
-use crate::shared::Shared;
 
 /// The group's answer to a proposal.
 #[derive(Debug)]
@@ -39,7 +38,7 @@ enum AnyRequest {
 
 /// One command with its retries. Every attempt repeats the same stamp.
 pub(crate) struct ProposeCall<'a> {
-    shared: &'a Shared,
+    shard: &'a ShardClient,
     attempts: Attempts<'a>,
     request: AnyRequest,
     bytes: usize,
@@ -60,7 +59,7 @@ impl<'a> ProposeCall<'a> {
             other => transaction_bytes(other),
         };
         let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
-        Self { shared, attempts, request, bytes, sent_before: false }
+        Self { shard, attempts, request, bytes, sent_before: false }
     }
 
     pub(crate) fn etcd(
@@ -73,11 +72,11 @@ impl<'a> ProposeCall<'a> {
             EncodedRequest::new(&ProposeEtcd { session, command }).map_err(write_error)?;
         let attempts = Attempts::new(&shard.shared, shard.group(), Affinity::Leader, deadline);
         let (bytes, request) = (request.len_bytes(), AnyRequest::Etcd(request));
-        Ok(Self { shared: &shard.shared, attempts, request, bytes, sent_before: false })
+        Ok(Self { shard, attempts, request, bytes, sent_before: false })
     }
 
     async fn send(&self, peer: &PeerAddress) -> Result<ClientResponse, CallError> {
-        let (channel, timeout) = (&self.shared.channel, self.attempts.timeout(self.bytes));
+        let (channel, timeout) = (&self.shard.shared.channel, self.attempts.timeout(self.bytes));
         match &self.request {
             AnyRequest::Native(request) => channel.call(peer, request.clone(), timeout).await,
             AnyRequest::Etcd(request) => {
@@ -104,7 +103,7 @@ impl<'a> ProposeCall<'a> {
 
     /// One attempt: an answer, `None` to retry, or an error that ends the request.
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
-        match self.send(peer).await {
+        match self.shard.unless_deposed(peer, self.send(peer)).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
                 rejection @ (Rejection::TooManySessions { limit }
                 | Rejection::TooManyResults { limit }),
@@ -140,7 +139,7 @@ impl<'a> ProposeCall<'a> {
             WriteFailure::Timeout(_) => self.attempts.try_another(&error.failure),
             WriteFailure::Overloaded(_) => self.attempts.pause_before_next(&error.failure),
             WriteFailure::Moved(moved) => {
-                self.shared.moved(moved);
+                self.shard.shared.moved(moved);
                 if self.sent_before && moved.shard == Moved::GROUP_FORGOTTEN {
                     let detail = "the shard that may have applied the write was removed".to_owned();
                     return Err(self.fail(WriteFailure::Unavailable(detail)));

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use aspen_core::{
-    ClientRequest, ClientResponse, Consistency, InvalidRequest, Projection, READ_BYTES_MAX,
-    ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError, runtime,
+    ClientRequest, ClientResponse, Consistency, InvalidRequest, LeaseRequest, Projection,
+    READ_BYTES_MAX, ReadError, ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError,
+    runtime,
 };
 use aspen_net::{CallError, PeerAddress};
 
 use crate::ShardClient;
+use crate::admission::Priority;
 use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
 use crate::deadline::Deadline;
 use crate::routes::Affinity;
@@ -117,17 +119,40 @@ impl<'a> ReadCall<'a> {
         Self { shard, affinity, attempts, deadline, request, attempt }
     }
 
-    /// Retries until a node gives a final answer or the deadline passes.
+    /// Waits for admission, and then sends the read.
     pub(crate) async fn run(mut self) -> Result<ClientResponse, ReadError> {
-        let shared = &self.shard.shared;
-        let _permit =
-            self.deadline.limit(self.shard.group.reads.acquire()).await.map_err(|_| {
+        let ShardClient { shared, group } = self.shard;
+        let (admission, what) = match &self.request {
+            ClientRequest::Lease { request: LeaseRequest::KeepAlive { .. }, .. } => {
+                (&group.keep_alives, "keep-alives")
+            }
+            _ => (&group.reads, "reads"),
+        };
+        let permit =
+            admission.enter(1, Priority::Normal, self.deadline).await.ok_or_else(|| {
                 let limit = shared.options.reads_in_flight_max;
-                ReadError::Overloaded(format!("{limit} reads are in flight"))
+                ReadError::Overloaded(format!(
+                    "{limit} {what} are in flight, and too many are waiting"
+                ))
             })?;
+        let response = self.retry().await;
+        permit.finish();
+        response
+    }
+
+    /// Retries until a node gives a final answer or the deadline passes.
+    async fn retry(&mut self) -> Result<ClientResponse, ReadError> {
+        let shared = &self.shard.shared;
         while let Some(peer) = self.attempts.next().await {
             let timeout = self.attempt_timeout();
-            match shared.channel.call(&peer, self.request.clone(), timeout).await {
+            let call = shared.channel.call(&peer, self.request.clone(), timeout);
+            let result = match (self.affinity, self.attempt) {
+                (Affinity::Leader, AttemptTimeout::Answer { .. }) => {
+                    self.shard.unless_deposed(&peer, call).await
+                }
+                _ => call.await,
+            };
+            match result {
                 Ok(response) => match self.check(&peer, response)? {
                     Some(response) => return Ok(response),
                     None => continue,

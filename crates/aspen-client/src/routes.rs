@@ -113,6 +113,14 @@ impl Routes {
         table.leaders.entry(group).or_insert(peer);
     }
 
+    /// Notes that a node leads a group. Returns its endpoint, if the node is known.
+    pub(crate) fn set_leader(&self, group: GroupId, node: NodeId) -> Option<EndpointKey> {
+        let mut table = self.table.lock();
+        let endpoint = table.endpoint_of(node)?;
+        table.leaders.insert(group, endpoint);
+        Some(endpoint)
+    }
+
     /// Notes that a peer could not be reached, or did not answer in time.
     pub(crate) fn suspect(&self, peer: EndpointKey) {
         let mut table = self.table.lock();

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    ClientId, Command, LoadStep, Rejection, Reply, TransactionOutcome, WriteCommand, WriteError,
-    WriteFailure, runtime,
+    ClientId, Command, CommitStep, LoadStep, Rejection, Reply, TransactionOutcome, WriteCommand,
+    WriteError, WriteFailure, runtime,
 };
 
 use crate::ShardClient;
+use crate::admission::{Permit, Priority};
 use crate::deadline::Deadline;
+use crate::group::window_share;
 use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall, transaction_bytes};
 use crate::session::Session;
 
@@ -35,14 +37,19 @@ impl ShardClient {
         let deadline = Deadline::after(options.request_timeout());
         // Loads and the gateway have byte budgets of their own.
         let bytes = if let AnyCommand::Native(it) = &command { transaction_bytes(it) } else { 0 };
-        let _bytes = deadline
-            .limit(self.group.reserve_bytes(bytes))
-            .await
-            .map_err(|_| overloaded("too many large writes are in flight (WRITE_WINDOW_BYTES)"))?;
-        let _permit = deadline.limit(self.group.writes.acquire()).await.map_err(|_| {
-            overloaded(&format!("{} writes are in flight", options.writes_in_flight_max))
+        let (priority, mut large) = (priority(&command), None);
+        if let Some(share) = window_share(bytes) {
+            let full = || overloaded("too many large writes are in flight (WRITE_WINDOW_BYTES)");
+            let entering = self.group.write_bytes.enter(share, priority, deadline);
+            large = Some(entering.await.ok_or_else(full)?);
+        }
+        let permit = self.group.writes.enter(1, priority, deadline).await.ok_or_else(|| {
+            let limit = options.writes_in_flight_max;
+            overloaded(&format!("{limit} writes are in flight, and too many are waiting"))
         })?;
-        self.propose_in_session(command, deadline).await
+        let reply = self.propose_in_session(command, deadline).await;
+        large.into_iter().chain([permit]).for_each(Permit::finish);
+        reply
     }
 
     /// Runs a step of a load. Steps are idempotent, so one that has lost its session is repeated.
@@ -115,6 +122,15 @@ impl ShardClient {
             Reply::Rejected(rejection) => Err(WriteError::not_applied(rejection)),
             other => Err(WriteError::not_applied(wrong_reply("OpenSession", &other))),
         }
+    }
+}
+
+/// The later steps of a cross-shard commit release locks, and complete work that was admitted.
+fn priority(command: &AnyCommand) -> Priority {
+    match command {
+        AnyCommand::Native(Command::Commit(CommitStep::Prepare { .. })) => Priority::Normal,
+        AnyCommand::Native(Command::Commit(_)) => Priority::Urgent,
+        _ => Priority::Normal,
     }
 }
 

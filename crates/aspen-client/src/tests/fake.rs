@@ -7,10 +7,11 @@ use std::time::Duration;
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, ClusterId, ClusterStatus, Command, CommitReply,
     CommitStep, ControlRequest, ControlResponse, EndpointKey, GroupId, GroupMetrics, GroupRole,
-    GroupStatus, Key, KeyValue, LeaseId, NodeId, NodeRecord, NodeState, NodeStatus, NotLeader,
-    Operation, OperationResult, Projection, ReadError, ReadReply, ReadRequest, Rejection, Reply,
-    Revision, ScanPage, SessionStamp, ShardId, ShardMap, ShardStatus, SqlError, SqlReply, Term,
-    Transaction, TransactionId, TransactionOutcome, Validation, Value, WriteError, WriteFailure,
+    GroupStatus, Key, KeyValue, LeaseId, LeaseRequest, LeaseResponse, NodeId, NodeRecord,
+    NodeState, NodeStatus, NotLeader, Operation, OperationResult, Projection, ReadError, ReadReply,
+    ReadRequest, Rejection, Reply, Revision, ScanPage, SessionStamp, ShardId, ShardMap,
+    ShardStatus, SqlError, SqlReply, Term, Transaction, TransactionId, TransactionOutcome,
+    Validation, Value, WriteError, WriteFailure,
 };
 use aspen_net::{CallError, PeerAddress, Ticket};
 use async_trait::async_trait;
@@ -425,6 +426,9 @@ impl Script {
             ClientRequest::Control(_) => ClientResponse::Control(Ok(ControlResponse::Done)),
             ClientRequest::Watch { poll, .. } => {
                 ClientResponse::Watch(self.watches.answer(node, self.revision, poll))
+            }
+            ClientRequest::Lease { request: LeaseRequest::KeepAlive { leases }, .. } => {
+                ClientResponse::Lease(Ok(LeaseResponse::KeptAlive(vec![None; leases.len()])))
             }
             ClientRequest::Lease { .. } => panic!("no leases here"),
             ClientRequest::Sql { .. } => ClientResponse::Sql(self.sql(node)),

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use aspen_core::{
-    Consistency, KeyRange, KeyValueStore, Projection, ReadError, ReadRequest, Revision,
-    ScanRequest, SqlError, SqlQuery, SqlRequest,
+    Consistency, KeyRange, KeyValueStore, LeaseId, Leases, Projection, ReadError, ReadRequest,
+    Revision, ScanRequest, SqlError, SqlQuery, SqlRequest, runtime,
 };
 
 use super::fake::{FakeCluster, key, value};
@@ -124,4 +124,20 @@ async fn a_long_count_is_waited_for_past_the_deadline_of_reads() {
     assert_eq!(client.scan(count.clone()).await.unwrap().count, 1);
     cluster.script.lock().count_takes = Duration::from_secs(300);
     assert!(matches!(client.scan(count).await, Err(ReadError::Timeout(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_keep_alive_does_not_wait_for_reads() {
+    let cluster = FakeCluster::three();
+    let options = ClientOptions { reads_in_flight_max: 1, ..ClientOptions::default() };
+    let client = cluster.client_with(&[1], options);
+    cluster.script.lock().count_takes = Duration::from_secs(30);
+    let count =
+        ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(KeyRange::all()) };
+    let others = async {
+        runtime::sleep(Duration::from_secs(1)).await;
+        assert_eq!(client.keep_alive(vec![LeaseId::new(1)]).await, Ok(vec![None]));
+        assert!(matches!(client.get(key("k")).await, Err(ReadError::Overloaded(_))));
+    };
+    futures_util::future::join(client.scan(count), others).await.0.unwrap();
 }

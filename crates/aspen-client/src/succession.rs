@@ -1,0 +1,80 @@
+//! Leaving a node that has accepted a request and lost the lead before it answered.
+//!
+//! A node whose disk hangs never answers, and its connection stays open. Requests that wait for
+//! long ask the other replicas who leads, so that they need not wait for their attempt's timeout.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use aspen_core::request::health::GetLeader;
+use aspen_core::request::{EncodedRequest, decode_response};
+use aspen_core::runtime::{self, Instant};
+use aspen_core::{EndpointKey, Term};
+use aspen_net::{CallError, PeerAddress};
+use parking_lot::Mutex;
+
+use crate::ShardClient;
+use crate::routes::Affinity;
+
+/// How long a request waits before the client starts asking.
+const ASK_AFTER: Duration = Duration::from_millis(500);
+
+/// How often it asks then, for all requests to a group together.
+const ASK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// What the other replicas of a group have said about its leader.
+#[derive(Debug, Default)]
+pub(crate) struct Succession {
+    asked: Mutex<Option<Instant>>,
+    /// The leader of the highest term, and when the client last asked and was told so.
+    named: Mutex<Option<(Term, EndpointKey, Instant)>>,
+}
+
+impl ShardClient {
+    /// Waits for a call to the presumed leader. It times out early if another node leads.
+    pub(crate) async fn unless_deposed<T>(
+        &self,
+        peer: &PeerAddress,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let deposed = async {
+            runtime::sleep(ASK_AFTER).await;
+            Box::pin(self.wait_for_successor(peer.endpoint)).await;
+        };
+        tokio::select! {
+            biased;
+            result = call => result,
+            () = deposed, if !runtime::planted("client-waits-for-sick-leader") => {
+                Err(CallError::Timeout)
+            }
+        }
+    }
+
+    async fn wait_for_successor(&self, peer: EndpointKey) {
+        let (Succession { asked, named }, began) = (&self.group.succession, runtime::now());
+        loop {
+            let now = runtime::now();
+            if asked.lock().is_none_or(|at| now >= at + ASK_INTERVAL) {
+                *asked.lock() = Some(now);
+                self.ask_for_leader(peer).await;
+            }
+            if named.lock().is_some_and(|(_, leader, at)| leader != peer && at >= began) {
+                return;
+            }
+            runtime::sleep_until(now + ASK_INTERVAL).await;
+        }
+    }
+
+    async fn ask_for_leader(&self, except: EndpointKey) -> Option<()> {
+        let (group, routes, began) = (self.group(), &self.shared.routes, runtime::now());
+        let other = routes.pick(group, Affinity::Any, &BTreeSet::from([except]))?;
+        let request = EncodedRequest::new(&GetLeader { group }).ok()?;
+        let response = self.shared.channel.request(&other, request, ASK_AFTER).await.ok()?;
+        let (term, node) = decode_response::<GetLeader>(response).ok()??;
+        let mut named = self.group.succession.named.lock();
+        if named.is_none_or(|(known, ..)| term >= known) {
+            *named = Some((term, routes.set_leader(group, node)?, began));
+        }
+        Some(())
+    }
+}
