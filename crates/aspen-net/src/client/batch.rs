@@ -54,9 +54,11 @@ enum LaneKind {
     Other,
     /// Requests that a node may defer until they can share a log entry with others.
     Deferrable,
+    /// Leases would expire while their keep-alives wait behind reads.
+    KeepAlive,
 }
 
-const LANES: usize = 5;
+const LANES: usize = 6;
 
 /// How many deferrable requests have a batch each; further ones share a batch, and each of these
 /// waits for the last of them. More finishes transactions sooner under a medium load; fewer makes
@@ -74,9 +76,8 @@ impl LaneKind {
                 Consistency::Linearizable | Consistency::Lease => Self::Read,
                 Consistency::Stale | Consistency::AtRevision(_) => Self::LocalRead,
             },
-            ClientRequest::Lease { request: LeaseRequest::KeepAlive { .. }, .. }
-            | ClientRequest::Validate { .. }
-            | ClientRequest::Parts { .. } => Self::Read,
+            ClientRequest::Lease { request: LeaseRequest::KeepAlive { .. }, .. } => Self::KeepAlive,
+            ClientRequest::Validate { .. } | ClientRequest::Parts { .. } => Self::Read,
             ClientRequest::Scan { .. }
             | ClientRequest::Control(_)
             | ClientRequest::Lease { .. }

@@ -103,10 +103,12 @@ impl ClientConnection {
         if !self.admit(requests.len()) {
             return;
         }
-        // A query whose caller has gone would only take time from others.
-        let only_queries = requests
-            .iter()
-            .all(|it| matches!(it, ClientRequest::Sql { .. } | ClientRequest::SqlAllShards { .. }));
+        // A query or scan whose caller has gone would only take time from others, and from its own
+        // retry. Reads of keys are too cheap to be worth the check.
+        let only_queries = requests.iter().all(|request| {
+            use ClientRequest::{Scan, Sql, SqlAllShards};
+            matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
+        });
         let handling = self.handle(requests);
         let responses = tokio::select! {
             biased;

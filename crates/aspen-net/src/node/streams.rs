@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::protocol::{REQUEST_BYTES_MAX, Request};
 
 /// How many requests of one connection are read and handled at a time; further streams wait in the
-/// transport. Above what a well-behaved client has in flight (8 lanes of 128 batches, and its
+/// transport. Above what a well-behaved client has in flight (9 lanes of 128 batches, and its
 /// unbatched calls) and what the groups of a node send to one peer at once.
 const STREAMS_PER_CONNECTION_MAX: usize = 2048;
 

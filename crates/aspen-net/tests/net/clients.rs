@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, Command, CommitStep, ControlRequest, ErrorKind,
-    GroupId, Key, MESSAGE_BYTES_MAX, ReadRequest, Reply, Rights, Transaction, TransactionId,
-    WriteCommand, runtime,
+    GroupId, Key, KeyRange, LeaseRequest, MESSAGE_BYTES_MAX, ReadRequest, Reply, Rights,
+    ScanRequest, Transaction, TransactionId, WriteCommand, runtime,
 };
 use aspen_net::{CallError, ClientNet, Cookie, NodeNet, NodeNetOptions, PeerAddress, Ticket};
 
@@ -183,6 +183,9 @@ async fn calls_wait_only_for_a_full_lane_and_lanes_not_for_each_other() {
     client.call(&peer, stale_read("k"), PATIENCE).await.unwrap();
     let control = ClientRequest::Control(ControlRequest::Status);
     client.call(&peer, control, PATIENCE).await.unwrap();
+    let request = LeaseRequest::KeepAlive { leases: Vec::new() };
+    let keep_alive = ClientRequest::Lease { group: GroupId::META, request };
+    client.call(&peer, keep_alive, PATIENCE).await.unwrap();
     // A call that waits behind the blocked lane was not sent.
     let error = client.call(&peer, read("k"), Duration::from_millis(50)).await.unwrap_err();
     assert!(matches!(error, CallError::Unreachable(_)) && !error.may_have_happened(), "{error}");
@@ -223,6 +226,18 @@ async fn a_sent_call_that_is_not_answered_in_time_may_have_happened() {
     assert_eq!(error, CallError::Timeout);
     assert!(error.may_have_happened());
     node.handler.gate.0.add_permits(1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_drops_a_scan_whose_caller_has_given_up() {
+    let node = start(options(1)).await;
+    let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
+    client.call(&peer, read("k"), PATIENCE).await.unwrap();
+    let request = ScanRequest::new(KeyRange::single(&key("block")));
+    let scan = ClientRequest::Scan { group: GroupId::META, request };
+    client.call(&peer, scan, Duration::from_millis(500)).await.unwrap_err();
+    runtime::timeout(PATIENCE, node.handler.blocked.notified()).await.unwrap();
+    until("the scan is dropped", || Arc::strong_count(&node.handler.waiting) == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

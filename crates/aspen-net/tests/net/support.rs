@@ -40,6 +40,8 @@ pub(crate) struct Handler {
     /// Notified when a request waits for `gate`.
     pub(crate) blocked: Notify,
     pub(crate) gate: Gate,
+    /// Each batch that waits for `gate` holds a clone.
+    pub(crate) waiting: Arc<()>,
 }
 
 /// Closed until permits are added.
@@ -77,9 +79,11 @@ impl RequestHandler for Handler {
         let blocks = |request: &ClientRequest| match request {
             ClientRequest::Read { request, .. } => request.keys[0].as_bytes() == b"block",
             ClientRequest::Propose { command: Command::Commit(step), .. } => step.is_patient(),
+            ClientRequest::Scan { request, .. } => request.range.start == "block",
             _ => false,
         };
         if requests.iter().any(blocks) {
+            let _waiting = self.waiting.clone();
             self.blocked.notify_one();
             self.gate.0.acquire().await.unwrap().forget();
         }
