@@ -1,10 +1,11 @@
-//! The benchmarks of `aspen bench`, by clients with one request in flight each.
+//! The benchmarks of `aspen bench`.
 
 mod index_vs_scan;
 mod keys;
 mod load;
 mod measure;
 mod measured;
+mod open_loop;
 mod operation;
 mod pace;
 mod processes;
@@ -121,7 +122,7 @@ fn report(
     if output.is_json() {
         return output.json(&figures);
     }
-    let columns = [
+    let mut columns = vec![
         ("workload", "workload"),
         ("clients", "clients"),
         ("nodes", "nodes"),
@@ -133,18 +134,29 @@ fn report(
         ("mean µs", "mean_us"),
         ("attempts/commit", "attempts_per_commit"),
     ];
+    if args.open_loop {
+        columns.extend([
+            ("refused", "refused"),
+            ("refusal p99 µs", "refusal_p99_us"),
+            ("skipped", "skipped"),
+        ]);
+    }
     let cell = |name: &str| match &figures[name] {
         Json::String(text) => text.clone(),
         Json::Null => "-".to_owned(),
         other => other.to_string(),
     };
-    let cells = columns.map(|(_, name)| cell(name));
-    output.table(&columns.map(|(header, _)| header), [cells.to_vec()])
+    let (headers, cells): (Vec<_>, Vec<_>) =
+        columns.into_iter().map(|(header, name)| (header, cell(name))).unzip();
+    output.table(&headers, [cells])
 }
 
 fn figures(args: &BenchArgs, nodes: usize, measured: &Measured) -> Json {
     let micros = |quantile: f64| measured.latencies.value_at_quantile(quantile);
     let round = |figure: f64| (figure * 100.0).round() / 100.0;
+    let open_loop = measured.open_loop.as_ref();
+    let refusals = open_loop.map(|counts| &counts.refusals);
+    let timed = refusals.filter(|refusals| !refusals.is_empty());
     json!({
         "system": "aspen",
         "workload": args.workload.to_string(),
@@ -171,6 +183,13 @@ fn figures(args: &BenchArgs, nodes: usize, measured: &Measured) -> Json {
         "value_bytes": args.value_bytes,
         "connections": args.connections,
         "first_error": measured.first_error,
+        "open_loop": args.open_loop,
+        "started": open_loop.map(|counts| counts.started),
+        "skipped": open_loop.map(|counts| counts.skipped),
+        "refused": refusals.map(|refusals| refusals.len()),
+        "refusal_p50_us": timed.map(|refusals| refusals.value_at_quantile(0.5)),
+        "refusal_p99_us": timed.map(|refusals| refusals.value_at_quantile(0.99)),
+        "refusal_max_us": timed.map(|refusals| refusals.max()),
     })
 }
 

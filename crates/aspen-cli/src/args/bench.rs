@@ -15,7 +15,7 @@ pub(crate) struct BenchArgs {
     /// The workload to run.
     #[arg(long, value_enum)]
     pub(crate) workload: Workload,
-    /// Number of clients, each with one request in flight.
+    /// Number of clients, each with one request in flight, except with --open-loop.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) clients: u32,
     /// Number of processes to spread the clients over, at most one per client. Each has its own
@@ -29,6 +29,11 @@ pub(crate) struct BenchArgs {
     /// operation as soon as its previous one completes, so a faster cluster receives more load.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) rate: Option<u32>,
+    /// Start operations at --rate even if earlier ones have not finished, to measure overload.
+    /// Operations that are refused as overloaded are reported separately from errors. An operation
+    /// is skipped while 250,000 are unfinished, or fewer with large values.
+    #[arg(long, requires = "rate")]
+    pub(crate) open_loop: bool,
     /// Measurement time in seconds, after the warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) seconds: u64,
@@ -88,7 +93,11 @@ impl BenchArgs {
     /// Returns an option that was given although the workload would ignore it.
     pub(crate) fn ignored_option(&self) -> Option<&'static str> {
         let has_no_clients = matches!(self.workload, Workload::Load | Workload::IndexVsScan);
+        // Their clients have state or roles.
+        let is_sequential =
+            matches!(self.workload, Workload::Watch | Workload::TsIngest | Workload::TxnLong);
         let options = [
+            ("--open-loop", self.open_loop && (has_no_clients || is_sequential)),
             ("--distribution", self.distribution.is_some() && !self.workload.picks_keys()),
             ("--processes", self.processes != 1 && has_no_clients),
             ("--warm-up", self.warm_up != 1 && has_no_clients),

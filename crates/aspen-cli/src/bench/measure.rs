@@ -11,7 +11,7 @@ use super::pace::Pace;
 use super::random::Random;
 use super::series::SeriesWriter;
 use super::watch_latency::WatchedKey;
-use super::{Target, transaction};
+use super::{Target, open_loop, transaction};
 use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
 
@@ -55,9 +55,9 @@ fn own_clients(args: &BenchArgs) -> impl Iterator<Item = usize> {
 
 /// The measured time. Operations that end inside it count.
 #[derive(Clone, Copy)]
-struct Window {
-    from: Instant,
-    until: Instant,
+pub(super) struct Window {
+    pub(super) from: Instant,
+    pub(super) until: Instant,
 }
 
 impl Window {
@@ -79,6 +79,10 @@ async fn run_role(
     args: BenchArgs,
     window: Window,
 ) -> Measured {
+    if args.open_loop {
+        let operation = || async { operation::run(&store, &args, &mut Random::new()).await };
+        return open_loop::run_client(&args, client, window, operation).await;
+    }
     if args.workload != Workload::TxnLong {
         return run_client(store, client, args, window).await;
     }

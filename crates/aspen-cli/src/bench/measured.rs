@@ -32,6 +32,18 @@ pub(super) struct Measured {
     pub(super) elapsed: Duration,
     /// The message of the first error.
     pub(super) first_error: Option<String>,
+    pub(super) open_loop: Option<OpenLoopCounts>,
+}
+
+/// The additional results of `--open-loop`.
+#[derive(Debug, PartialEq, Deserialize, Serialize)]
+pub(super) struct OpenLoopCounts {
+    pub(super) started: u64,
+    /// Operations that were not started, because too many were unfinished.
+    pub(super) skipped: u64,
+    /// How long it took to refuse operations as overloaded, in microseconds. They are not errors.
+    #[serde(serialize_with = "write_buckets", deserialize_with = "read_buckets")]
+    pub(super) refusals: Histogram<u64>,
 }
 
 impl Measured {
@@ -46,7 +58,13 @@ impl Measured {
             events: 0,
             elapsed: Duration::ZERO,
             first_error: None,
+            open_loop: None,
         }
+    }
+
+    pub(super) fn open_loop(&mut self) -> &mut OpenLoopCounts {
+        let empty = || OpenLoopCounts { started: 0, skipped: 0, refusals: histogram() };
+        self.open_loop.get_or_insert_with(empty)
     }
 
     /// Counts operations that took so long together, as one latency.
@@ -77,6 +95,12 @@ impl Measured {
         self.elapsed = self.elapsed.max(other.elapsed);
         if self.first_error.is_none() {
             self.first_error.clone_from(&other.first_error);
+        }
+        if let Some(other) = &other.open_loop {
+            let own = self.open_loop();
+            own.started += other.started;
+            own.skipped += other.skipped;
+            let _ = own.refusals.add(&other.refusals);
         }
     }
 
@@ -121,6 +145,9 @@ mod tests {
             for measured in [&mut whole, &mut part] {
                 latencies.into_iter().for_each(|micros| measured.record(micros, 1));
                 measured.record_commit(attempts);
+                let counts = measured.open_loop();
+                (counts.started, counts.skipped) = (counts.started + 5, counts.skipped + 2);
+                counts.refusals.saturating_record(latencies[1]);
                 measured.fail(&CliError::Failed(format!("after {attempts}")));
                 measured.elapsed = Duration::from_secs(3);
             }

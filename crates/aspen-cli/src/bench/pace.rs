@@ -24,6 +24,18 @@ impl Pace {
         Self { interval: one.map(|one| one * args.clients), due: runtime::now() + offset }
     }
 
+    /// Returns when the next operation is due.
+    pub(super) fn due(&self) -> Instant {
+        self.due
+    }
+
+    /// Returns when the next operation was due, and moves past it, if that was no later than `now`.
+    pub(super) fn take_due(&mut self, now: Instant) -> Option<Instant> {
+        let due = Some(self.due).filter(|due| *due <= now)?;
+        self.due += self.interval?;
+        Some(due)
+    }
+
     /// Waits until the next operation may start, or until `end`. Returns when the operation was
     /// due: that was earlier if the last one took too long, so that a delay counts towards the
     /// latency.

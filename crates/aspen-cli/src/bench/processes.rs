@@ -92,6 +92,7 @@ pub(super) fn command(
         format!("--connections={}", args.connections),
     ]);
     command.args(args.rate.map(|rate| format!("--rate={rate}")));
+    command.args(args.open_loop.then_some("--open-loop"));
     command.args(args.distribution.map(|distribution| format!("--distribution={distribution}")));
     command.args(global.timeout.map(|timeout| format!("--timeout={}ms", timeout.as_millis())));
     command.envs(global.ticket.as_ref().map(|ticket| ("ASPEN_TICKET", ticket)));

@@ -16,6 +16,7 @@ pub(super) fn args(workload: Workload) -> BenchArgs {
         processes: 1,
         process_index: None,
         rate: None,
+        open_loop: false,
         seconds: 1,
         warm_up: 1,
         keys: 20,
@@ -191,6 +192,7 @@ fn an_option_that_the_workload_would_ignore_is_named() {
     assert_eq!(ignored("bench --workload load --processes 2"), Some("--processes"));
     assert_eq!(ignored("bench --workload index-vs-scan --warm-up 0"), Some("--warm-up"));
     assert_eq!(ignored("bench --workload queue --distribution zipfian"), Some("--distribution"));
+    assert_eq!(ignored("bench --workload watch --rate 1 --open-loop"), Some("--open-loop"));
     assert_eq!(ignored("bench --workload queue --processes 2 --warm-up 0"), None);
 }
 
@@ -198,7 +200,7 @@ fn an_option_that_the_workload_would_ignore_is_named() {
 fn a_child_gets_every_option_and_its_ticket_in_the_environment() {
     let line = "bench --workload ycsb-f --clients 9 --processes 4 --rate 5 --seconds 6 --warm-up 7 \
                 --keys 8 --distribution uniform --partition-keys 2 --value-bytes 3 --connections 2 \
-                --timeout 1.5 --ticket secret";
+                --open-loop --timeout 1.5 --ticket secret";
     let (global, args) = parse(line.split(' '));
     let command = processes::command(&global, &args, 3).unwrap();
     let words: Vec<_> = command.as_std().get_args().map(|word| word.to_str().unwrap()).collect();

@@ -60,8 +60,7 @@ async fn commit(
     writes: &[(Key, Value)],
 ) -> Result<Outcome, CliError> {
     let database = Database::new(store.clone());
-    let done = database.run_committed(|tx| read_and_write(tx, reads, writes)).await;
-    let committed = done.map_err(|error| CliError::Failed(error.to_string()))?;
+    let committed = database.run_committed(|tx| read_and_write(tx, reads, writes)).await?;
     Ok(Outcome::Committed { attempts: committed.attempts })
 }
 
