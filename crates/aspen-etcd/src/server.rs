@@ -24,7 +24,7 @@ use tonic::body::Body;
 use crate::Gateway;
 use crate::budget::Budget;
 pub use metrics::{CallMetrics, MethodMetrics};
-use outbox::{Outbox, Unsent};
+use outbox::{Outbox, Probation, Unsent};
 pub use tls::Tls;
 
 type Request = hyper::Request<Incoming>;
@@ -56,6 +56,7 @@ pub struct Server {
     connections: Budget,
     unary_calls: Budget,
     streams: Budget,
+    probation: Arc<Probation>,
     tls_failures: LogLimit,
     disconnections: LogLimit,
 }
@@ -73,6 +74,7 @@ impl Server {
             connections,
             unary_calls,
             streams,
+            probation: Arc::default(),
             tls_failures: LogLimit::default(),
             disconnections: LogLimit::default(),
         })

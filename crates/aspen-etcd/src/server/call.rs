@@ -53,9 +53,10 @@ impl Call {
     ) -> Result<Self> {
         let mut timer = CallTimer::start(&server.metrics, method);
         let slots = if method.is_lasting() { &server.streams } else { &server.unary_calls };
-        let _slot = require(!peer.outbox.is_blocked(), Error::TOO_MANY_REQUESTS)
-            .and_then(|()| slots.charge(1))
-            .inspect_err(|error| timer.end_with(Some(error)))?;
+        let _slot =
+            require(method.is_urgent() || !peer.outbox.is_blocked(), Error::TOO_MANY_REQUESTS)
+                .and_then(|()| slots.charge(1))
+                .inspect_err(|error| timer.end_with(Some(error)))?;
         let is_set = |name| headers.get(name).is_some_and(|value| value == "true");
         let requires_leader = is_set("hasleader") || is_set("grpc-metadata-hasleader");
         let memory = Arc::new(Mutex::new(server.gateway.memory.open()));
@@ -140,8 +141,11 @@ impl Call {
 
     /// Keeps the call open until its responses end or fail, or the required leader is lost.
     fn follow(mut self, responses: Messages<Bytes>) -> Messages<Bytes> {
-        let next = |(mut responses, outbox): (Messages<Bytes>, Arc<Outbox>)| async move {
-            outbox.unblocked().await;
+        let is_urgent = self.method.is_urgent();
+        let next = move |(mut responses, outbox): (Messages<Bytes>, Arc<Outbox>)| async move {
+            if !is_urgent {
+                outbox.unblocked().await;
+            }
             Some((responses.next().await?, (responses, outbox)))
         };
         let mut responses = stream::unfold((responses, self.outbox.clone()), next).boxed();

@@ -77,7 +77,8 @@ impl Server {
                 self.log_closed(client, &format!("{ETCD_CONNECTIONS_MAX} connections are open"));
                 continue;
             };
-            let (server, outbox) = (self.clone(), Outbox::new(self.gateway.memory.clone()));
+            let (server, memory) = (self.clone(), self.gateway.memory.clone());
+            let outbox = Outbox::new(memory, self.probation.clone(), client.ip());
             let peer = Peer { common_name: None, is_exposed, outbox: outbox.clone() };
             let serving = self.clone().serve_connection(socket, client, tls.clone(), peer);
             let mut stopped = running.subscribe();
@@ -86,7 +87,7 @@ impl Server {
                     biased;
                     ended = serving => tracing::debug!(%client, ?ended, "etcd client left"),
                     () = outbox.stalled() => {
-                        server.log_closed(client, "memory is full, and the client is not reading");
+                        server.log_closed(client, "memory is short, and the client is not reading");
                     }
                     _ = stopped.changed() => {}
                 }

@@ -168,6 +168,11 @@ impl Method {
     pub(super) fn is_lasting(&self) -> bool {
         !matches!(self.handler, Handler::Unary(_)) || matches!(self.name, "Lock" | "Campaign")
     }
+
+    /// Returns whether a call goes on while its connection has too many unread responses.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.name == "LeaseKeepAlive"
+    }
 }
 
 fn use_instead(command: &str) -> Error {

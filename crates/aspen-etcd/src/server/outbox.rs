@@ -1,11 +1,14 @@
 //! Memory accounting for the responses that a client has not read yet.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::runtime::{self, Instant};
 use bytes::{Buf, Bytes};
+use parking_lot::Mutex;
 
 use crate::budget::{Budget, Charge, STALL_INTERVAL};
 
@@ -21,9 +24,36 @@ const DRAIN_INTERVALS_MAX: u64 = 100;
 
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How long an address stays on probation, and the stall interval of its connections meanwhile.
+const PROBATION_TIME: Duration = Duration::from_secs(60);
+const PROBATION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The addresses that have left responses unread while over half of the memory was in use. Their
+/// stalled connections are closed before memory is full. Otherwise a client could keep it full by
+/// reconnecting, because each connection would get a whole [`STALL_INTERVAL`].
+#[derive(Default)]
+pub(super) struct Probation {
+    until: Mutex<BTreeMap<IpAddr, Instant>>,
+}
+
+impl Probation {
+    fn add(&self, address: IpAddr) {
+        let (mut until, now) = (self.until.lock(), runtime::now());
+        if until.insert(address, now + PROBATION_TIME).is_none() {
+            until.retain(|_, end| now < *end);
+        }
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        self.until.lock().get(&address).is_some_and(|end| runtime::now() < *end)
+    }
+}
+
 /// The unsent responses of one connection.
 pub(super) struct Outbox {
     memory: Budget,
+    probation: Arc<Probation>,
+    address: IpAddr,
     queued_total: AtomicU64,
     sent_total: AtomicU64,
 }
@@ -36,8 +66,8 @@ struct Sample {
 }
 
 impl Outbox {
-    pub(super) fn new(memory: Budget) -> Arc<Self> {
-        Arc::new(Self { memory, queued_total: 0.into(), sent_total: 0.into() })
+    pub(super) fn new(memory: Budget, probation: Arc<Probation>, address: IpAddr) -> Arc<Self> {
+        Arc::new(Self { memory, probation, address, queued_total: 0.into(), sent_total: 0.into() })
     }
 
     /// Counts a chunk against the memory limit until it is dropped.
@@ -63,8 +93,8 @@ impl Outbox {
     /// Returns once the client has read almost nothing for an interval, and memory is short.
     pub(super) async fn stalled(&self) {
         loop {
-            let sample = self.sample();
-            runtime::sleep(STALL_INTERVAL).await;
+            let (sample, is_on_probation) = (self.sample(), self.probation.contains(self.address));
+            runtime::sleep(if is_on_probation { PROBATION_INTERVAL } else { STALL_INTERVAL }).await;
             if self.has_stalled_since(sample) {
                 return;
             }
@@ -79,7 +109,8 @@ impl Outbox {
 
     fn has_stalled_since(&self, earlier: Sample) -> bool {
         let now = self.sample();
-        let is_short = now.overruns != earlier.overruns && self.memory.is_half_used();
+        let is_short = self.memory.is_half_used()
+            && (now.overruns != earlier.overruns || self.probation.contains(self.address));
         now.sent_total - earlier.sent_total < earlier.backlog / DRAIN_INTERVALS_MAX
             && (is_short || self.memory.is_exceeded())
     }
@@ -109,6 +140,9 @@ impl Buf for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
+        if !self.data.is_empty() && self.outbox.memory.is_half_used() {
+            self.outbox.probation.add(self.outbox.address);
+        }
         self.outbox.sent_total.fetch_add((self.data.len() + CHUNK_OVERHEAD_BYTES) as u64, Relaxed);
     }
 }
@@ -119,10 +153,30 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
+    fn outbox(memory: Budget) -> Arc<Outbox> {
+        Outbox::new(memory, Arc::default(), [127, 0, 0, 1].into())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reconnecting_does_not_renew_the_time_to_read() {
+        let (memory, probation) = (Budget::new(MIB, 0), Arc::<Probation>::default());
+        let is_closed = async |host: u8, bytes: usize| {
+            let outbox = Outbox::new(memory.clone(), probation.clone(), [127, 0, 0, host].into());
+            let _unread = outbox.meter(vec![0; bytes].into());
+            runtime::timeout(STALL_INTERVAL / 5, outbox.stalled()).await.is_ok()
+        };
+        assert!(!is_closed(1, MIB).await, "it leaves before the interval ends");
+        assert!(is_closed(1, MIB * 3 / 4).await);
+        assert!(!is_closed(1, MIB / 4).await, "memory is not short");
+        assert!(!is_closed(2, MIB).await, "another client");
+        runtime::sleep(PROBATION_TIME).await;
+        assert!(!is_closed(1, MIB).await);
+    }
+
     #[test]
     fn small_unread_responses_block_only_their_own_connection() {
         let memory = Budget::new(MIB, 0);
-        let [stalled, reading] = [memory.clone(), memory].map(Outbox::new);
+        let [stalled, reading] = [memory.clone(), memory].map(outbox);
         let respond = |_| (!stalled.is_blocked()).then(|| stalled.meter("x".into()));
         let mut unread: Vec<_> = (0..2_000).map_while(respond).collect();
         assert_eq!(unread.len(), MIB / CHUNK_OVERHEAD_BYTES);
@@ -135,7 +189,7 @@ mod tests {
     #[test]
     fn a_connection_stalls_only_if_it_does_not_read_while_memory_is_short() {
         let memory = Budget::new(MIB, 0);
-        let outbox = Outbox::new(memory.clone());
+        let outbox = outbox(memory.clone());
         let (idle, mut response) = (outbox.sample(), outbox.meter(vec![0; 100_000].into()));
         let (sample, others) = (outbox.sample(), memory.charge(MIB / 2).unwrap());
         assert!(!outbox.has_stalled_since(sample), "nobody was refused");
