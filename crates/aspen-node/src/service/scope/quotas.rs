@@ -3,12 +3,14 @@
 //! Shards enforce those on sessions and transactions themselves, by the tags in their ids.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::access::{LeaseOwner, quota};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    ClientRequest, Command, GroupId, LEASE_COUNT_MAX, Operation, TRANSACTION_OPERATIONS_MAX,
-    Transaction,
+    ClientRequest, Command, GroupId, LEASE_COUNT_MAX, LeaseRequest, Operation,
+    TRANSACTION_OPERATIONS_MAX, Transaction,
 };
 use aspen_raft::Group;
 use parking_lot::Mutex;
@@ -22,9 +24,13 @@ use crate::service::refusal::Refusal;
 const SCOPED_PINS_MAX: usize = 16;
 const SCOPED_LEASES_MAX: usize = quota(LEASE_COUNT_MAX);
 
+/// How long a denial is repeated while a new count has not finished.
+const DENIAL_VALID_FOR: Duration = Duration::from_secs(30);
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Resource {
     Reads,
+    KeepAlives,
     Writes,
     Pins,
     Leases,
@@ -36,7 +42,26 @@ type Account = (LeaseOwner, Option<GroupId>, Resource);
 #[derive(Default)]
 pub(in crate::service) struct Quotas {
     in_flight: Mutex<BTreeMap<Account, usize>>,
-    credits: Mutex<BTreeMap<(LeaseOwner, GroupId), SharedCredit>>,
+    credits: Mutex<BTreeMap<(LeaseOwner, GroupId), Arc<LeaseAccount>>>,
+}
+
+/// A scope's leases in one shard.
+#[derive(Default)]
+struct LeaseAccount {
+    credit: SharedCredit,
+    denied_until: Mutex<Option<Instant>>,
+}
+
+impl LeaseAccount {
+    /// Judges by a count or, if that takes too long, by the last one. On a busy node, a scope at
+    /// its quota would otherwise be told to retry until its requests time out.
+    fn is_at_quota(&self, credit: Option<&Credit>) -> bool {
+        let (mut until, now) = (self.denied_until.lock(), runtime::now());
+        if let Some(credit) = credit {
+            *until = (credit.count >= SCOPED_LEASES_MAX).then(|| now + DENIAL_VALID_FOR);
+        }
+        until.is_some_and(|until| now < until)
+    }
 }
 
 /// What a batch has in flight. Once it is dropped, the state has the batch's pins and leases.
@@ -57,7 +82,7 @@ impl Quotas {
         Reservation { quotas: self, core, scope, arrived: runtime::now(), held: BTreeMap::new() }
     }
 
-    fn credit(&self, core: &Core, owner: LeaseOwner, group: GroupId) -> SharedCredit {
+    fn lease_account(&self, core: &Core, owner: LeaseOwner, group: GroupId) -> Arc<LeaseAccount> {
         let mut credits = self.credits.lock();
         if !credits.contains_key(&(owner, group)) {
             let registry = core.registry();
@@ -76,6 +101,11 @@ impl Reservation<'_> {
             ClientRequest::Propose { group, command, .. } => (*group, command),
             // Polls wait for a long time, and their sessions have a quota.
             ClientRequest::Watch { .. } => return Ok(()),
+            // The scope's own reads must not cost it its leases.
+            ClientRequest::Lease { group, request: LeaseRequest::KeepAlive { .. } } => {
+                let added = self.add_waiting(Some(*group), Resource::KeepAlives);
+                return added.map_err(Refusal::Overloaded);
+            }
             _ => return self.add_read(owners::group_of(request)).map_err(Refusal::Overloaded),
         };
         let limit = quota(self.core.host.options().operations_in_flight_max);
@@ -95,8 +125,12 @@ impl Reservation<'_> {
     }
 
     pub(in crate::service) fn add_read(&mut self, group: Option<GroupId>) -> Result<(), String> {
+        self.add_waiting(group, Resource::Reads)
+    }
+
+    fn add_waiting(&mut self, group: Option<GroupId>, resource: Resource) -> Result<(), String> {
         let limit = quota(self.core.host.options().reads_waiting_max);
-        let is_taken = self.take(group, Resource::Reads, 1, || limit);
+        let is_taken = self.take(group, resource, 1, || limit);
         is_taken
             .then_some(())
             .ok_or_else(|| self.exceeds(limit, "waiting reads", "reads_waiting_max"))
@@ -112,26 +146,21 @@ impl Reservation<'_> {
     }
 
     async fn add_leases(&mut self, group: &Group, leases: usize) -> Result<(), Refusal> {
-        let shared = self.quotas.credit(self.core, self.scope.owner, group.id());
-        let credit = shared.lock(self.arrived, group.term(), leases, || self.count_leases(group));
-        let Some(credit) = credit.await else {
+        let account = self.quotas.lease_account(self.core, self.scope.owner, group.id());
+        let count = || self.count_leases(group);
+        let credit = account.credit.clone().lock(self.arrived, group.term(), leases, count).await;
+        let credit = credit.transpose().map_err(Refusal::Behind)?;
+        if account.is_at_quota(credit.as_deref()) {
+            let what = "leases and keys with a TTL in this shard";
+            return Err(Refusal::Denied(self.exceeds(SCOPED_LEASES_MAX, what, "LEASE_COUNT_MAX")));
+        }
+        // The requests since the last count may only have replaced TTLs.
+        let Some(mut credit) = credit.filter(|credit| leases <= credit.left) else {
             return Err(Refusal::Overloaded(format!(
                 "the leases of {} are being counted against its quota of {SCOPED_LEASES_MAX}",
                 self.scope.who
             )));
         };
-        let mut credit = credit.map_err(Refusal::Behind)?;
-        if leases > credit.left {
-            let what = "leases and keys with a TTL in this shard";
-            let detail = self.exceeds(SCOPED_LEASES_MAX, what, "LEASE_COUNT_MAX");
-            // Requests in flight may only replace TTLs.
-            let may_fit = credit.count < SCOPED_LEASES_MAX;
-            return Err(if may_fit {
-                Refusal::Overloaded(detail)
-            } else {
-                Refusal::Denied(detail)
-            });
-        }
         credit.left -= leases;
         self.take(Some(group.id()), Resource::Leases, leases, || usize::MAX);
         Ok(())
@@ -199,5 +228,22 @@ fn new_leases(command: &Command) -> usize {
     match command {
         Command::GrantLease { .. } => 1,
         other => other.transaction().map_or(0, ttls),
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_scope_at_its_quota_is_still_denied_during_a_slow_count() {
+        let account = LeaseAccount::default();
+        let counted = |count| account.is_at_quota(Some(&Credit { left: 0, count }));
+        assert!(!account.is_at_quota(None));
+        assert!(counted(SCOPED_LEASES_MAX) && account.is_at_quota(None));
+        assert!(!counted(SCOPED_LEASES_MAX - 1) && !account.is_at_quota(None));
+        assert!(counted(SCOPED_LEASES_MAX));
+        runtime::sleep(DENIAL_VALID_FOR).await;
+        assert!(!account.is_at_quota(None), "its leases may have ended long ago");
     }
 }
