@@ -71,9 +71,9 @@ spec:
             tcpSocket: {port: ops}
             periodSeconds: 5
             failureThreshold: 720
-          # Not /health: a restart does not help a group that has no leader.
+          # Not /health: a restart does not help a stalled disk or a group without a majority.
           livenessProbe:
-            httpGet: {path: /metrics, port: ops}
+            httpGet: {path: /livez, port: ops}
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:

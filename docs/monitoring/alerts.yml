@@ -87,6 +87,22 @@ groups:
         annotations:
           summary: "The replicas of {{ $value }} groups differ, and no majority agrees."
 
+      - alert: AspenStorageStalled
+        expr: aspen_ailing{cause=~".+_stalled"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The storage of {{ $labels.instance }} has stalled ({{ $labels.cause }})."
+
+      - alert: AspenNodeSlow
+        expr: aspen_ailing{cause=~"slow_disk|starved"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} is slow ({{ $labels.cause }})."
+
       # A restart of every node in turn changes each group's leader about twice.
       - alert: AspenLeaderChanges
         expr: increase(aspen_raft_leader_changes_total[15m]) > 3 + 2 * aspen_raft_groups

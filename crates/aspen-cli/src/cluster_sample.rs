@@ -9,6 +9,7 @@ use std::time::Duration;
 use aspen_client::sharding::placement::GrowthAdvice;
 use aspen_client::{Client, PeerAddress};
 use aspen_core::request::backup::GetRestoringGroups;
+use aspen_core::request::health::{Ailment, GetAilments};
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Quarantine};
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
@@ -16,11 +17,12 @@ use aspen_core::{
     NodeState, ResizeStatus, runtime,
 };
 use futures_util::StreamExt;
-use futures_util::future::{OptionFuture, join, join5};
+use futures_util::future::{OptionFuture, join};
 use futures_util::stream::FuturesUnordered;
 
 use crate::commands::resize::last as last_resize;
 use crate::outage::OutageProbe;
+use crate::text;
 
 /// How long to wait for the reports. Nodes of version 0.1.0 never give any.
 pub(crate) const REPORTS_TIMEOUT: Duration = Duration::from_millis(2_500);
@@ -39,6 +41,8 @@ pub(crate) struct ClusterSample {
     pub(crate) restoring: Vec<GroupId>,
     /// Of the nodes that reported it.
     pub(crate) integrity: Vec<NodeIntegrity>,
+    /// Of the nodes that reported them, healthy ones included.
+    pub(crate) ailments: Vec<(NodeId, Vec<Ailment>)>,
 }
 
 impl ClusterSample {
@@ -71,17 +75,33 @@ impl ClusterSample {
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
         let integrity = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetIntegrity));
+        let ailments = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetAilments));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
         let is_led =
             meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
-        let (reports, upgrade, restoring, integrity, resize) =
-            join5(reports, upgrade, restoring, integrity, resize).await;
+        let (reports, upgrade, restoring, integrity, ailments, resize) =
+            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize);
+        let ailments = ailments.ok().and_then(Result::ok).unwrap_or_default();
         let integrity = integrity.ok().and_then(Result::ok).unwrap_or_default();
         let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
         let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
-        Self { status, reports, upgrade, resize, restoring, integrity }
+        Self { status, reports, upgrade, resize, restoring, integrity, ailments }
+    }
+
+    /// Returns what is wrong with a node; `None` if it has not reported.
+    pub(crate) fn ailments_of(&self, node: NodeId) -> Option<&[Ailment]> {
+        self.ailments.iter().find(|(id, _)| *id == node).map(|(_, ailments)| ailments.as_slice())
+    }
+
+    /// Returns every ailment, with a description that names its node.
+    pub(crate) fn sick(&self) -> impl Iterator<Item = (&Ailment, String)> {
+        self.ailments.iter().flat_map(|(node, ailments)| {
+            ailments.iter().map(move |ailment| {
+                (ailment, format!("node {node}: {}", text::escape(ailment.detail.as_bytes())))
+            })
+        })
     }
 
     /// Returns the damaged replicas with their nodes.

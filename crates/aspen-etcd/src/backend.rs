@@ -87,6 +87,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the sizes, the leader and the log positions.
     async fn status(&self) -> StatusResponse;
 
+    /// Describes the stall of this node's storage, if there is one.
+    fn stall(&self) -> Option<String> {
+        None
+    }
+
     /// Waits until members, alarms and users are current.
     async fn refresh_cluster(&self) -> Result<(), ReadError>;
 

@@ -2,15 +2,23 @@
 
 #[cfg(not(madsim))]
 mod file_system;
+mod recent_result;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 #[cfg(not(madsim))]
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use aspen_core::{Command, GroupId, Operation, WriteError, WriteFailure};
+
+pub(crate) use self::recent_result::RecentResult;
+
+/// How long a report waits for sizes: half of the time that another node waits for the report.
+const SIZES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How many bytes a transaction that deletes may store on a full disk. Layers mark what they remove
 /// first, and keep counts.
@@ -124,12 +132,14 @@ pub(crate) struct DiskGuard {
     probe: Arc<dyn DiskProbe>,
     limits: DiskLimits,
     used_percent: AtomicU8,
+    state_sizes: RecentResult<BTreeMap<GroupId, u64>>,
 }
 
 impl DiskGuard {
     /// A guard that has not checked the disk yet.
     pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits) -> Self {
-        Self { probe, limits, used_percent: AtomicU8::new(0) }
+        let state_sizes = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
+        Self { probe, limits, used_percent: AtomicU8::new(0), state_sizes }
     }
 
     /// Checks the disk and logs a change of level. Blocks for as long as the file system does.
@@ -151,6 +161,14 @@ impl DiskGuard {
     /// What tells the state of the disk.
     pub(crate) fn probe(&self) -> Arc<dyn DiskProbe> {
         self.probe.clone()
+    }
+
+    /// Returns the bytes that the states of groups take, or nothing while the disk hangs.
+    /// Concurrent calls share the result of the first.
+    pub(crate) async fn state_sizes(&self, groups: Vec<GroupId>) -> BTreeMap<GroupId, u64> {
+        let probe = self.probe();
+        let size = move |group| (group, probe.state_bytes(group));
+        self.state_sizes.get(|| groups.into_iter().map(size).collect()).await.unwrap_or_default()
     }
 
     /// Returns the size to which the state can grow before puts are refused.

@@ -10,7 +10,6 @@ mod http;
 mod integrity_metrics;
 mod new_node;
 mod prometheus;
-mod recent_result;
 mod report;
 mod sample;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::health::Ailment;
 use aspen_core::{
     ClusterId, ClusterStatus, DurationHistogram, EndpointKey, GroupId, GroupLoad, GroupMetrics,
     GroupRole, GroupStatus, LatencyCounts, LogIndex, NodeId, NodeRecord, NodeReport, NodeState,
@@ -47,7 +48,13 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         resize: None,
         restoring: Vec::new(),
         integrity: Vec::new(),
+        ailments: NODES.map(|node| (node, Vec::new())).into(),
     }
+}
+
+/// Gives node 2 an ailment, whose detail is "it ails".
+pub(crate) fn ail(sample: &mut ClusterSample, cause: &str, is_severe: bool) {
+    sample.ailments[1].1.push(Ailment::new(cause, is_severe, "it ails".to_owned()));
 }
 
 pub(crate) fn latencies(count: u64, each_ms: u64) -> LatencyCounts {

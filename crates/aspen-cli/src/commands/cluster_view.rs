@@ -28,6 +28,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         let mut json = status_json(status);
         for (at, node) in status.nodes.iter().enumerate() {
             json["nodes"][at]["commit"] = json!(commit(node));
+            json["nodes"][at]["ailments"] = json!(sample.ailments_of(node.record.id));
         }
         json["growth"] =
             json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
@@ -45,6 +46,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     output.table(NODE_COLUMNS, rows)?;
     shards::table(status, output)?;
     output.table(GROUP_COLUMNS, status.groups.iter().map(|group| group_row(&group.metrics)))?;
+    sample.sick().try_for_each(|(_, problem)| output.line(format!("sick: {problem}")))?;
     placement::lines(status, output)?;
     sample.resize.iter().try_for_each(|it| resize::under_way(it, output))?;
     sample.restore().iter().try_for_each(|it| output.line(format!("restore: {it}")))?;

@@ -181,3 +181,13 @@ fn contention_requests_are_pinned() {
     let keys = vec![ContendedKey { key: "k".into(), conflicts: 4, waits: 5 }];
     pin(&GetContendedKeys { range: KeyRange::all() }, &[26, 2, 0, 0], &keys, b"\x01\x01k\x04\x05");
 }
+
+#[test]
+fn health_requests_are_pinned() {
+    use super::health::{Ailment, GetAilments, GetLeader};
+
+    let (group, node) = (GroupId::from_raw(1), NodeId::new(2));
+    pin(&GetLeader { group }, &[27, 1, 1], &Some((crate::Term::new(3), node)), &[1, 3, 2]);
+    let ailments = vec![(node, vec![Ailment::new(Ailment::STARVED, true, "d".to_owned())])];
+    pin(&GetAilments, &[28, 0], &ailments, b"\x01\x02\x01\x07starved\x01\x01d");
+}

@@ -48,7 +48,7 @@ pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Re
             let reason = problem(&server.gateway, "exclude=NOSPACE").await;
             response(status(reason.is_none()), TEXT, reason.unwrap_or("ok".to_owned()) + "\n")
         }
-        // A restart would not help a node that is catching up or being restored.
+        // A restart would not help a node that is catching up, being restored or stalled.
         _ => response(StatusCode::OK, TEXT, "ok\n"),
     }
 }
@@ -57,6 +57,9 @@ async fn problem(gateway: &Gateway, query: &str) -> Option<String> {
     let has = |name, value| query.split('&').any(|it| it.split_once('=') == Some((name, value)));
     if let Some(alarm) = gateway.alarms().iter().find(|alarm| !has("exclude", alarm.name())) {
         return Some(format!("ALARM {}", alarm.name()));
+    }
+    if let Some(stall) = gateway.backend.stall() {
+        return Some(stall);
     }
     let is_serializable = has("serializable", "true");
     let state = match gateway.state_now() {

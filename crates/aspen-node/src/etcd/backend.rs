@@ -7,6 +7,7 @@ use std::time::Duration;
 use aspen_client::{Client, ShardClient};
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::SwapEtcdAuth;
+use aspen_core::request::health::Ailment;
 use aspen_core::{
     ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseId, Leases, LogIndex, NodeId,
     ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError,
@@ -20,7 +21,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::core::Core;
-use crate::disk_guard::DiskLevel;
+use crate::disk_guard::{DiskLevel, DiskUsage, RecentResult};
 use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
 use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
@@ -28,6 +29,9 @@ use crate::service::checks;
 
 /// How soon a new or rebuilt replica is noticed.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a status waits for the sizes. It reports them as 0 otherwise.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most changes, and bytes of them, in one read of the history.
 const CHANGES_MAX: usize = 4_096;
@@ -37,11 +41,13 @@ pub(crate) struct NodeBackend {
     core: Arc<Core>,
     client: Client,
     keyspace: ShardClient,
+    usage: RecentResult<Option<DiskUsage>>,
 }
 
 impl NodeBackend {
     pub(crate) fn new(core: Arc<Core>, client: Client) -> Arc<Self> {
-        Arc::new(Self { core, keyspace: client.etcd_keyspace_unchecked(), client })
+        let usage = RecentResult::new(Duration::ZERO, USAGE_TIMEOUT);
+        Arc::new(Self { core, keyspace: client.etcd_keyspace_unchecked(), client, usage })
     }
 
     /// Creates the keyspace, and then keeps the replica informed of commits at once.
@@ -157,7 +163,7 @@ impl Backend for NodeBackend {
     async fn status(&self) -> StatusResponse {
         let mut status = StatusResponse::default();
         let probe = self.core.guard.probe();
-        if let Ok(Ok(Some(usage))) = runtime::spawn_blocking(move || probe.usage()).await {
+        if let Some(usage) = self.usage.get(move || probe.usage().ok().flatten()).await.flatten() {
             status.db_size = usage.state_bytes.cast_signed();
             status.db_size_in_use = status.db_size;
             status.db_size_quota = self.core.guard.state_bytes_max(&usage).cast_signed();
@@ -170,7 +176,14 @@ impl Backend for NodeBackend {
             status.raft_index = metrics.committed.map_or(0, LogIndex::get);
             status.raft_applied_index = metrics.applied.map_or(0, LogIndex::get);
         }
+        status.errors.extend(self.stall());
         status
+    }
+
+    fn stall(&self) -> Option<String> {
+        // The gateway reports a full disk as etcd's alarm.
+        let is_stall = |ailment: &Ailment| ailment.is_severe && ailment.cause != Ailment::DISK_FULL;
+        self.core.host.ailments().into_iter().find(is_stall).map(|ailment| ailment.detail)
     }
 
     async fn refresh_cluster(&self) -> Result<(), ReadError> {

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::recent_result::RecentResult;
-use crate::disk_guard::{DiskProbe, DiskUsage};
+use crate::disk_guard::{DiskProbe, DiskUsage, RecentResult};
 
 /// How long the result of a check is used again. Longer loads the disk less; shorter shows a
 /// failure sooner.

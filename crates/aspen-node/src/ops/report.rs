@@ -3,12 +3,23 @@
 #[cfg(test)]
 mod tests;
 
+use aspen_core::request::health::Ailment;
 use aspen_core::{GroupMetrics, GroupRole, NodeId};
 use serde::Serialize;
 
 use super::http::{Response, Status};
 use super::{Family, deprecated, group_metrics, prometheus};
 use crate::disk_guard::DiskLevel;
+
+/// All are exported from the start, so that a healthy node reports 0 for each.
+const CAUSES: [&str; 6] = [
+    Ailment::LOG_STALLED,
+    Ailment::APPLY_STALLED,
+    Ailment::READ_STALLED,
+    Ailment::SLOW_DISK,
+    Ailment::STARVED,
+    Ailment::DISK_FULL,
+];
 
 /// The state of a node at one moment.
 pub(crate) struct Report {
@@ -24,6 +35,8 @@ pub(crate) struct Report {
     pub(crate) disk_level: DiskLevel,
     /// The problem of a small write to the disk, when there is one.
     pub(crate) write_problem: Option<String>,
+    /// What is wrong with the node's storage or scheduling.
+    pub(crate) ailments: Vec<Ailment>,
     /// Why the cluster does not accept the node as a member, when it does not.
     pub(crate) refusal: Option<String>,
     /// What a new node waits for before it is first ready.
@@ -61,6 +74,7 @@ struct Verdict {
     status: &'static str,
     disk_used_percent: u8,
     problems: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl Report {
@@ -79,23 +93,32 @@ impl Report {
     }
 
     fn verdict(&self, problems: Vec<String>) -> Response {
-        let (status, word) = match problems.is_empty() {
-            true => (Status::Ok, "ok"),
-            false => (Status::Unavailable, "failing"),
-        };
-        let verdict = Verdict { status: word, disk_used_percent: self.disk_used_percent, problems };
+        let (status, word) =
+            if problems.is_empty() { (Status::Ok, "ok") } else { (Status::Unavailable, "failing") };
+        // These fail no check: all nodes may be equally slow, and clients still need one of them.
+        let mild = self.ailments.iter().filter(|ailment| !ailment.is_severe);
+        let warnings = mild.map(|ailment| ailment.detail.clone()).collect();
+        let disk_used_percent = self.disk_used_percent;
+        let verdict = Verdict { status: word, disk_used_percent, problems, warnings };
         let body = serde_json::to_string(&verdict).unwrap_or_default();
         Response { status, content_type: "application/json", body }
     }
 
     /// The problems that make a running node unhealthy.
     fn health_problems(&self) -> Vec<String> {
-        let mut problems: Vec<String> = self
-            .groups
-            .iter()
-            .filter(|group| !group.is_retired && group.metrics.leader.is_none())
-            .map(|group| format!("{} has no leader", group.metrics.group))
-            .collect();
+        // A full disk is reported below, with its percentage.
+        let severe = self.ailments.iter().filter(|ailment| ailment.is_severe);
+        let stalls = severe.filter(|ailment| ailment.cause != Ailment::DISK_FULL);
+        let mut problems: Vec<String> = stalls.map(|ailment| ailment.detail.clone()).collect();
+        for group in self.groups.iter().filter(|group| !group.is_retired) {
+            let GroupSample { metrics, hears_majority, .. } = group;
+            // A replica remembers its last leader, even across a restart.
+            if metrics.leader.is_none() {
+                problems.push(format!("{} has no leader", metrics.group));
+            } else if !hears_majority {
+                problems.push(format!("{} does not hear from a majority", metrics.group));
+            }
+        }
         if self.disk_level == DiskLevel::Full {
             problems.push(format!("the disk is {} % full", self.disk_used_percent));
         }
@@ -113,7 +136,7 @@ impl Report {
             problems.push("no groups are open".to_owned());
         }
         for group in self.groups.iter().filter(|group| !group.is_retired) {
-            let GroupSample { metrics, is_behind, hears_majority, log_conflicts, .. } = group;
+            let GroupSample { metrics, is_behind, log_conflicts, .. } = group;
             // A leader whose log conflicts with that of a member serves; the member does not.
             let leader = log_conflicts.iter().find(|(node, _)| metrics.leader == Some(*node));
             if let Some((node, problem)) = leader {
@@ -121,8 +144,6 @@ impl Report {
             }
             if metrics.role == GroupRole::Stopped {
                 problems.push(format!("{} has stopped", metrics.group));
-            } else if !hears_majority && metrics.leader.is_some() {
-                problems.push(format!("{} does not hear from a majority", metrics.group));
             }
             if *is_behind {
                 problems.push(format!("{} is still applying", metrics.group));
@@ -131,12 +152,21 @@ impl Report {
         problems
     }
 
+    fn ailing(&self) -> Family {
+        let value = |cause: &str| {
+            let applies = self.ailments.iter().any(|ailment| ailment.cause == cause);
+            (vec![("cause", cause.to_owned())], u64::from(applies))
+        };
+        Family::gauges("aspen_ailing", "Whether this node is sick, by cause.", CAUSES.map(value))
+    }
+
     fn metrics(self) -> String {
         let mut version = vec![("version", self.version.to_owned())];
         version.extend(self.commit.map(|commit| ("commit", commit.to_owned())));
         let help = "The version, and the commit if it is known, as labels.";
         let mut families = vec![Family::gauges("aspen_build_info", help, [(version, 1_u64)])];
         families.extend(group_metrics::families(&self.groups));
+        families.push(self.ailing());
         families.extend(self.node_metrics);
         families.push(deprecated::disk_family(self.disk_used_percent));
         families.extend(deprecated::group_families(&self.groups));

@@ -61,7 +61,8 @@ impl Monitor {
         if path == "/peer" {
             return Some(Response::text(Status::Ok, &self.core.record().to_string()));
         }
-        // etcd's names, which kubeadm probes.
+        // etcd's names, which kubeadm probes. A restart helps only a process that cannot answer: it
+        // cures no disk and no network, and `aspen-node` restarts a stopped replica by itself.
         if path == "/livez" {
             return Some(Response::text(Status::Ok, "ok"));
         }
@@ -95,6 +96,7 @@ impl Monitor {
             disk_used_percent: core.guard.used_percent(),
             disk_level: core.guard.level(),
             write_problem,
+            ailments: core.host.ailments(),
             refusal: core.rejection(),
             joining: self.joining(),
             quarantined: core.host.quarantined().iter().map(ToString::to_string).collect(),
@@ -249,6 +251,11 @@ fn raft_metrics(raft: HostMetrics) -> Vec<Family> {
             "aspen_raft_leader_changes",
             "Elections of leaders seen here, over all groups.",
             raft.leader_changes,
+        ),
+        Family::counter(
+            "aspen_raft_handovers",
+            "Times that this node gave up a group because another would lead it better.",
+            raft.handovers,
         ),
         Family::counter(
             "aspen_raft_snapshots_sent",

@@ -51,13 +51,12 @@ async fn own_report(core: &Core) -> NodeReport {
 
 async fn led_groups(core: &Core) -> Vec<GroupLoad> {
     let led = core.host.groups().into_iter().filter(|group| group.leader() == Some(core.node));
-    let rates: Vec<(GroupId, u64)> =
-        led.map(|it| (it.id(), core.proposals.per_s(it.id()))).collect();
-    let disk = core.guard.probe();
-    let load = move |(group, writes_per_s)| GroupLoad {
+    let led: Vec<GroupId> = led.map(|group| group.id()).collect();
+    let sizes = core.guard.state_sizes(led.clone()).await;
+    let load = |group| GroupLoad {
         group,
-        state_bytes: disk.state_bytes(group),
-        writes_per_s,
+        state_bytes: sizes.get(&group).copied().unwrap_or(0),
+        writes_per_s: core.proposals.per_s(group),
     };
-    runtime::spawn_blocking(|| rates.into_iter().map(load).collect()).await.unwrap_or_default()
+    led.into_iter().map(load).collect()
 }

@@ -9,6 +9,7 @@ use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, 
 use aspen_core::request::etcd::{
     CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
+use aspen_core::request::health::{GetAilments, GetLeader};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::upgrade::{
@@ -74,6 +75,8 @@ handlers! {
     ProtectReads => contention::protect_reads,
     EndClaim => contention::end_claim,
     GetContendedKeys => contention::contended_keys,
+    GetLeader => super::status::leader,
+    GetAilments => super::status::ailments,
 }
 
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(

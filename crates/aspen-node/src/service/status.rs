@@ -5,20 +5,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::version::VERSION;
+use aspen_core::request::RequestError;
+use aspen_core::request::health::{Ailment, GetAilments, GetLeader};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, ClusterStatus, ControlRequest, ControlResponse, GroupId,
-    GroupMetrics, GroupRole, GroupStatus, NodeRecord, NodeState, NodeStatus, PLACEMENT_LINES_MAX,
-    PlacementStatus, ShardMap,
+    GroupMetrics, GroupRole, GroupStatus, NodeId, NodeRecord, NodeState, NodeStatus,
+    PLACEMENT_LINES_MAX, PlacementStatus, ShardMap, Term, runtime,
 };
 use aspen_net::PeerAddress;
 use aspen_raft::Group;
 use futures_util::future::join_all;
 
 use crate::core::Core;
+use crate::peers::remote;
+use crate::registry::Registry;
 
 /// How long a node may take to answer before it counts as offline. All are asked at once, so this
 /// is also about how long a status takes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a report waits for the registry to be read from the disk.
+const REGISTRY_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Core {
+    /// Like [`Core::current_registry`], but returns the copy in memory if the disk hangs.
+    pub(crate) async fn registry_for_reports(&self) -> Arc<Registry> {
+        let applied = runtime::timeout(REGISTRY_TIMEOUT, self.applied_registry()).await;
+        applied.unwrap_or_else(|_| self.registry())
+    }
+}
 
 /// The status for a caller. Another node gets only this node's part: it asks all nodes.
 pub(super) async fn status(core: &Core, caller: Caller) -> ClusterStatus {
@@ -27,7 +42,7 @@ pub(super) async fn status(core: &Core, caller: Caller) -> ClusterStatus {
     }
     // The copy in memory is a moment behind: a caller who has just removed a node or moved a shard
     // would not see the change.
-    let registry = core.current_registry().await;
+    let registry = core.registry_for_reports().await;
     let own = own_status(core);
     let others = core.known_nodes(&registry).into_values().filter(|record| record.id != core.node);
     let answers = join_all(others.map(|record| ask(core, record))).await;
@@ -36,6 +51,27 @@ pub(super) async fn status(core: &Core, caller: Caller) -> ClusterStatus {
         node.zone = registry.zones.get(&node.record.id).map(|zone| zone.name().to_owned());
     }
     status
+}
+
+pub(super) async fn leader(
+    core: &Core,
+    _: Caller,
+    GetLeader { group }: GetLeader,
+) -> Result<Option<(Term, NodeId)>, RequestError> {
+    let replica = core.host.group(group).filter(|group| group.hears_majority());
+    let metrics = replica.map(|group| group.metrics());
+    Ok(metrics.and_then(|metrics| Some((metrics.term, metrics.leader?))))
+}
+
+pub(super) async fn ailments(
+    core: &Core,
+    caller: Caller,
+    request: GetAilments,
+) -> Result<Vec<(NodeId, Vec<Ailment>)>, RequestError> {
+    let mut all = remote::request_all(core, core.nodes_to_ask(caller), &request).await.concat();
+    all.push((core.node, core.host.ailments()));
+    all.sort_by_key(|(node, _)| *node);
+    Ok(all)
 }
 
 fn own_status(core: &Core) -> ClusterStatus {
@@ -161,7 +197,7 @@ fn is_newer_leader(metrics: &GroupMetrics, known: &GroupMetrics) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
-    use aspen_core::{ClusterId, EndpointKey, NodeId, Revision, Term};
+    use aspen_core::{ClusterId, EndpointKey, Revision};
 
     fn record(id: u64) -> NodeRecord {
         NodeRecord { id: NodeId::new(id), endpoint: EndpointKey::new([0; 32]), addresses: vec![] }

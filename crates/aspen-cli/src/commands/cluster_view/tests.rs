@@ -6,6 +6,7 @@ use aspen_core::{
 };
 
 use super::*;
+use crate::cluster_sample::example::{ail, healthy};
 use crate::output::tests::Captured;
 
 fn sample() -> ClusterStatus {
@@ -99,6 +100,7 @@ fn sampled(status: ClusterStatus) -> ClusterSample {
         resize: None,
         restoring: Vec::new(),
         integrity: Vec::new(),
+        ailments: Vec::new(),
     }
 }
 
@@ -133,6 +135,19 @@ fn status_as_tables_shows_nodes_and_groups() {
     for expected in ["cluster 0101", "offline", "40 %", "cellar", "meta", "2:2"] {
         assert!(text.contains(expected), "{expected}:\n{text}");
     }
+}
+
+#[test]
+fn status_names_a_sick_node_and_tells_a_healthy_one_from_one_without_a_report() {
+    let mut sample = healthy(10);
+    ail(&mut sample, "log_stalled", true);
+    sample.ailments.pop();
+    let text = printed(false, |out| status(&sample, out));
+    assert!(text.contains("\nsick: node 2: it ails\n"), "{text}");
+    let json: Json = serde_json::from_str(&printed(true, |out| status(&sample, out))).unwrap();
+    let stalled = json!([{"cause": "log_stalled", "is_severe": true, "detail": "it ails"}]);
+    let ailments = [0, 1, 2].map(|at| json["nodes"][at]["ailments"].clone());
+    assert_eq!(ailments, [json!([]), stalled, Json::Null]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::capability::Capability;
+use aspen_core::request::health::Ailment;
 use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState, NodeStatus};
 
 use super::finding::Severity::{Critical, Note, Warning};
@@ -31,6 +32,7 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
         checksums, etcd,
     ];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
+    findings.extend(sample.sick().map(sickness));
     findings.extend(damage(sample));
     for node in &sample.status.nodes {
         let id = node.record.id;
@@ -52,6 +54,24 @@ pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Fi
     let action = "look up `stuck` among the error messages in docs/operations.md";
     findings.extend(blocked.map(|line| Warning.of("stuck", line, action)));
     findings
+}
+
+fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
+    let (check, action) = match ailment.cause.as_str() {
+        Ailment::LOG_STALLED | Ailment::APPLY_STALLED | Ailment::READ_STALLED => (
+            "stalled",
+            "check that node's disk and kernel log, and replace the node if the disk stays stuck; \
+             a restart does not help",
+        ),
+        Ailment::SLOW_DISK => {
+            ("slow_disk", "check whether the disk is throttled, failing or used by other programs")
+        }
+        Ailment::STARVED => ("starved", "check that node's CPU limit, its load and swapping"),
+        Ailment::DISK_FULL => ("disk_full", "free up space or enlarge the disk"),
+        _ => ("ailing", "read that node's log"),
+    };
+    let severity = if ailment.is_severe { Critical } else { Warning };
+    severity.of(check, problem, action)
 }
 
 fn damage(sample: &ClusterSample) -> impl Iterator<Item = Finding> {

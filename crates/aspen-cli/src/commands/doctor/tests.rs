@@ -10,7 +10,7 @@ use aspen_core::request::upgrade::UpgradeStatus;
 use aspen_core::{GroupId, GroupRole, NodeId, NodeState};
 
 use super::*;
-use crate::cluster_sample::example::{healthy, latencies};
+use crate::cluster_sample::example::{ail, healthy, latencies};
 
 /// The checks that fail when both looks show a fault, and the exit code.
 fn judge(fault: impl Fn(&mut ClusterSample)) -> (Vec<&'static str>, u8) {
@@ -30,7 +30,7 @@ fn fall_behind(sample: &mut ClusterSample) {
 #[test]
 fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
     type Fault = fn(&mut ClusterSample);
-    let faults: [(Fault, &str, u8); 14] = [
+    let faults: [(Fault, &str, u8); 19] = [
         (|it| it.status.nodes[2].state = NodeState::Offline, "offline", 6),
         (|it| it.status.groups[1].metrics.role = GroupRole::Candidate, "no_leader", 3),
         (|it| it.status.groups.truncate(2), "no_majority", 3),
@@ -43,6 +43,11 @@ fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
         (|it| it.reports[0].relayed_peers.push(NodeId::new(2)), "relayed", 6),
         (|it| it.reports[0].disconnected_peers.push(NodeId::new(2)), "disconnected", 6),
         (fall_behind, "lag", 6),
+        (|sample| ail(sample, "apply_stalled", true), "stalled", 3),
+        (|sample| ail(sample, "slow_disk", false), "slow_disk", 6),
+        (|sample| ail(sample, "starved", false), "starved", 6),
+        (|sample| ail(sample, "disk_full", true), "disk_full", 3),
+        (|sample| ail(sample, "of_a_later_version", false), "ailing", 6),
         (|it| it.status.groups[1].metrics.voters.truncate(2), "few_voters", 0),
         (|it| it.reports[1].groups[0].state_bytes = 1 << 40, "growth", 0),
     ];

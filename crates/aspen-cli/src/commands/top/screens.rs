@@ -77,6 +77,12 @@ fn unavailable(app: &App) -> Option<String> {
     Some(format!("no leader in {first}{more}: keys shown may be old; see `aspen doctor`"))
 }
 
+/// Returns a warning that names a sick node, if there is one.
+fn sick(app: &App) -> Option<String> {
+    let (_, problem) = app.sample.as_ref()?.sick().min_by_key(|(ailment, _)| !ailment.is_severe)?;
+    Some(problem)
+}
+
 fn panel(title: impl std::fmt::Display) -> Block<'static> {
     Block::bordered().border_style(Style::new().dark_gray()).title(format!(" {title} ").cyan())
 }
@@ -93,7 +99,7 @@ fn tabs(app: &App) -> Line<'static> {
 
 fn status_line(app: &App) -> Line<'static> {
     let safe = |line: &String| text::escape(line.as_bytes());
-    Line::from(match (&app.mode, &app.notice, unavailable(app)) {
+    Line::from(match (&app.mode, &app.notice, unavailable(app).or_else(|| sick(app))) {
         (Mode::Help, ..) => "any key goes back".dim(),
         (Mode::Filter, ..) => format!("/{}▏", app.filter).into(),
         (Mode::Jump(place), ..) => format!(":{place}▏").into(),

@@ -7,7 +7,7 @@ use ratatui::crossterm::event::KeyCode;
 use super::input::Effect;
 use super::key_tree::TreeItem;
 use super::*;
-use crate::cluster_sample::example::healthy;
+use crate::cluster_sample::example::{ail, healthy};
 
 /// The program over a store in memory.
 struct Tested {
@@ -143,6 +143,14 @@ async fn nothing_stale_is_shown_as_current() {
         assert!(frame.contains("10.0.0.1:4700: no answer"), "{frame}");
         assert!(!frame.contains("online") && !frame.contains("motd"), "{frame}");
     }
+}
+
+#[tokio::test]
+async fn a_sick_node_is_shown_with_its_cause() {
+    let mut tested = Tested::new().await;
+    ail(tested.app.sample.as_mut().unwrap(), "slow_disk", false);
+    let frame = tested.press("").await;
+    assert!(frame.contains("│2     slow_disk ") && frame.ends_with("node 2: it ails"), "{frame}");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::request::health::Ailment;
 use aspen_core::{
     GroupId, GroupMetrics, GroupRole, LogIndex, NodeId, ReplicationProgress, Revision, Term,
 };
@@ -45,6 +46,7 @@ fn report() -> Report {
         disk_used_percent: 40,
         disk_level: DiskLevel::Normal,
         write_problem: None,
+        ailments: Vec::new(),
         refusal: None,
         joining: None,
         quarantined: Vec::new(),
@@ -125,10 +127,32 @@ fn a_busy_node_is_ready() {
 }
 
 #[test]
-fn a_leader_without_a_majority_is_not_ready() {
-    let answer = answer("/ready", |report| report.groups[0].hears_majority = false);
-    assert_eq!(answer.status, Status::Unavailable);
-    assert!(answer.body.contains("meta does not hear from a majority"), "{}", answer.body);
+fn a_node_without_a_majority_is_neither_healthy_nor_ready() {
+    for path in ["/health", "/ready"] {
+        let Response { status, body, .. } =
+            answer(path, |report| report.groups[0].hears_majority = false);
+        assert_eq!(status, Status::Unavailable);
+        assert!(body.contains(r#""problems":["meta does not hear from a majority"]"#), "{body}");
+    }
+}
+
+#[test]
+fn a_stall_is_a_problem_and_slowness_only_a_warning() {
+    let cases = [
+        (Ailment::LOG_STALLED, true, Status::Unavailable, r#""problems":["why"],"warnings":[]"#),
+        (Ailment::SLOW_DISK, false, Status::Ok, r#""problems":[],"warnings":["why"]"#),
+    ];
+    for (cause, is_severe, expected, fields) in cases {
+        let ail = |report: &mut Report| {
+            report.ailments.push(Ailment::new(cause, is_severe, "why".to_owned()));
+        };
+        for Response { status, body, .. } in [answer("/health", ail), answer("/ready", ail)] {
+            assert!(status == expected && body.contains(fields), "{status:?} {body}");
+        }
+        let metrics = answer("/metrics", ail).body;
+        has_line(&metrics, &format!("aspen_ailing{{cause=\"{cause}\"}} 1"));
+        has_line(&metrics, "aspen_ailing{cause=\"starved\"} 0");
+    }
 }
 
 #[test]

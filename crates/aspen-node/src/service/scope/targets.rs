@@ -4,7 +4,7 @@ use std::fmt;
 
 use aspen_core::KeyRange;
 use aspen_core::request::{
-    Request, access, backup, contention, etcd, integrity, replication, upgrade, watch,
+    Request, access, backup, contention, etcd, health, integrity, replication, upgrade, watch,
 };
 use aspen_core::turn::Footprint;
 use aspen_net::Ticket;
@@ -39,7 +39,7 @@ macro_rules! targets {
 }
 
 targets! {
-    watch::QueuePolls, contention::EndClaim => |_| Target::Caller;
+    watch::QueuePolls, contention::EndClaim, health::GetLeader => |_| Target::Caller;
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
@@ -50,7 +50,8 @@ targets! {
     etcd::HasEtcdKeyspace, etcd::CreateEtcdKeyspace, etcd::ProposeEtcd, etcd::GetEtcdAlarms,
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
-    upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities
+    upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
+    health::GetAilments
         => |_| Target::Cluster;
 }
 

@@ -87,9 +87,10 @@ fn node_row(app: &App, sample: &ClusterSample, node: &NodeStatus) -> Cells {
     let id = node.record.id;
     let recent = app.recent.iter().find(|report| report.node == id);
     let p99 = |counts: LatencyCounts| counts.percentile(99).map(|bound| format!("{bound:?}"));
+    let ailment = sample.ailments_of(id).and_then(<[_]>::first);
     let cells = vec![
         id.to_string(),
-        state(node.state).to_owned(),
+        ailment.map_or(state(node.state), |ailment| ailment.cause.as_str()).to_owned(),
         sample.groups().filter(|group| group.leader == Some(id)).count().to_string(),
         or_dash(recent.map(requests_per_s)),
         or_dash(recent.and_then(|it| p99(it.requests))),
@@ -100,7 +101,7 @@ fn node_row(app: &App, sample: &ClusterSample, node: &NodeStatus) -> Cells {
         or_dash(node.version.as_ref()),
         node.record.addresses.join(" "),
     ];
-    (cells, node.state == NodeState::Online)
+    (cells, node.state == NodeState::Online && ailment.is_none())
 }
 
 fn shard_row(sample: &ClusterSample, shard: &ShardStatus) -> Cells {

@@ -9,7 +9,7 @@ type Outcome<T> = watch::Receiver<Option<T>>;
 
 /// Runs blocking work at most once at a time and not more often than an interval, however many ask
 /// for its result: those in between get the last one.
-pub(super) struct RecentResult<T> {
+pub(crate) struct RecentResult<T> {
     interval: Duration,
     timeout: Duration,
     latest: Mutex<Option<(Instant, Outcome<T>)>>,
@@ -17,13 +17,13 @@ pub(super) struct RecentResult<T> {
 
 impl<T: Clone + Send + Sync + 'static> RecentResult<T> {
     /// No work yet. Nobody waits for a result for longer than `timeout`.
-    pub(super) fn new(interval: Duration, timeout: Duration) -> Self {
+    pub(crate) fn new(interval: Duration, timeout: Duration) -> Self {
         Self { interval, timeout, latest: Mutex::default() }
     }
 
     /// The last result, or that of `work` when it is due; `None` when it takes too long or fails
     /// to run. Work that hangs goes on, and no other begins meanwhile.
-    pub(super) async fn get(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    pub(crate) async fn get(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (began, mut outcome) = self.begin_if_due(work);
         let left = self.timeout.saturating_sub(began.elapsed());
         match runtime::timeout(left, outcome.wait_for(Option::is_some)).await {
@@ -55,7 +55,7 @@ fn is_running<T>(outcome: &Outcome<T>) -> bool {
     outcome.borrow().is_none() && outcome.has_changed().is_ok()
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(madsim)))]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use std::sync::Arc;

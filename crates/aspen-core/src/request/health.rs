@@ -1,0 +1,80 @@
+//! Requests about sick nodes and their successors.
+
+use serde::{Deserialize, Serialize};
+
+use super::{BatchClass, Request, RequestId, RequestSpec};
+use crate::{GroupId, NodeId, Rights, Term};
+
+/// Asks any node for the leader that it hears from, and that leader's term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetLeader {
+    /// The group.
+    pub group: GroupId,
+}
+
+impl Request for GetLeader {
+    type Response = Option<(Term, NodeId)>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(27),
+        label: "get_leader",
+        rights: Rights::Read,
+        batch: BatchClass::Local,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
+/// Asks every node what is wrong with it. Nodes that do not respond, and those before version
+/// 0.1.3, are left out. No node waits for its disk to answer this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetAilments;
+
+impl Request for GetAilments {
+    type Response = Vec<(NodeId, Vec<Ailment>)>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(28),
+        label: "get_ailments",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
+/// Something that is wrong with a running node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Ailment {
+    /// One of the constants of this type. Later versions may add others.
+    pub cause: String,
+    /// Whether the node cannot serve. Otherwise it is only slow.
+    pub is_severe: bool,
+    /// A description for operators.
+    pub detail: String,
+}
+
+impl Ailment {
+    /// A write to the Raft log does not complete.
+    pub const LOG_STALLED: &str = "log_stalled";
+    /// Committed entries are not being applied, for example because a flush hangs.
+    pub const APPLY_STALLED: &str = "apply_stalled";
+    /// A read from the disk does not complete.
+    pub const READ_STALLED: &str = "read_stalled";
+    /// Every sync has been slow for some time.
+    pub const SLOW_DISK: &str = "slow_disk";
+    /// The process has not been getting the CPU in time.
+    pub const STARVED: &str = "starved";
+    /// The disk is too full for puts.
+    pub const DISK_FULL: &str = "disk_full";
+
+    /// Creates an ailment.
+    pub fn new(cause: &str, is_severe: bool, detail: String) -> Self {
+        Self { cause: cause.to_owned(), is_severe, detail }
+    }
+}
