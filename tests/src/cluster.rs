@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::{program, wait_for_cores};
+use crate::{program, sync_delay, wait_for_cores};
 
 /// How long a cluster may take to reach an expected state; generous, for two busy cores.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,6 +74,7 @@ impl NodeProcess {
         for name in names.filter(|name| name.to_string_lossy().starts_with("ASPEN_")) {
             command.env_remove(name);
         }
+        sync_delay::preload(&mut command, &self.directory);
         let child = command
             .args(&self.arguments)
             .env("ASPEN_COOKIE", "process-test")
@@ -154,6 +155,17 @@ impl ProcessCluster {
     pub fn running(mut self, program: PathBuf) -> Self {
         self.program = Some(program);
         self
+    }
+
+    /// Prepares the nodes that start from now on for [`Self::delay_syncs`]. Returns `None` if this
+    /// system cannot delay syncs.
+    pub fn with_sync_delays(self) -> Option<Self> {
+        sync_delay::build(self.directory()).then_some(self)
+    }
+
+    /// Delays each sync of a running node, including those that are already waiting.
+    pub fn delay_syncs(&self, id: u64, delay: Duration) {
+        sync_delay::set(&self.node_directory(id), delay);
     }
 
     /// Shuts a node down gracefully and starts it with the program under test.

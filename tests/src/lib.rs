@@ -22,6 +22,8 @@ mod cluster;
 #[cfg(not(madsim))]
 mod programs;
 #[cfg(not(madsim))]
+mod sync_delay;
+#[cfg(not(madsim))]
 mod turns;
 
 #[cfg(not(madsim))]

@@ -7,7 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::{Key, KeyRange, KeyValueStore, Value};
+use aspen_core::request::access::IssueTicket;
+use aspen_core::request::contention::{GetContendedKeys, ProtectReads, TakeTurn};
+use aspen_core::request::health::{GetAilments, GetLeader};
+use aspen_core::turn::{Claim, Footprint};
+use aspen_core::{
+    ErrorKind, GroupId, Key, KeyRange, KeyValueStore, NodeId, Operation, Rights, TransactionId,
+    Value, runtime,
+};
 use aspen_tests::workload::Stop;
 use aspen_tests::{ProcessCluster, shard_flags};
 use aspen_txn::{Database, Transaction, TransactionError};
@@ -54,7 +61,12 @@ struct Clients {
 
 impl Clients {
     async fn connect(cluster: &ProcessCluster) -> Self {
-        let clients = join_all((0..CLIENTS).map(|_| cluster.client())).await;
+        Self::with_ticket(&cluster.ticket()).await
+    }
+
+    async fn with_ticket(ticket: &str) -> Self {
+        let connect = |_| async { Client::connect(ticket).await.unwrap() };
+        let clients = join_all((0..CLIENTS).map(connect)).await;
         let database = |client: &Client| Database::new(Arc::new(client.clone()));
         Self { databases: clients.iter().map(database).collect(), clients }
     }
@@ -123,6 +135,33 @@ async fn process_cross_shard_transfers_need_few_attempts() {
     })
     .await;
     clients.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_scoped_ticket_takes_turns_only_within_its_scope() {
+    let cluster = ProcessCluster::start(1).await;
+    let admin = cluster.client().await;
+    let ticket = admin.request(&IssueTicket::new("app", Rights::Write, ["key/"])).await.unwrap();
+    let clients = Clients::with_ticket(&ticket).await;
+    contend(&clients, |_| vec![(0, 1)]).await;
+    let (client, group) = (&clients.clients[0], GroupId::from_raw(1));
+    let hot = client.request(&GetContendedKeys { range: KeyRange::prefix("key/") }).await.unwrap();
+    assert!(hot.iter().any(|hot| hot.key == key(0).as_bytes() && hot.waits > 0), "{hot:?}");
+    let leader = client.request(&GetLeader { group }).await.unwrap();
+    assert_eq!(leader.map(|(_, node)| node), Some(NodeId::new(1)));
+
+    let success = vec![Operation::put(Key::try_from("other").unwrap(), encode(1))];
+    let outside = aspen_core::Transaction { success, ..Default::default() };
+    let id = TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+    let claim = Claim { id, footprint: Footprint::of([&outside].into_iter()), hold_ms: 100 };
+    let refusals = [
+        client.request(&TakeTurn { group, claim: claim.clone() }).await.unwrap_err(),
+        client.request(&ProtectReads { group, claim }).await.unwrap_err(),
+        client.request(&GetContendedKeys { range: KeyRange::all() }).await.unwrap_err(),
+        client.request(&GetAilments).await.unwrap_err(),
+    ];
+    assert!(refusals.iter().all(|error| error.kind() == ErrorKind::Denied), "{refusals:?}");
+    join(admin.close(), clients.close()).await;
 }
 
 /// The number of acknowledged writes of background tasks, and the flag that stops them.

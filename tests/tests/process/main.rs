@@ -43,6 +43,7 @@ mod released;
 mod replication;
 mod resizing;
 mod sharding;
+mod sick_nodes;
 mod slow_link;
 mod soak;
 mod sql;
