@@ -10,6 +10,7 @@ pub mod access;
 pub mod backup;
 pub mod contention;
 pub mod etcd;
+pub mod health;
 pub mod integrity;
 pub mod replication;
 pub mod upgrade;

@@ -49,6 +49,8 @@ pub struct GatewayOptions {
     pub auto_compaction: Option<AutoCompaction>,
     /// How long an unused token stays valid.
     pub token_ttl: Duration,
+    /// Shorter TTLs of leases are raised to this many seconds, and to at least 2.
+    pub min_lease_ttl_s: u32,
 }
 
 impl Default for GatewayOptions {
@@ -59,6 +61,7 @@ impl Default for GatewayOptions {
             progress_interval: Duration::from_secs(600),
             auto_compaction: None,
             token_ttl: Duration::from_secs(300),
+            min_lease_ttl_s: 2,
         }
     }
 }

@@ -41,7 +41,8 @@ impl Gateway {
         }
         self.local_state().await?;
         let id = (request.id != 0).then(|| proto::lease(request.id));
-        let grant = in_time(self.backend.leases().grant(id, ttl_ms(request.ttl))).await?;
+        let ttl_ms = ttl_ms(request.ttl.max(self.options.min_lease_ttl_s.into()));
+        let grant = in_time(self.backend.leases().grant(id, ttl_ms)).await?;
         let (id, ttl) = (grant.lease.get().cast_signed(), seconds(grant.ttl_ms));
         Ok(LeaseResponse { header: self.current_header(), id, ttl })
     }

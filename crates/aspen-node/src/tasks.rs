@@ -84,7 +84,7 @@ impl Tasks {
 
     /// Starts the periodic check of the disk.
     pub(crate) fn start_disk_guard(&self, core: &Arc<Core>, every: Duration) {
-        self.start(disk::watch_disk(core.guard.clone(), every));
+        self.start(disk::watch_disk(core.clone(), every));
     }
 
     /// Stops every task and waits until they are gone.

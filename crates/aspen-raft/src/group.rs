@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
 
+use crate::health::{leaderless, watchdog};
 use crate::leases::clock::LeaseKeeper;
 use crate::membership::unfinished_change::joint_membership;
 use crate::metrics::heard;
@@ -38,7 +39,7 @@ pub struct Group {
     pub(crate) snapshots: SnapshotReceiver,
     proposer: Proposer,
     reader: Reader,
-    leases: Arc<LeaseKeeper>,
+    pub(crate) leases: Arc<LeaseKeeper>,
     /// Ends the lease expiry task when it is dropped.
     _lease_expiry: mpsc::Sender<()>,
 }
@@ -167,13 +168,35 @@ impl Group {
         Box::pin(self.reader.read_revision())
     }
 
+    /// Like [`Group::read_revision`], but also succeeds during an election if no write is in
+    /// flight. It then asks a majority of the voters, so it suits groups that rarely change.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_revision_without_leader(&self) -> BoxFuture<'_, Result<Revision, ReadError>> {
+        Box::pin(leaderless::read_revision(&self.replica, &self.reader))
+    }
+
+    /// Waits until this replica is a follower whose storage has stalled, and returns the error for
+    /// its clients.
+    pub fn stalled(&self) -> BoxFuture<'_, ReadError> {
+        let stall = || self.replica.check_storage().err();
+        Box::pin(runtime::wait_for(&self.replica.standing.stalled, stall))
+    }
+
+    /// Asks a follower about its disk and its links, and returns whether it would lead no worse
+    /// than this replica does.
+    pub fn would_lead_as_well(&self, node: NodeId) -> BoxFuture<'_, bool> {
+        Box::pin(watchdog::would_lead_as_well(&self.replica, node))
+    }
+
     /// Keeps leases alive, or reports their state. Only the leader knows it; other replicas answer
     /// with the leader.
     ///
     /// # Errors
     /// See [`ReadError`]; after any, some of the leases may have been kept alive.
     pub fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<LeaseResponse, ReadError>> {
-        Box::pin(self.leases.answer(&self.reader, request))
+        Box::pin(self.leases.answer(request))
     }
 
     /// How many leases are in force; `None` when this replica does not lead.

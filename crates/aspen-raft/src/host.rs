@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::request::health::Ailment;
 use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, runtime};
 use aspen_storage::{GroupLog, StateMachine};
@@ -18,6 +19,9 @@ use parking_lot::RwLock;
 
 use crate::error::OpenError;
 use crate::group::Group;
+use crate::health::timed_log::TimedLog;
+use crate::health::vitals::Vitals;
+use crate::health::watchdog;
 use crate::host_metrics::{HostCounters, HostMetrics};
 use crate::leases::homes::{LeaseHomes, SharedLeaseHomes};
 use crate::opening::ReplicaBuilder;
@@ -39,6 +43,7 @@ pub struct RaftHost {
     timer: SharedTimer,
     lease_homes: SharedLeaseHomes,
     counters: Arc<HostCounters>,
+    pub(crate) vitals: Arc<Vitals>,
     /// The open ones, by id.
     groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     /// Replicas that are closed because their state is damaged.
@@ -49,11 +54,12 @@ pub struct RaftHost {
 }
 
 impl RaftHost {
-    /// A host without groups. Call it inside the runtime, where it starts a task.
+    /// A host without groups. Call it inside the runtime, where it starts tasks.
     pub fn new(node: NodeId, transport: Arc<dyn Transport>, options: RaftOptions) -> Arc<Self> {
         let host = Arc::new(Self {
             node,
             transport,
+            vitals: Vitals::new(&options),
             options: Arc::new(options),
             timer: SharedTimer::start(),
             lease_homes: SharedLeaseHomes::default(),
@@ -63,7 +69,9 @@ impl RaftHost {
             opening: tokio::sync::Mutex::default(),
             stopping: AtomicBool::new(false),
         });
-        runtime::spawn(heartbeats::run(Arc::downgrade(&host), host.options.heartbeat()));
+        let interval = host.options.heartbeat();
+        runtime::spawn(heartbeats::run(Arc::downgrade(&host), host.timer, interval));
+        runtime::spawn(watchdog::run(Arc::downgrade(&host), host.timer, interval));
         host
     }
 
@@ -103,7 +111,8 @@ impl RaftHost {
             timer: self.timer,
             lease_homes: self.lease_homes.clone(),
             counters: self.counters.clone(),
-            log,
+            vitals: self.vitals.clone(),
+            log: Arc::new(TimedLog { log, group, vitals: self.vitals.clone() }),
             state,
         };
         let opened = builder.open().await?;
@@ -157,6 +166,16 @@ impl RaftHost {
     /// Returns the damaged replicas, by group.
     pub fn quarantined(&self) -> Vec<Quarantine> {
         self.quarantined.read().values().cloned().collect()
+    }
+
+    /// Returns what is wrong with this node's storage or scheduling. It never waits for the disk.
+    pub fn ailments(&self) -> Vec<Ailment> {
+        self.vitals.ailments()
+    }
+
+    /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.
+    pub fn set_disk_full(&self, is_full: bool) {
+        self.vitals.is_disk_full.store(is_full, Ordering::Relaxed);
     }
 
     /// What its replicas have done, those of all groups together.

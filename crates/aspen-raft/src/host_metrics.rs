@@ -23,6 +23,8 @@ pub struct HostMetrics {
     pub messages_failed: u64,
     /// Elections of a leader after the first one that each replica has seen.
     pub leader_changes: u64,
+    /// How often this node gave up a group because another would lead it better.
+    pub handovers: u64,
     /// Snapshots that followers have installed.
     pub snapshots_sent: u64,
     /// The bytes of these.
@@ -40,6 +42,7 @@ pub(crate) struct HostCounters {
     round_trips: DurationHistogram,
     messages_failed: AtomicU64,
     leader_changes: AtomicU64,
+    handovers: AtomicU64,
     snapshots_sent: AtomicU64,
     snapshot_bytes_sent: AtomicU64,
     snapshots_installed: AtomicU64,
@@ -64,6 +67,10 @@ impl HostCounters {
     /// Counts entries that were applied together.
     pub(crate) fn count_apply(&self, began: Instant) {
         self.applies.record(began.elapsed());
+    }
+
+    pub(crate) fn count_handover(&self) {
+        self.handovers.fetch_add(1, Relaxed);
     }
 
     /// Counts a message to another node.
@@ -99,6 +106,7 @@ impl HostCounters {
             round_trips: self.round_trips.snapshot(),
             messages_failed: self.messages_failed.load(Relaxed),
             leader_changes: self.leader_changes.load(Relaxed),
+            handovers: self.handovers.load(Relaxed),
             snapshots_sent: self.snapshots_sent.load(Relaxed),
             snapshot_bytes_sent: self.snapshot_bytes_sent.load(Relaxed),
             snapshots_installed: self.snapshots_installed.load(Relaxed),

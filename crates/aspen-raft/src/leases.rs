@@ -5,3 +5,4 @@ mod copies;
 pub(crate) mod deadlines;
 pub(crate) mod expiry;
 pub(crate) mod homes;
+mod serving_time;

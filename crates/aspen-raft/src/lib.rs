@@ -86,6 +86,7 @@ mod adapter;
 mod closed_replica;
 mod error;
 mod group;
+mod health;
 mod host;
 mod integrity;
 mod leases;

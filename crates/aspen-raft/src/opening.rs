@@ -15,6 +15,7 @@ use crate::adapter::state_machine::StateAdapter;
 use crate::adapter::types::Raft;
 use crate::error::OpenError;
 use crate::group::Group;
+use crate::health::vitals::Vitals;
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::integrity::snapshot_files::SnapshotFiles;
@@ -44,6 +45,7 @@ pub(crate) struct ReplicaBuilder {
     pub(crate) timer: SharedTimer,
     pub(crate) lease_homes: SharedLeaseHomes,
     pub(crate) counters: Arc<HostCounters>,
+    pub(crate) vitals: Arc<Vitals>,
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) state: Arc<dyn StateMachine>,
 }
@@ -70,10 +72,13 @@ impl ReplicaBuilder {
             log_end: log_end.clone(),
             acks_by_follower: AcksByFollower::default(),
             counters: self.counters.clone(),
+            standing: Arc::default(),
         };
+        let standing = peers.standing.clone();
         let shared_index = Arc::<SharedIndex>::default();
         let state = StateAdapter::new(self.state.clone(), applied.clone(), self.log.clone())
-            .with_counters(self.counters.clone());
+            .with_counters(self.counters.clone())
+            .with_vitals(self.vitals.clone(), self.group);
         let digests: Arc<DigestRounds> = state.digests();
         let raft = self.build(state, shared_index.clone(), durability.clone(), peers).await?;
         let replica = Arc::new(Replica {
@@ -92,6 +97,8 @@ impl ReplicaBuilder {
             options: self.options,
             lease_homes: self.lease_homes,
             counters: self.counters,
+            vitals: self.vitals,
+            standing,
             led_term: AtomicU64::new(0),
             vote_holdoff,
             heard: LastHeard::default(),

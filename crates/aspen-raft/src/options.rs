@@ -240,6 +240,12 @@ impl RaftOptions {
         Duration::from_millis(self.election_ms_max)
     }
 
+    /// How long a storage operation may take before the node counts as stalled. A handover then
+    /// still ends within `election_ms_max` plus two seconds.
+    pub(crate) fn stall_time(&self) -> Duration {
+        self.election_time_max() / 2 + Duration::from_secs(1)
+    }
+
     /// How long a leader's lease may outlive its last contact.
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms())

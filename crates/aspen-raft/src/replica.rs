@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::{
-    GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, Transport, runtime,
+    GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, ReadError, Transport, runtime,
 };
 use aspen_storage::{GroupLog, StateMachine};
 use futures_util::FutureExt;
@@ -16,6 +16,8 @@ use tokio::sync::Notify;
 use crate::adapter::durability::Durability;
 use crate::adapter::log_end::LogEnd;
 use crate::adapter::types::{Member, Raft, TypeConfig};
+use crate::health::standing::Standing;
+use crate::health::vitals::Vitals;
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::integrity::snapshot_files::SnapshotFiles;
@@ -50,6 +52,8 @@ pub(crate) struct Replica {
     pub(crate) options: Arc<RaftOptions>,
     pub(crate) lease_homes: SharedLeaseHomes,
     pub(crate) counters: Arc<HostCounters>,
+    pub(crate) vitals: Arc<Vitals>,
+    pub(crate) standing: Arc<Standing>,
     /// The last term in which [`Replica::observe_leader`] has seen a leader; 0 for none.
     pub(crate) led_term: AtomicU64,
     pub(crate) vote_holdoff: VoteHoldoff,
@@ -72,7 +76,25 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) fn is_leader(&self) -> bool {
-        self.raft.is_leader()
+        self.raft.is_leader() && self.successor().is_none()
+    }
+
+    /// The node to which this replica has handed over, while consensus still has it as the leader.
+    fn successor(&self) -> Option<u64> {
+        let led_term = |metrics: &RaftMetrics<TypeConfig>| {
+            metrics.state.is_leader().then_some(metrics.current_term)
+        };
+        self.standing.successor_in(|| self.with_metrics(led_term))
+    }
+
+    /// Fails if this replica's storage has stalled and it does not lead, so that its clients go
+    /// elsewhere. A leader keeps trying until it has handed over.
+    pub(crate) fn check_storage(&self) -> Result<(), ReadError> {
+        let detail = match self.vitals.blocking(self.group, self.vitals.stall_time) {
+            Some(pending) if !self.is_leader() => pending.ailment().detail,
+            _ => return Ok(()),
+        };
+        Err(ReadError::Unavailable(format!("node {}: {detail}", self.node)))
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -101,9 +123,12 @@ impl Replica {
     pub(crate) fn metrics(&self) -> GroupMetrics {
         let revision = self.state.revision();
         let metrics = self.with_metrics(|metrics| group_metrics(self.group, revision, metrics));
-        match self.has_panicked() {
-            true => GroupMetrics { role: GroupRole::Stopped, leader: None, ..metrics },
-            false => metrics,
+        if self.has_panicked() {
+            GroupMetrics { role: GroupRole::Stopped, leader: None, ..metrics }
+        } else if self.successor().is_some() {
+            GroupMetrics { role: GroupRole::Follower, leader: None, ..metrics }
+        } else {
+            metrics
         }
     }
 
@@ -129,7 +154,8 @@ impl Replica {
     }
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        self.with_metrics(|metrics| metrics.current_leader.map(NodeId::new))
+        let leader = self.with_metrics(|metrics| metrics.current_leader.map(NodeId::new));
+        leader.filter(|_| self.successor().is_none())
     }
 
     /// Counts a change of leader since the last call. The first leader after the replica was opened
@@ -155,9 +181,10 @@ impl Replica {
 
     /// The error of a replica that does not lead: the leader, and its address.
     pub(crate) fn not_leader(&self) -> NotLeader {
+        let successor = self.successor();
         self.with_metrics(|metrics| {
             let membership = metrics.membership_config.membership();
-            let leader = metrics.current_leader;
+            let leader = successor.or(metrics.current_leader);
             self.redirect(leader, leader.and_then(|id| membership.get_node(&id)))
         })
     }

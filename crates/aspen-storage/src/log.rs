@@ -135,4 +135,9 @@ pub trait GroupLog: Send + Sync + 'static {
 
     /// The kept committed position, from memory.
     fn committed(&self) -> Option<Bytes>;
+
+    /// Makes a durable write that changes nothing, to find out how long the disk takes.
+    async fn sync(&self) -> Result<(), LogError> {
+        Ok(())
+    }
 }

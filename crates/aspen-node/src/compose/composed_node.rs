@@ -142,12 +142,16 @@ impl ComposedNode {
         &self,
         name: Option<String>,
         urls: Vec<String>,
-        options: aspen_etcd::GatewayOptions,
+        mut options: aspen_etcd::GatewayOptions,
     ) -> Arc<aspen_etcd::Gateway> {
         use crate::etcd::backend::{NodeBackend, default_name};
 
         let name = name.unwrap_or_else(|| default_name(self.id()));
         self.core.gateway.get_or_init(|| crate::registry::etcd::GatewayRecord { name, urls });
+        // As in etcd, the shortest TTL grows with the time that a failover takes.
+        let failover_s = self.core.host.options().election_ms_max.div_ceil(1_500);
+        options.min_lease_ttl_s =
+            options.min_lease_ttl_s.max(failover_s.try_into().unwrap_or(u32::MAX));
         let backend = NodeBackend::new(self.core.clone(), self.client());
         let gateway = aspen_etcd::Gateway::new(backend.clone(), options);
         self.running.tasks.start(backend.run());

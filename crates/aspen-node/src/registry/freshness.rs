@@ -82,7 +82,8 @@ impl Core {
 
     /// Returns a registry that has every change from before the call.
     pub(crate) async fn confirmed_registry(&self) -> Result<Arc<Registry>, ReadError> {
-        let (began, revision) = (runtime::now(), self.meta().read_revision().await?);
+        let began = runtime::now();
+        let revision = self.meta().read_revision_without_leader().await?;
         let registry = self.applied_registry().await;
         if registry.revision < revision {
             return Err(ReadError::Unavailable("the registry cannot be read".to_owned()));

@@ -268,7 +268,11 @@ async fn poll_group(
         poll.wait_ms = 0;
     }
     let session = (id, caller.endpoint, poll.session);
-    let polled = core.watches.poll(&group, caller.endpoint, poll).await;
+    let polled = tokio::select! {
+        biased;
+        error = group.stalled() => Err(error.into()),
+        polled = core.watches.poll(&group, caller.endpoint, poll) => polled,
+    };
     let reply = polled.map_err(|error| match error {
         WatchPollError::Read(error) => WatchPollError::Read(locate(&core.directory, error)),
         other => other,

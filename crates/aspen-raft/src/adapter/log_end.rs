@@ -7,8 +7,8 @@ use tokio::sync::Notify;
 
 use crate::adapter::types::LogId;
 
-/// The index after the last entry that the log has accepted. It only times pipelined appends; no
-/// safety rule depends on it.
+/// The index after the last entry that the log has accepted. It rises before the entries are
+/// acknowledged, which [`crate::health::leaderless`] relies on.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnd {
     end: AtomicU64,

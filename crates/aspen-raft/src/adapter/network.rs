@@ -25,6 +25,7 @@ use crate::adapter::types::{
     AppendRequest, AppendResponse, LogId, Member, Snapshot, TypeConfig, Vote,
 };
 use crate::adapter::wire::Malformed;
+use crate::health::standing::Standing;
 use crate::host_metrics::HostCounters;
 use crate::options::RaftOptions;
 use crate::peers::append_stream::{self, AppendAnswer};
@@ -78,6 +79,7 @@ pub(crate) struct PeerFactory {
     pub(crate) log_end: Arc<LogEnd>,
     pub(crate) acks_by_follower: AcksByFollower,
     pub(crate) counters: Arc<HostCounters>,
+    pub(crate) standing: Arc<Standing>,
 }
 
 impl PeerFactory {
@@ -104,6 +106,7 @@ impl PeerFactory {
             follower_acks,
             log_end: self.log_end.clone(),
             sequential_until: None,
+            standing: self.standing.clone(),
         }
     }
 }
@@ -138,6 +141,7 @@ pub(crate) struct Peer {
     follower_acks: Arc<FollowerAcks>,
     pub(crate) log_end: Arc<LogEnd>,
     sequential_until: Option<Instant>,
+    standing: Arc<Standing>,
 }
 
 impl Peer {
@@ -176,6 +180,11 @@ impl Peer {
         mut request: AppendRequest,
         kind: MessageKind,
     ) -> RpcResult<(SentAppend, AppendCall)> {
+        if self.standing.is_muted_in(request.vote.leader_id.term) {
+            let detail = "this leader has lost its majority".to_owned();
+            let error = TransportError::Unreachable { node: self.link.target, detail };
+            return Err(self.link.rpc_error(kind, error));
+        }
         let count = match runtime::buggify("raft-append-one-entry") {
             true => request.entries.len().min(1),
             false => fitting(request.entries.iter(), APPEND_BYTES_MAX).count(),

@@ -100,7 +100,8 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
         MessageKind::Append
         | MessageKind::PipelinedAppend
         | MessageKind::ReadIndex
-        | MessageKind::ReadIndexWithVote => RPCTypes::AppendEntries,
+        | MessageKind::ReadIndexWithVote
+        | MessageKind::Survey => RPCTypes::AppendEntries,
         MessageKind::SnapshotBegin
         | MessageKind::SnapshotAnyOrder
         | MessageKind::SnapshotChunk

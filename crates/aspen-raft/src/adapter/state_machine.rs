@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{Reply, runtime};
+use aspen_core::{GroupId, Reply, runtime};
 use aspen_storage::state::apply::LogBatch;
 use aspen_storage::{AppliedState, Entry, EntryPayload, StateMachine};
 use futures_util::stream::{Stream, StreamExt};
@@ -16,6 +16,7 @@ use crate::adapter::types::{
     LogId, RaftEntry, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::adapter::wire::{self, Malformed};
+use crate::health::vitals::{Io, Vitals};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::writes::applied_index::AppliedIndex;
@@ -36,6 +37,7 @@ pub(crate) struct StateAdapter {
     /// Where the log begins: a snapshot older than this helps no follower.
     log: Arc<dyn aspen_storage::GroupLog>,
     counters: Arc<HostCounters>,
+    vitals: Option<(Arc<Vitals>, GroupId)>,
     digests: Arc<DigestRounds>,
     /// Whether a snapshot must cover everything applied. Otherwise it covers what the state machine
     /// has flushed by then, which cannot fail.
@@ -56,6 +58,7 @@ impl StateAdapter {
             applied,
             log,
             counters: Arc::default(),
+            vitals: None,
             digests: Arc::default(),
             flush_first: false,
         }
@@ -64,6 +67,11 @@ impl StateAdapter {
     /// The same, measured.
     pub(crate) fn with_counters(self, counters: Arc<HostCounters>) -> Self {
         Self { counters, ..self }
+    }
+
+    /// The same, watched for stalls.
+    pub(crate) fn with_vitals(self, vitals: Arc<Vitals>, group: GroupId) -> Self {
+        Self { vitals: Some((vitals, group)), ..self }
     }
 
     pub(crate) fn digests(&self) -> Arc<DigestRounds> {
@@ -87,6 +95,7 @@ impl StateAdapter {
         let Some(last) = entries.last().map(|entry| entry.position.index.get()) else {
             return Ok(());
         };
+        let _timer = self.vitals.as_ref().map(|(vitals, group)| vitals.begin(Io::Apply, *group));
         // Before the entries, so that no read and no flush can pass a dispute without the mark.
         if let Some(is_open) = entries.iter().rev().find_map(dispute_in)
             && let Err(error) = self.state.set_disputed(is_open).await

@@ -25,14 +25,19 @@ use tokio::sync::Notify;
 
 use crate::adapter::types::LeaderId;
 use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines};
+use crate::leases::serving_time::ServingTime;
 use crate::reads::lock_wait::wait_for_ranges;
-use crate::reads::reader::{Reader, in_time};
+use crate::reads::read_rounds::ReadRounds;
+use crate::reads::reader::in_time;
 use crate::replica::Replica;
 
 /// The state of a group's leases at the replica that leads.
 pub(crate) struct LeaseKeeper {
     pub(crate) replica: Arc<Replica>,
     term: Mutex<Option<LeaderTerm>>,
+    time: ServingTime,
+    /// Separate from those of reads, so that a flood of reads does not crowd out renewals.
+    rounds: ReadRounds,
     /// Held while changes are taken in, so that they stay in order.
     updating: tokio::sync::Mutex<()>,
     /// Wakes requests that wait for a term to begin, or for the end of a lease to be certain.
@@ -56,7 +61,21 @@ impl LeaseKeeper {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let moved = watch::Sender::new(());
         let (term, updating) = Default::default();
-        Self { replica, term, updating, moved, unchecked: Notify::new(), shortened: Notify::new() }
+        let (time, unchecked, shortened) = (ServingTime::new(), Notify::new(), Notify::new());
+        let rounds = ReadRounds::start(replica.clone(), false);
+        Self { replica, term, time, rounds, updating, moved, unchecked, shortened }
+    }
+
+    /// The time by which deadlines are kept.
+    pub(crate) fn now(&self) -> Instant {
+        self.time.now(&self.replica)
+    }
+
+    /// Must be called with every heartbeat.
+    pub(crate) fn tick(&self) {
+        if self.replica.is_leader() {
+            self.now();
+        }
     }
 
     /// Begins a term as leader, with the leases that were loaded for it.
@@ -64,8 +83,8 @@ impl LeaseKeeper {
         let grace = Duration::from_millis(self.replica.options.election_ms_max);
         let mut deadlines = LeaseDeadlines::default();
         match runtime::planted("lease-expires-early") {
-            true => deadlines.load(without_time(leases), runtime::now()),
-            false => deadlines.load(leases, runtime::now() + grace),
+            true => deadlines.load(without_time(leases), self.now()),
+            false => deadlines.load(leases, self.now() + grace),
         }
         deadlines.inherit();
         *self.term.lock() = Some(LeaderTerm { leader, deadlines, stale: false });
@@ -93,18 +112,19 @@ impl LeaseKeeper {
     pub(crate) async fn update(&self) -> Result<(), StateError> {
         let _in_order = self.updating.lock().await;
         let feed = self.replica.state.lease_feed();
-        let news = feed.take();
+        let (news, now) = (feed.take(), self.now());
         let stale = self.term.lock().as_mut().is_some_and(|term| {
             match news {
                 LeaseNews::Everything => term.stale = true,
-                LeaseNews::Changes(changes) => term.deadlines.apply(changes, runtime::now()),
+                LeaseNews::Changes(changes) => term.deadlines.apply(changes, now),
             }
             term.stale
         });
         if stale {
             let leases = self.replica.state.leases().await?;
+            let now = self.now();
             if let Some(term) = self.term.lock().as_mut() {
-                term.deadlines.load(leases, runtime::now());
+                term.deadlines.load(leases, now);
                 term.stale = false;
             }
         }
@@ -115,24 +135,25 @@ impl LeaseKeeper {
     }
 
     /// Answers a request about leases.
-    pub(crate) async fn answer(
-        &self,
-        reader: &Reader,
-        request: LeaseRequest,
-    ) -> Result<LeaseResponse, ReadError> {
-        let arrived = runtime::now();
+    pub(crate) async fn answer(&self, request: LeaseRequest) -> Result<LeaseResponse, ReadError> {
+        let arrived = self.now();
         request.validate()?;
-        in_time(&self.replica, self.answer_as_leader(reader, request, arrived)).await
+        in_time(&self.replica, self.answer_as_leader(request, arrived)).await
     }
 
     async fn answer_as_leader(
         &self,
-        reader: &Reader,
         request: LeaseRequest,
         arrived: Instant,
     ) -> Result<LeaseResponse, ReadError> {
         let leader = self.wait_for_term().await?;
-        reader.confirm().await?;
+        if let LeaseRequest::KeepAlive { leases } = &request
+            && !runtime::planted("outages-count-for-leases")
+        {
+            // The leases must not expire while the round is slow. Only the answer is a promise.
+            self.renew(leases, arrived);
+        }
+        self.rounds.confirm().await?;
         // Leadership of a term that is lost never comes back, so the round was about this one.
         self.check_term(leader)?;
         self.update().await?;
@@ -197,16 +218,18 @@ impl LeaseKeeper {
         let mut moved = self.moved.subscribe();
         loop {
             self.check_term(leader)?;
-            let kept = self.with_deadlines(|deadlines| {
-                let mut keep = |lease: &LeaseId| deadlines.keep_alive(*lease, arrived);
-                leases.iter().map(&mut keep).collect::<Vec<KeepAliveOutcome>>()
-            });
-            let kept = kept.ok_or_else(|| self.not_leader())?;
+            let kept = self.renew(leases, arrived).ok_or_else(|| self.not_leader())?;
             if !kept.contains(&KeepAliveOutcome::Ending) {
                 return Ok(kept.into_iter().map(ttl_of).collect());
             }
             moved.changed().await.map_err(|_| stopped())?;
         }
+    }
+
+    fn renew(&self, leases: &[LeaseId], from: Instant) -> Option<Vec<KeepAliveOutcome>> {
+        self.with_deadlines(|deadlines| {
+            leases.iter().map(|lease| deadlines.keep_alive(*lease, from)).collect()
+        })
     }
 
     /// Waits for the transactions over several shards that have been prepared: they may have been
@@ -224,7 +247,8 @@ impl LeaseKeeper {
         let Some(leased) = self.replica.state.leased(lease, keys_max).await? else {
             return Ok(None);
         };
-        let remaining = self.with_deadlines(|it| it.remaining(lease, runtime::now()));
+        let now = self.now();
+        let remaining = self.with_deadlines(|deadlines| deadlines.remaining(lease, now));
         let Some((ttl_ms, left)) = remaining.ok_or_else(|| self.not_leader())? else {
             return Ok(None);
         };
@@ -253,7 +277,9 @@ fn stopped() -> ReadError {
 
 /// The term in which this replica leads, as far as it knows.
 fn leading(replica: &Replica) -> Option<LeaderId> {
-    replica.with_metrics(|metrics| metrics.state.is_leader().then_some(metrics.vote.leader_id))
+    replica
+        .with_metrics(|metrics| metrics.state.is_leader().then_some(metrics.vote.leader_id))
+        .filter(|_| replica.is_leader())
 }
 
 /// The leases as a planted bug has them: all out of time.

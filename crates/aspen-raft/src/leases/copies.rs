@@ -36,7 +36,8 @@ pub(super) async fn follow_homes(keeper: &LeaseKeeper) {
 async fn follow(keeper: &LeaseKeeper, (lease, check): (LeaseId, HomeCheck)) -> bool {
     match remaining_elsewhere(keeper, lease, check).await {
         Ok(Some(remaining)) => {
-            keeper.with_deadlines(|it| it.follow_home(lease, runtime::now() + remaining));
+            let at_home = keeper.now() + remaining;
+            keeper.with_deadlines(|deadlines| deadlines.follow_home(lease, at_home));
             keeper.shortened.notify_one();
         }
         // A lease that its home does not know belongs to this shard alone.

@@ -16,6 +16,7 @@ use openraft::impls::OneshotResponder;
 use tokio::sync::mpsc;
 
 use crate::adapter::types::LeaderId;
+use crate::health::standing::doubts_links;
 use crate::leases::clock::LeaseKeeper;
 use crate::leases::copies::follow_homes;
 use crate::reads::read_index::local_index;
@@ -100,16 +101,28 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
 /// Loads all leases once everything before this term is applied, and gives each its TTL again.
 async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> {
     let replica = &keeper.replica;
-    let index = in_time(replica, async {
-        let index = local_index(replica, false, None).await;
-        index.map_err(|error| ReadError::Unavailable(error.to_string()))
-    });
-    let index = index.await?;
-    replica.applied.wait_for(index).await;
+    confirm(replica).await?;
     replica.state.lease_feed().listen();
     let leases = replica.state.leases().await?;
     keeper.begin(leader, leases);
     Ok(())
+}
+
+/// Waits until a quorum has confirmed this leader, and it has applied what was committed.
+async fn confirm(replica: &Replica) -> Result<(), ReadError> {
+    let index = in_time(replica, async {
+        let index = local_index(replica, false, None).await;
+        index.map_err(|error| ReadError::Unavailable(error.to_string()))
+    });
+    replica.applied.wait_for(index.await?).await;
+    Ok(())
+}
+
+/// Returns whether the leader serves. Otherwise renewals may be missing through its own fault, and
+/// its clock may not know that yet.
+async fn may_expire(replica: &Replica) -> bool {
+    runtime::planted("outages-count-for-leases")
+        || (confirm(replica).await.is_ok() && replica.is_leader() && !doubts_links(replica))
 }
 
 /// Waits for the next deadline or change, and handles it. It may be dropped at any point.
@@ -127,16 +140,19 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
         // Nor during a restore, which may stay unfinished for long. Its end changes the mark.
         return keeper.replica.state.lease_feed().fed().await;
     }
-    let now = runtime::now();
+    let now = keeper.now();
+    let next = keeper.with_deadlines(|deadlines| deadlines.next(now)).flatten();
+    if next.is_none_or(|next| next > now) {
+        return wait(keeper, next.map(|next| next.saturating_duration_since(now))).await;
+    }
+    if !may_expire(&keeper.replica).await {
+        return runtime::sleep(TRY_AGAIN).await;
+    }
+    let now = now.min(keeper.now());
     let due = keeper.with_deadlines(|deadlines| deadlines.take_due(now, EXPIRE_LEASES_MAX));
-    match due {
-        Some(due) if !due.is_empty() => {
-            let due = ended_at_home(keeper, due).await;
-            if !due.is_empty() {
-                expire(keeper, leader, due).await;
-            }
-        }
-        _ => wait(keeper).await,
+    let due = ended_at_home(keeper, due.unwrap_or_default()).await;
+    if !due.is_empty() {
+        expire(keeper, leader, due).await;
     }
 }
 
@@ -180,7 +196,7 @@ async fn ended_at_home(keeper: &LeaseKeeper, due: Vec<ExpiringLease>) -> Vec<Exp
                 HOME_ASKED_AGAIN_AFTER
             }
         };
-        let until = runtime::now() + lives_for;
+        let until = keeper.now() + lives_for;
         keeper.with_deadlines(|deadlines| deadlines.postpone(due.lease, until));
     }
     keeper.moved.send_replace(());
@@ -188,15 +204,14 @@ async fn ended_at_home(keeper: &LeaseKeeper, due: Vec<ExpiringLease>) -> Vec<Exp
 }
 
 /// Waits until the next deadline, or for changes of leases.
-async fn wait(keeper: &LeaseKeeper) {
-    let next = keeper.with_deadlines(|deadlines| deadlines.next(runtime::now())).flatten();
+async fn wait(keeper: &LeaseKeeper, next: Option<Duration>) {
     let fed = keeper.replica.state.lease_feed().fed();
     match next {
         Some(next) => tokio::select! {
             biased;
             () = fed => {}
             () = keeper.shortened.notified() => {}
-            () = runtime::sleep_until(next) => {}
+            () = runtime::sleep(next) => {}
         },
         None => fed.await,
     }

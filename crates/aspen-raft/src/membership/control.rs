@@ -109,10 +109,14 @@ impl ClusterController for RaftHost {
         triggered.map_err(|fatal| stopped(&fatal))?;
         // Its first election may fail; after another failure the old leader goes on leading.
         let patience = group.replica.options.election_time_max();
-        let moved = group.wait_metrics(patience, |metrics| metrics.leader == Some(to)).await;
-        moved
-            .map(|_| ())
-            .map_err(|_| ControlError::Timeout(format!("{to} has not taken over leadership")))
+        if group.wait_metrics(patience, |metrics| metrics.leader == Some(to)).await.is_ok() {
+            return Ok(());
+        }
+        // A node whose disk hangs does not learn the outcome, but the others do.
+        if group.replica.check_storage().is_err() {
+            return Err(group.replica.redirect(Some(to.get()), None).into());
+        }
+        Err(ControlError::Timeout(format!("{to} has not taken over leadership")))
     }
 
     async fn trigger_snapshot(&self, group: GroupId) -> Result<(), ControlError> {

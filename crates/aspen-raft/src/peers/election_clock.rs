@@ -31,6 +31,9 @@ impl LastHeard {
 /// Runs or pauses the clock until the next call, which comes within a heartbeat. A follower waits
 /// for longer than that after a lease, so a clock that was paused is never late.
 pub(crate) fn tick_if_needed(replica: &Replica) {
-    let is_paused = replica.is_leader() || replica.heard.is_within(replica.options.lease());
+    let Replica { options, vitals, .. } = replica;
+    // A sick node lets the others campaign first.
+    let head_start = if vitals.is_ailing() { options.election_time_max() } else { Duration::ZERO };
+    let is_paused = replica.is_leader() || replica.heard.is_within(options.lease() + head_start);
     replica.raft.runtime_config().tick(!is_paused);
 }

@@ -19,15 +19,17 @@ use crate::replica::Replica;
 
 /// Sends heartbeats for every group that this node leads, pauses the election clocks that need not
 /// tick, and counts changes of leader, until the host is dropped.
-pub(crate) async fn run(host: Weak<RaftHost>, interval: Duration) {
-    let timer = SharedTimer::start();
+pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
     loop {
-        runtime::sleep_until(timer.next_tick(interval)).await;
+        let tick = timer.next_tick(interval);
+        runtime::sleep_until(tick).await;
         let Some(host) = host.upgrade() else { return };
+        host.vitals.woke(tick);
         let groups = host.groups();
         for group in &groups {
             tick_if_needed(&group.replica);
             group.replica.observe_leader();
+            group.leases.tick();
         }
         let due = groups.into_iter().filter(|group| needs_heartbeat(&group.replica, interval));
         let heartbeats = due.map(|group| async move {

@@ -43,6 +43,8 @@ pub(crate) enum MessageKind {
     /// [`FollowerState`] → [`ReadIndexReply`], for a linearizable read. Versions before 0.1.2
     /// reject it.
     ReadIndexWithVote = 14,
+    /// `Survey` → `Condition`. Versions before 0.1.3 reject it.
+    Survey = 15,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -63,6 +65,7 @@ impl TryFrom<u8> for MessageKind {
             Self::PipelinedAppend,
             Self::SnapshotAnyOrder,
             Self::ReadIndexWithVote,
+            Self::Survey,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))

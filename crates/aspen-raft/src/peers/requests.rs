@@ -14,6 +14,7 @@ use crate::adapter::log_end::end_of;
 use crate::adapter::types::{AppendRequest, LogId, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireLogId, WireVote};
 use crate::group::Group;
+use crate::health::survey;
 use crate::integrity::digest_round::DigestProgress;
 use crate::integrity::snapshot_files;
 use crate::peers::message::{
@@ -37,11 +38,18 @@ pub(crate) async fn handle(
     from: NodeId,
     request: PeerRequest,
 ) -> HandlerResult<Bytes> {
-    let durability = &group.replica.durability;
+    let Replica { durability, vitals, options, .. } = &*group.replica;
+    let kind = MessageKind::try_from(request.kind).map_err(malformed)?;
+    if kind == MessageKind::Survey {
+        return answer(group, from, kind, &request.payload).await;
+    }
     if durability.is_stalled() {
         return Err(PeerRejection::Unavailable("the disk is full".to_owned()));
     }
-    let kind = MessageKind::try_from(request.kind).map_err(malformed)?;
+    // Messages would pile up, although their senders have stopped waiting.
+    if vitals.is_writing_for(options.append_timeout().max(vitals.stall_time)) {
+        return Err(PeerRejection::Unavailable("the disk has stalled".to_owned()));
+    }
     let begun_earlier = durability.begun();
     let answer = answer(group, from, kind, &request.payload).await?;
     if runtime::planted("answer-ahead-of-log") {
@@ -91,6 +99,7 @@ async fn answer(
         }
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
         MessageKind::SnapshotFinish => reply(&install(group, decode(payload)?).await?),
+        MessageKind::Survey => reply(&survey::answer(replica, decode(payload)?).await),
         MessageKind::Digest => reply(&replica.digests.handle(&replica.state, &decode(payload)?)),
         MessageKind::Repair => {
             let served = snapshot_files::serve(replica, decode(payload)?).await;

@@ -98,7 +98,7 @@ async fn collect_quorum(
 }
 
 /// A joint configuration needs a majority of each set of voters.
-fn is_quorum(configs: &[BTreeSet<u64>], nodes: &BTreeSet<u64>) -> bool {
+pub(crate) fn is_quorum(configs: &[BTreeSet<u64>], nodes: &BTreeSet<u64>) -> bool {
     configs.iter().all(|voters| voters.intersection(nodes).count() > voters.len() / 2)
 }
 

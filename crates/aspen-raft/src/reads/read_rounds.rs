@@ -136,6 +136,7 @@ fn serve(
         match (waiter.request, &result) {
             // A caller may have gone: its answer is dropped.
             (RoundRequest::Confirm(answer), _) => drop(answer.send(result.clone())),
+            (RoundRequest::Read(_, answer), _) if answer.is_closed() => {}
             (RoundRequest::Read(requests, answer), Err(error)) => {
                 drop(answer.send(vec![Err(error.clone()); requests.len()]));
             }
@@ -190,7 +191,7 @@ impl ReadBatch {
     async fn carry_out(self, replica: Arc<Replica>) {
         let checked: Vec<Result<(), ReadError>> =
             self.requests.iter().map(|(keys, _)| check_keys(&replica, keys)).collect();
-        let replies = replica.state.read(self.requests).await;
+        let replies = replica.vitals.read(replica.group, replica.state.read(self.requests)).await;
         // Every caller gets one result per request, whatever the state machine does.
         let missing = || Err(ReadError::Bug("a read has no result".into()));
         let replies = checked
@@ -209,6 +210,7 @@ async fn round(replica: &Replica, lease: bool) -> Result<(), ReadError> {
     if replica.is_stopping() {
         return Err(ReadError::Unavailable("the node is stopping".into()));
     }
+    replica.check_storage()?;
     if runtime::planted("read-without-read-index") {
         return Ok(());
     }

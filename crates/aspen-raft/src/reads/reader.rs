@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
-    Access, Consistency, KeyRange, PartsReply, PartsRequest, ReadConflict, ReadError, ReadReply,
-    ReadRequest, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, Validation,
-    runtime,
+    Access, Consistency, KeyRange, PartsReply, PartsRequest, Projection, ReadConflict, ReadError,
+    ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
+    Validation, runtime,
 };
 use aspen_storage::ShardedSql;
 
@@ -66,14 +66,11 @@ impl Reader {
         replica.state.read_in_memory(&request.keys, past(consistency))
     }
 
-    /// Waits until a quorum has confirmed the leader, later than this was called, and this replica
-    /// has applied what was committed then.
-    pub(crate) async fn confirm(&self) -> Result<(), ReadError> {
-        self.linearizable.confirm().await
-    }
-
     /// Reads of mixed consistencies: each waits for the round that it needs.
     async fn read_mixed(&self, requests: Vec<ReadRequest>) -> ReadResults {
+        if let Err(error) = self.replica.check_storage() {
+            return vec![Err(error); requests.len()];
+        }
         let mut results = vec![None; requests.len()];
         let mut ready = Vec::with_capacity(requests.len());
         let mut needed = NeededRounds::default();
@@ -94,13 +91,18 @@ impl Reader {
     /// Reads a page.
     pub(crate) async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
         request.validate()?;
+        self.replica.check_storage()?;
         let consistency = request.effective_consistency();
         let mut needed = NeededRounds::default();
         needed.add(consistency, self.replica.state.revision());
         self.run_rounds(needed).await.of(consistency)?;
         let range = [Access::read_range(&request.remaining_range())];
         wait_for_ranges(&self.replica, consistency, &range).await?;
-        Ok(self.replica.state.scan(request, past(consistency)).await?)
+        let Replica { state, vitals, group, .. } = &*self.replica;
+        // A count takes as long as its range is large, so it is not timed.
+        let is_count = request.projection == Projection::CountOnly;
+        let page = state.scan(request, past(consistency));
+        Ok(if is_count { page.await } else { vitals.read(*group, page).await }?)
     }
 
     /// Answers SQL.
@@ -163,12 +165,22 @@ impl Reader {
             false => Ok(()),
         };
         // A revision that this replica has not seen may exist: catch up once before refusing it.
-        let caught_up = match needed.future && !needed.linearizable {
-            true => self.linearizable.confirm().await,
-            false => linearizable.clone(),
+        let caught_up = if needed.future && !needed.linearizable {
+            self.catch_up().await
+        } else {
+            linearizable.clone()
         };
         let behind = caught_up.err().map(|error| (self.replica.state.revision(), error));
         RoundOutcomes { linearizable, lease, behind }
+    }
+
+    /// Waits for a revision that is not here yet, unless other replicas would have it far sooner.
+    async fn catch_up(&self) -> Result<(), ReadError> {
+        if self.replica.vitals.slowness().is_some() && !self.replica.is_leader() {
+            let node = self.replica.node;
+            return Err(ReadError::Unavailable(format!("node {node} is slow, and is behind")));
+        }
+        self.linearizable.confirm().await
     }
 
     /// One call of the state machine for all requests whose round has succeeded.
@@ -197,7 +209,8 @@ impl Reader {
         if batch.is_empty() {
             return;
         }
-        let replies = self.replica.state.read(batch).await;
+        let Replica { state, vitals, group, .. } = &*self.replica;
+        let replies = vitals.read(*group, state.read(batch)).await;
         for (position, reply) in positions.into_iter().zip(replies) {
             results[position] = Some(reply.map_err(ReadError::from));
         }

@@ -20,9 +20,14 @@ impl AppliedIndex {
         self.moved.notify_waiters();
     }
 
+    /// The index after the last applied entry.
+    pub(crate) fn end(&self) -> u64 {
+        self.end.load(Ordering::Acquire)
+    }
+
     /// Whether the entry at `index` is applied.
     pub(crate) fn has(&self, index: u64) -> bool {
-        self.end.load(Ordering::Acquire) > index
+        self.end() > index
     }
 
     /// Waits until the entry at `index` is applied.

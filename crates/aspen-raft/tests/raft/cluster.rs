@@ -14,6 +14,7 @@ use aspen_raft::{Group, RaftHost, RaftOptions};
 use aspen_storage::{MemoryDisk, MemoryLogStore, MemoryStateMachine};
 use tempfile::TempDir;
 
+use crate::log_double::LogDouble;
 use crate::network::TestNetwork;
 
 pub(crate) const GROUP: GroupId = GroupId::META;
@@ -49,6 +50,8 @@ pub(crate) fn record(id: u64) -> NodeRecord {
 
 struct Disk {
     log: Arc<MemoryLogStore>,
+    /// The running node's handle of the log.
+    handle: Option<Arc<LogDouble>>,
     state: MemoryDisk,
     _dir: TempDir,
 }
@@ -57,7 +60,7 @@ impl Disk {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let state = MemoryDisk::new(GROUP, dir.path());
-        Self { log: MemoryLogStore::new(), state, _dir: dir }
+        Self { log: MemoryLogStore::new(), handle: None, state, _dir: dir }
     }
 }
 
@@ -142,7 +145,8 @@ impl Cluster {
         let handler: Weak<dyn PeerHandler> = Arc::downgrade(&handler);
         self.network.attach(node, handler);
         let state = MemoryStateMachine::open(&disk.state);
-        let group = host.open_group(GROUP, disk.log.group(GROUP), state).await.unwrap();
+        let log = disk.handle.insert(LogDouble::new(disk.log.group(GROUP))).clone();
+        let group = host.open_group(GROUP, log, state).await.unwrap();
         self.hosts.insert(id, host);
         group
     }
@@ -151,6 +155,10 @@ impl Cluster {
         self.network.detach(NodeId::new(id));
         let host = self.hosts.remove(&id).unwrap();
         host.shutdown().await;
+    }
+
+    pub(crate) fn set_sync_time(&self, id: u64, time: Duration) {
+        *self.disks[&id].handle.as_ref().unwrap().sync_time.lock().unwrap() = time;
     }
 
     pub(crate) fn host(&self, id: u64) -> &Arc<RaftHost> {

@@ -19,7 +19,7 @@ fn command(command: Command) -> Proposal {
     Proposal { session: None, command }
 }
 
-async fn grant(cluster: &Cluster, ttl_ms: u64) -> LeaseId {
+pub(crate) async fn grant(cluster: &Cluster, ttl_ms: u64) -> LeaseId {
     let group = cluster.group(cluster.leader().await);
     let proposal = command(Command::GrantLease { lease: LeaseId::UNCHOSEN, ttl_ms });
     match propose(&group, proposal).await.unwrap() {
@@ -41,7 +41,7 @@ async fn attach(cluster: &Cluster, lease: LeaseId, keys: &[&str]) -> Revision {
     write(&group, command(Command::Transaction(transaction))).await.unwrap().revision
 }
 
-async fn keep_alive(group: &Group, lease: LeaseId) -> Result<Option<u64>, ReadError> {
+pub(crate) async fn keep_alive(group: &Group, lease: LeaseId) -> Result<Option<u64>, ReadError> {
     match group.lease(LeaseRequest::KeepAlive { leases: vec![lease] }).await? {
         LeaseResponse::KeptAlive(kept) => Ok(kept[0]),
         other => panic!("{other:?}"),

@@ -26,6 +26,7 @@ mod pipelining;
 mod replication;
 mod restart;
 mod separation;
+mod sick_nodes;
 mod snapshot_streams;
 mod snapshots;
 mod votes;

@@ -126,4 +126,8 @@ impl GroupLog for RedbGroupLog {
     fn committed(&self) -> Option<Bytes> {
         self.group.view.lock().committed.clone()
     }
+
+    async fn sync(&self) -> Result<(), LogError> {
+        self.write(Write::Sync).await
+    }
 }

@@ -105,9 +105,12 @@ impl Plan {
                 truncate(&mut self.inserts, &mut self.removes, change, from)?;
             }
             Write::Vote(vote) => {
-                let key = row::metadata_key(group.id, Kind::Vote);
-                self.metadata.insert(key, Some(row::seal(&key.to_be_bytes(), &vote)));
+                self.metadata.extend([vote_row(group.id, &vote)]);
                 change.vote = Some(vote);
+            }
+            Write::Sync => {
+                let vote = change.vote.clone().or_else(|| group.view.lock().vote.clone());
+                self.metadata.extend(vote.map(|vote| vote_row(group.id, &vote)));
             }
             Write::Forget => {
                 for (_, slot) in std::mem::take(&mut change.appended) {
@@ -141,6 +144,11 @@ impl Plan {
             }
         }
     }
+}
+
+fn vote_row(group: GroupId, vote: &[u8]) -> (u64, Option<Vec<u8>>) {
+    let key = row::metadata_key(group, Kind::Vote);
+    (key, Some(row::seal(&key.to_be_bytes(), vote)))
 }
 
 /// The metadata of a group of which nothing is left. Its entries stay in the file until there is

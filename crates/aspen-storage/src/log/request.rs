@@ -81,6 +81,8 @@ pub(super) enum Write {
     Append(Vec<LogRecord>),
     Truncate(LogIndex),
     Vote(Bytes),
+    /// Write the vote again.
+    Sync,
     /// Remove everything of the group.
     Forget,
 }

@@ -66,6 +66,7 @@ async fn pair(log_end: u64) -> (Peer, Arc<Follower>) {
         log_end: Arc::default(),
         acks_by_follower: AcksByFollower::default(),
         counters: Arc::default(),
+        standing: Arc::default(),
     };
     factory.log_end.set(log_end);
     (factory.new_client(2, &Member::default()).await, follower)

@@ -1,0 +1,63 @@
+//! A replica's conclusions about its own ability to lead.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use aspen_core::{NodeId, runtime};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::metrics::heard;
+use crate::replica::Replica;
+
+/// Terms start at 1, so 0 stands for none.
+#[derive(Default)]
+pub(crate) struct Standing {
+    /// The term in which this leader has handed over, and to whom. openraft may go on calling it
+    /// the leader, because it cannot follow another one before it has stored its vote.
+    resigned_term: AtomicU64,
+    successor: AtomicU64,
+    /// The term in which this leader gets no answers from a majority. It sends no appends then:
+    /// they may still arrive, and would keep the followers from electing another.
+    pub(crate) muted_term: AtomicU64,
+    /// The silent members that no other leader would serve better.
+    pub(crate) excused: Mutex<BTreeSet<NodeId>>,
+    /// Notified now and then while the replica's storage has stalled.
+    pub(crate) stalled: Notify,
+}
+
+impl Standing {
+    pub(crate) fn is_muted_in(&self, term: u64) -> bool {
+        term != 0 && self.muted_term.load(SeqCst) == term
+    }
+
+    /// Returns the node to which the leader of this term has handed over, if it has.
+    pub(crate) fn successor_in(&self, term: impl FnOnce() -> Option<u64>) -> Option<u64> {
+        let resigned = self.resigned_term.load(SeqCst);
+        (resigned != 0 && term() == Some(resigned)).then(|| self.successor.load(SeqCst))
+    }
+}
+
+/// Hands the leadership over. If the successor fails to take it, the followers hold an election.
+pub(crate) fn resign(replica: &Replica, term: u64, successor: NodeId) {
+    replica.standing.successor.store(successor.get(), SeqCst);
+    replica.standing.resigned_term.store(term, SeqCst);
+    replica.counters.count_handover();
+    // openraft itself may be waiting for the disk.
+    let raft = replica.raft.clone();
+    runtime::spawn(async move { raft.trigger().transfer_leader(successor.get()).await });
+}
+
+/// Returns the other members that have not answered this leader within its lease.
+pub(crate) fn silent_members(replica: &Replica) -> BTreeSet<NodeId> {
+    replica.with_metrics(|metrics| {
+        let heard = heard(metrics, replica.options.lease());
+        let members = metrics.membership_config.nodes().map(|(id, _)| NodeId::new(*id));
+        members.filter(|member| *member != replica.node && !heard.contains(member)).collect()
+    })
+}
+
+/// Returns whether this leader may be about to hand over, because a member cannot reach it.
+pub(crate) fn doubts_links(replica: &Replica) -> bool {
+    !silent_members(replica).is_subset(&replica.standing.excused.lock())
+}

@@ -1,0 +1,101 @@
+//! The message by which a node asks another how it is, and whom it can reach.
+//!
+//! It bypasses consensus, so a node answers it even while its disk hangs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use aspen_core::{Lane, NodeId, PeerRequest, TransportError};
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+
+use super::vitals::SLOW;
+use crate::peers::message::{self, MessageKind};
+use crate::replica::Replica;
+
+/// How many nodes one survey can ask about.
+const SURVEYED_NODES_MAX: usize = 1_024;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Survey {
+    /// The nodes that the receiver is to ping.
+    pub(crate) nodes: BTreeSet<NodeId>,
+    /// Whether it is to time a sync first.
+    pub(crate) syncs: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Condition {
+    /// The surveyed nodes that answered it.
+    pub(crate) reached: BTreeSet<NodeId>,
+    /// See [`super::vitals::Vitals::delay`].
+    pub(crate) delay_ms: u64,
+    pub(crate) is_ailing: bool,
+    pub(crate) is_disk_full: bool,
+    /// The index after the last entry that its replica of the group has accepted.
+    pub(crate) log_end: u64,
+}
+
+/// The nodes that answered. `None` stands for one that cannot say more, such as one of 0.1.2.
+pub(crate) type Conditions = BTreeMap<NodeId, Option<Condition>>;
+
+impl Condition {
+    pub(crate) fn of(replica: &Replica, reached: BTreeSet<NodeId>) -> Self {
+        let vitals = &replica.vitals;
+        Self {
+            reached,
+            delay_ms: u64::try_from(vitals.delay().as_millis()).unwrap_or(u64::MAX),
+            is_ailing: vitals.is_ailing(),
+            is_disk_full: vitals.is_disk_full.load(Relaxed) || replica.durability.is_stalled(),
+            log_end: replica.log_end.get().max(replica.applied.end()),
+        }
+    }
+
+    pub(crate) fn delay(&self) -> Duration {
+        Duration::from_millis(self.delay_ms)
+    }
+}
+
+/// Sends a survey to several nodes, in the name of a replica's group.
+pub(crate) async fn ask(
+    replica: &Replica,
+    nodes: &BTreeSet<NodeId>,
+    survey: &Survey,
+) -> Conditions {
+    let is_ping = survey.nodes.is_empty() && !survey.syncs;
+    let timeout = replica.options.vote_timeout();
+    let timeout = if is_ping { timeout } else { 2 * timeout + SLOW };
+    let Ok(payload) = message::encode(survey) else { return Conditions::new() };
+    let request = PeerRequest { group: replica.group, kind: MessageKind::Survey as u8, payload };
+    let ask_one = |node: NodeId| {
+        let call = replica.transport.call(node, Lane::Consensus, request.clone(), timeout);
+        async move {
+            match call.await {
+                Ok(answer) => Some((node, message::decode(&answer).ok())),
+                Err(TransportError::Rejected { .. }) => Some((node, None)),
+                Err(_) => None,
+            }
+        }
+    };
+    let calls: Vec<_> = nodes.iter().copied().map(ask_one).collect();
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Returns those of `nodes` that answer, and this node if it is among them.
+pub(crate) async fn ping(replica: &Replica, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let own = nodes.take(&replica.node);
+    ask(replica, &nodes, &Survey::default()).await.into_keys().chain(own).collect()
+}
+
+pub(crate) async fn answer(replica: &Replica, survey: Survey) -> Condition {
+    let synced = async {
+        let is_wanted = survey.syncs && !replica.vitals.is_writing_for(SLOW);
+        !is_wanted || replica.log.sync().await.is_ok()
+    };
+    let nodes = survey.nodes.iter().copied().take(SURVEYED_NODES_MAX).collect();
+    let (is_synced, reached) = join(synced, ping(replica, nodes)).await;
+    let mut condition = Condition::of(replica, reached);
+    condition.is_ailing |= !is_synced;
+    condition
+}

@@ -1,0 +1,278 @@
+//! Timings of a node's storage and scheduler, and the ailments that they show.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use aspen_core::GroupId;
+use aspen_core::request::health::Ailment;
+use aspen_core::runtime::{self, Instant};
+use parking_lot::Mutex;
+
+use crate::options::RaftOptions;
+
+/// A sync or a wake-up that takes this long is slow.
+pub(crate) const SLOW: Duration = Duration::from_millis(200);
+
+/// A node is slow once all its syncs, or all its wake-ups, have been slow for this long.
+const SUSTAINED: Duration = Duration::from_secs(3);
+
+/// A kind of storage operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Io {
+    /// All groups share the log, so this concerns each of them.
+    LogWrite,
+    Apply,
+    Read,
+}
+
+/// The oldest operation of its kind in a group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingIo {
+    io: Io,
+    group: GroupId,
+    pub(crate) began: Instant,
+}
+
+/// A series of slow samples.
+#[derive(Clone, Copy)]
+struct Streak {
+    since: Instant,
+    latest: Instant,
+    took: Duration,
+}
+
+/// The timings of one node.
+pub(crate) struct Vitals {
+    /// An operation that takes this long has stalled.
+    pub(crate) stall_time: Duration,
+    pub(crate) is_disk_full: AtomicBool,
+    timings: Mutex<Timings>,
+}
+
+#[derive(Default)]
+struct Timings {
+    pending: BTreeMap<(Io, GroupId), IoQueue>,
+    begun: u64,
+    /// The longest recent sample, and until when it counts.
+    worst: Option<(Duration, Instant)>,
+    slow_syncs: Option<Streak>,
+    late_wake_ups: Option<Streak>,
+}
+
+/// The unfinished operations of one kind in one group.
+#[derive(Default)]
+struct IoQueue {
+    /// By a number that rises, so the oldest comes first.
+    began: BTreeMap<u64, Instant>,
+    /// When a slow read last completed. A long queue that moves is overload and not a stall.
+    moved: Option<Instant>,
+}
+
+/// Ends an operation when it is dropped.
+pub(crate) struct IoTimer {
+    vitals: Arc<Vitals>,
+    queue: (Io, GroupId),
+    number: u64,
+    has_read: bool,
+}
+
+impl Vitals {
+    pub(crate) fn new(options: &RaftOptions) -> Arc<Self> {
+        let (is_disk_full, timings) = Default::default();
+        Arc::new(Self { stall_time: options.stall_time(), is_disk_full, timings })
+    }
+
+    pub(crate) fn begin(self: &Arc<Self>, io: Io, group: GroupId) -> IoTimer {
+        let mut timings = self.timings.lock();
+        timings.begun += 1;
+        let number = timings.begun;
+        timings.pending.entry((io, group)).or_default().began.insert(number, runtime::now());
+        IoTimer { vitals: self.clone(), queue: (io, group), number, has_read: false }
+    }
+
+    /// Times a read, including its wait for a reader thread.
+    pub(crate) async fn read<T>(
+        self: &Arc<Self>,
+        group: GroupId,
+        read: impl Future<Output = T>,
+    ) -> T {
+        let mut timer = self.begin(Io::Read, group);
+        let result = read.await;
+        timer.has_read = true;
+        drop(timer);
+        result
+    }
+
+    /// Records that a task which was due at this time runs now.
+    pub(crate) fn woke(&self, due: Instant) {
+        let (mut timings, now) = (self.timings.lock(), runtime::now());
+        let late = now.saturating_duration_since(due);
+        timings.add(late, now, self.stall_time);
+        timings.late_wake_ups = Streak::extend(timings.late_wake_ups, late, now);
+    }
+
+    /// Returns the oldest operation that a group waits for, if it began at least `age` ago.
+    pub(crate) fn blocking(&self, group: GroupId, age: Duration) -> Option<PendingIo> {
+        self.oldest(age, |pending| pending.io == Io::LogWrite || pending.group == group)
+    }
+
+    /// Returns whether a write to the log has been running for `age`.
+    pub(crate) fn is_writing_for(&self, age: Duration) -> bool {
+        self.oldest(age, |pending| pending.io == Io::LogWrite).is_some()
+    }
+
+    fn oldest(&self, age: Duration, counts: impl Fn(&PendingIo) -> bool) -> Option<PendingIo> {
+        let timings = self.timings.lock();
+        let oldest = timings.pending.iter().filter_map(|(&(io, group), queue)| {
+            let began = queue.began.values().next().copied().max(queue.moved)?;
+            Some(PendingIo { io, group, began })
+        });
+        let oldest = oldest.filter(counts).min_by_key(|pending| pending.began);
+        oldest.filter(|pending| pending.began.elapsed() >= age)
+    }
+
+    /// Returns the longest that anything has taken lately, or is still taking.
+    pub(crate) fn delay(&self) -> Duration {
+        let pending = self.oldest(Duration::ZERO, |_| true).map(|pending| pending.began.elapsed());
+        let recent = self.timings.lock().worst.filter(|(_, until)| runtime::now() < *until);
+        pending.max(recent.map(|(took, _)| took)).unwrap_or_default()
+    }
+
+    /// Returns whether the last sync was slow.
+    pub(crate) fn had_slow_sync(&self) -> bool {
+        self.timings.lock().slow_syncs.is_some()
+    }
+
+    /// Returns how slow the node is, if it has been so for a while.
+    pub(crate) fn slowness(&self) -> Option<Duration> {
+        let timings = self.timings.lock();
+        Streak::sustained(timings.slow_syncs).max(Streak::sustained(timings.late_wake_ups))
+    }
+
+    /// Returns whether the node is slow, or any of its operations has stalled.
+    pub(crate) fn is_ailing(&self) -> bool {
+        self.slowness().is_some() || self.oldest(self.stall_time, |_| true).is_some()
+    }
+
+    /// Describes what is wrong: at most one ailment for each cause.
+    pub(crate) fn ailments(&self) -> Vec<Ailment> {
+        let stalled = [Io::LogWrite, Io::Apply, Io::Read]
+            .map(|io| self.oldest(self.stall_time, |pending| pending.io == io));
+        let mut ailments: Vec<_> = stalled.iter().flatten().map(PendingIo::ailment).collect();
+        let timings = self.timings.lock();
+        let slow = [
+            (timings.slow_syncs, Ailment::SLOW_DISK, "the disk is slow: a sync takes"),
+            (timings.late_wake_ups, Ailment::STARVED, "the process is starved: timers are late by"),
+        ];
+        ailments.extend(slow.into_iter().filter_map(|(streak, cause, text)| {
+            let detail = format!("{text} {} ms", Streak::sustained(streak)?.as_millis());
+            Some(Ailment::new(cause, false, detail))
+        }));
+        if self.is_disk_full.load(Relaxed) {
+            ailments.push(Ailment::new(Ailment::DISK_FULL, true, "the disk is full".to_owned()));
+        }
+        ailments
+    }
+}
+
+impl Drop for IoTimer {
+    fn drop(&mut self) {
+        let (mut timings, now) = (self.vitals.timings.lock(), runtime::now());
+        let Some(queue) = timings.pending.get_mut(&self.queue) else { return };
+        let took = now.saturating_duration_since(queue.began.remove(&self.number).unwrap_or(now));
+        if queue.began.is_empty() {
+            timings.pending.remove(&self.queue);
+        } else if self.has_read && took >= SLOW {
+            queue.moved = Some(now);
+        }
+        timings.add(took, now, self.vitals.stall_time);
+        if self.queue.0 == Io::LogWrite {
+            timings.slow_syncs = Streak::extend(timings.slow_syncs, took, now);
+        }
+    }
+}
+
+impl Timings {
+    fn add(&mut self, took: Duration, now: Instant, counts_for: Duration) {
+        if self.worst.is_none_or(|(worst, until)| took >= worst || now >= until) {
+            self.worst = Some((took, now + counts_for));
+        }
+    }
+}
+
+impl Streak {
+    fn extend(streak: Option<Self>, took: Duration, now: Instant) -> Option<Self> {
+        let since = streak.map_or(now, |streak| streak.since);
+        (took >= SLOW).then_some(Self { since, latest: now, took })
+    }
+
+    fn sustained(streak: Option<Self>) -> Option<Duration> {
+        streak.filter(|streak| streak.latest >= streak.since + SUSTAINED).map(|streak| streak.took)
+    }
+}
+
+impl PendingIo {
+    pub(crate) fn ailment(&self) -> Ailment {
+        let (group, ms) = (self.group, self.began.elapsed().as_millis());
+        let (cause, what) = match self.io {
+            Io::LogWrite => (Ailment::LOG_STALLED, "a write to the log".to_owned()),
+            Io::Apply => (Ailment::APPLY_STALLED, format!("applying entries of {group}")),
+            Io::Read => (Ailment::READ_STALLED, format!("a read of {group}")),
+        };
+        Ailment::new(cause, true, format!("storage has stalled: {what} has been running {ms} ms"))
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    fn causes(vitals: &Vitals) -> Vec<String> {
+        vitals.ailments().into_iter().map(|ailment| ailment.cause).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_write_blocks_every_group_and_a_stalled_apply_only_its_own() {
+        let vitals = Vitals::new(&RaftOptions::default());
+        for (io, blocks_others) in [(Io::Apply, false), (Io::LogWrite, true)] {
+            let timer = vitals.begin(io, GroupId::META);
+            assert!(!vitals.is_ailing());
+            runtime::sleep(vitals.stall_time).await;
+            assert!(vitals.blocking(GroupId::META, vitals.stall_time).is_some());
+            assert_eq!(vitals.blocking(GroupId::ETCD, vitals.stall_time).is_some(), blocks_others);
+            drop(timer);
+            assert!(!vitals.is_ailing() && vitals.delay() >= vitals.stall_time);
+        }
+        runtime::sleep(vitals.stall_time).await;
+        assert_eq!(vitals.delay(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_has_not_stalled_while_others_leave_the_queue() {
+        let vitals = Vitals::new(&RaftOptions::default());
+        let _last = vitals.begin(Io::Read, GroupId::META);
+        vitals.read(GroupId::META, runtime::sleep(vitals.stall_time)).await;
+        assert!(causes(&vitals).is_empty());
+        runtime::sleep(vitals.stall_time).await;
+        // This one is served from memory.
+        vitals.read(GroupId::META, async {}).await;
+        assert_eq!(causes(&vitals), [Ailment::READ_STALLED]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_disk_is_slow_only_while_every_sync_is() {
+        let vitals = Vitals::new(&RaftOptions::default());
+        let sync = async |took| {
+            let _timer = vitals.begin(Io::LogWrite, GroupId::META);
+            runtime::sleep(took).await;
+        };
+        sync(SUSTAINED * 2).await;
+        assert!(causes(&vitals).is_empty(), "one slow sync is no streak");
+        sync(SUSTAINED).await;
+        assert_eq!(causes(&vitals), [Ailment::SLOW_DISK]);
+        sync(SLOW / 2).await;
+        assert!(causes(&vitals).is_empty());
+    }
+}

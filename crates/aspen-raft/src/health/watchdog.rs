@@ -1,0 +1,186 @@
+//! The task that makes a node give up the groups that others would lead better.
+//!
+//! It sends nothing while the node is well and all members answer. Otherwise, a round asks each
+//! node once, however many groups they share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use aspen_core::{NodeId, runtime};
+
+use super::standing::{resign, silent_members};
+use super::successor::Comparison;
+use super::survey::{self, Condition, Conditions, Survey};
+use super::vitals::SLOW;
+use crate::host::RaftHost;
+use crate::peers::shared_timer::SharedTimer;
+use crate::reads::leadership::is_quorum;
+use crate::replica::Replica;
+
+/// A group that this node leads.
+struct LedGroup {
+    replica: Arc<Replica>,
+    term: u64,
+    configs: Vec<BTreeSet<u64>>,
+    members: BTreeSet<NodeId>,
+    silent: BTreeSet<NodeId>,
+}
+
+/// Runs until the host is dropped.
+pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
+    loop {
+        runtime::sleep_until(timer.next_tick(interval)).await;
+        let Some(groups) = host.upgrade().map(|host| host.groups()) else { return };
+        let replicas: Vec<_> = groups.into_iter().map(|group| group.replica.clone()).collect();
+        if runtime::planted("sick-leader-stays") {
+            continue;
+        }
+        replicas.first().inspect(|replica| sample_slow_disk(replica));
+        let stalled = replicas.iter().filter(|replica| replica.check_storage().is_err());
+        stalled.for_each(|replica| replica.standing.stalled.notify_waiters());
+        let led = replicas.into_iter().filter(|replica| replica.raft.is_leader());
+        round(led.filter(needs_a_look).map(LedGroup::of).collect()).await;
+    }
+}
+
+/// Keeps timing a disk that seems slow, since an idle node would never notice its recovery.
+fn sample_slow_disk(replica: &Replica) {
+    if replica.vitals.had_slow_sync() && !replica.vitals.is_writing_for(Duration::ZERO) {
+        let log = replica.log.clone();
+        runtime::spawn(async move { log.sync().await });
+    }
+}
+
+fn needs_a_look(replica: &Arc<Replica>) -> bool {
+    let silent = silent_members(replica);
+    replica.standing.excused.lock().retain(|member| silent.contains(member));
+    !silent.is_empty() || seems_sick(replica) || replica.standing.muted_term.load(SeqCst) != 0
+}
+
+/// Errs on the early side, because a round may take a while.
+fn seems_sick(replica: &Replica) -> bool {
+    let vitals = &replica.vitals;
+    vitals.blocking(replica.group, vitals.stall_time / 2).is_some()
+        || vitals.slowness().is_some()
+        || vitals.is_disk_full.load(Relaxed)
+}
+
+async fn round(mut groups: Vec<LedGroup>) {
+    let lost = find_lost(&groups).await;
+    groups.retain(|group| group.check_majority(&lost) && group.replica.is_leader());
+    let is_in_trouble =
+        |group: &&LedGroup| !group.members.is_disjoint(&lost) || seems_sick(&group.replica);
+    let troubled: Vec<&LedGroup> = groups.iter().filter(is_in_trouble).collect();
+    let survey = Survey {
+        nodes: troubled.iter().flat_map(|group| &group.members).copied().collect(),
+        syncs: troubled.iter().any(|group| seems_sick(&group.replica)),
+    };
+    let conditions = ask_each(troubled.iter().map(|group| (*group, group.voters(&lost))), &survey);
+    let conditions = conditions.await;
+    // A node that has just come back would make every follower look better connected.
+    let has_returned =
+        |node: &NodeId| conditions.values().flatten().any(|other| other.reached.contains(node));
+    let lost = if lost.iter().any(has_returned) { &lost & &find_lost(&groups).await } else { lost };
+    for group in &groups {
+        match group.comparison(&lost, &conditions).successors() {
+            Some((successors, reason)) => group.hand_over(&successors, reason),
+            None => group.replica.standing.excused.lock().clone_from(&group.silent),
+        }
+    }
+}
+
+/// Returns the silent members that do not answer a ping either. The others may just be busy.
+async fn find_lost(groups: &[LedGroup]) -> BTreeSet<NodeId> {
+    let silent = groups.iter().map(|group| (group, group.silent.clone()));
+    let answered = ask_each(silent, &Survey::default()).await;
+    let silent = groups.iter().flat_map(|group| &group.silent);
+    silent.filter(|node| !answered.contains_key(node)).copied().collect()
+}
+
+/// Asks each node once, in the name of the first group that lists it.
+async fn ask_each<'a>(
+    groups: impl Iterator<Item = (&'a LedGroup, BTreeSet<NodeId>)>,
+    survey: &Survey,
+) -> Conditions {
+    let (mut asked, mut calls) = (BTreeSet::new(), Vec::new());
+    for (group, mut nodes) in groups {
+        nodes.retain(|node| asked.insert(*node));
+        if !nodes.is_empty() {
+            calls.push(async move { survey::ask(&group.replica, &nodes, survey).await });
+        }
+    }
+    futures_util::future::join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Returns whether a follower would lead a group no worse than this leader.
+pub(crate) async fn would_lead_as_well(replica: &Arc<Replica>, node: NodeId) -> bool {
+    let groups = [LedGroup::of(replica.clone())];
+    let lost = find_lost(&groups).await;
+    let survey = Survey { nodes: groups[0].members.clone(), syncs: true };
+    let conditions = survey::ask(replica, &BTreeSet::from([node]), &survey).await;
+    match conditions.get(&node) {
+        Some(Some(other)) => groups[0].comparison(&lost, &conditions).is_as_good(other),
+        Some(None) => true,
+        None => false,
+    }
+}
+
+impl LedGroup {
+    fn of(replica: Arc<Replica>) -> Self {
+        let (term, configs, members) = replica.with_metrics(|metrics| {
+            let membership = metrics.membership_config.membership();
+            let members = membership.nodes().map(|(id, _)| NodeId::new(*id)).collect();
+            (metrics.current_term, membership.get_joint_config().clone(), members)
+        });
+        Self { silent: silent_members(&replica), replica, term, configs, members }
+    }
+
+    /// The other voters that are not lost.
+    fn voters(&self, lost: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let voters = self.configs.iter().flatten().copied().map(NodeId::new);
+        voters.filter(|voter| *voter != self.replica.node && !lost.contains(voter)).collect()
+    }
+
+    /// Mutes the leader unless a majority answers it, and returns whether one does.
+    fn check_majority(&self, lost: &BTreeSet<NodeId>) -> bool {
+        let reached = self.members.difference(lost).map(|member| member.get()).collect();
+        let has_majority = is_quorum(&self.configs, &reached);
+        self.replica.standing.muted_term.store(if has_majority { 0 } else { self.term }, SeqCst);
+        has_majority
+    }
+
+    fn comparison(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) -> Comparison {
+        let Replica { vitals, group, .. } = &*self.replica;
+        let stall = vitals.blocking(*group, vitals.stall_time).map(|io| io.began.elapsed());
+        let own = Condition::of(&self.replica, &self.members - lost);
+        // An older node that answers heartbeats is taken to be well, but only in an emergency.
+        let presumed = |voter| {
+            let (reached, delay_ms) = (own.reached.clone(), SLOW.as_millis() as u64);
+            let is_well = stall.is_some() && !self.silent.contains(&voter);
+            is_well.then(|| Condition { reached, delay_ms, ..Condition::default() })
+        };
+        let condition_of =
+            |voter| Some((voter, conditions.get(&voter)?.clone().or_else(|| presumed(voter))?));
+        let followers: BTreeMap<_, _> =
+            self.voters(lost).into_iter().filter_map(condition_of).collect();
+        let (configs, members) = (self.configs.clone(), self.members.clone());
+        Comparison { configs, members, own, sickness: stall.max(vitals.slowness()), followers }
+    }
+
+    /// Picks a successor with the longest log. Ties spread the groups over the nodes.
+    fn hand_over(&self, successors: &[NodeId], reason: &str) {
+        let (group, metrics) = (self.replica.group, self.replica.metrics());
+        let matched =
+            |node: &NodeId| metrics.replication.get(node).and_then(|progress| progress.matched);
+        let skipped = runtime::random_u64() as usize % successors.len().max(1);
+        let shuffled = successors.iter().cycle().skip(skipped).take(successors.len());
+        if let Some(to) = shuffled.copied().max_by_key(matched)
+            && metrics.term.get() == self.term
+        {
+            tracing::warn!(%group, %to, reason, "handing over the leadership");
+            resign(&self.replica, self.term, to);
+        }
+    }
+}
