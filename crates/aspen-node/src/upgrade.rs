@@ -147,7 +147,7 @@ pub(crate) async fn status(
     _: Caller,
     _: GetUpgradeStatus,
 ) -> Result<UpgradeStatus, RequestError> {
-    let registry = core.current_registry().await;
+    let registry = core.registry_for_reports().await;
     if !registry.nodes.contains_key(&core.node) {
         return Err(RequestError::new(ErrorKind::Unavailable, "this node is still joining"));
     }

@@ -62,7 +62,7 @@ pub(crate) async fn alarms(
     _: Caller,
     _: GetEtcdAlarms,
 ) -> Result<Vec<(u64, i32)>, RequestError> {
-    Ok(core.current_registry().await.etcd.alarms.iter().copied().collect())
+    Ok(core.registry_for_reports().await.etcd.alarms.iter().copied().collect())
 }
 
 pub(crate) async fn swap_auth(

@@ -33,7 +33,11 @@ pub(crate) async fn answer(
     } else if request != ResizeRequest::Status {
         change(core, |registry| decide(registry, request)).await?;
     }
-    let registry = core.current_registry().await;
+    let registry = if request == ResizeRequest::Status {
+        core.registry_for_reports().await
+    } else {
+        core.current_registry().await
+    };
     let status = registry.resize.as_ref().map(|resize| Box::new(core.resize.status(resize)));
     Ok(ControlResponse::Resize(status))
 }

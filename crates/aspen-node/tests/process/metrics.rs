@@ -30,7 +30,8 @@ const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
 /// tests in `src/ops/` and the process tests of damage have them.
-const OF_RARE_STATES: [&str; 8] = [
+const OF_RARE_STATES: [&str; 9] = [
+    "aspen_ailing",
     "aspen_groups_disputed",
     "aspen_replica_repairs_total",
     "aspen_replicas_quarantined",

@@ -99,3 +99,19 @@ pub(crate) async fn answer(replica: &Replica, survey: Survey) -> Condition {
     condition.is_ailing |= !is_synced;
     condition
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_survey_and_its_answer_keep_their_bytes() {
+        let nodes = BTreeSet::from([2, 3].map(NodeId::new));
+        let survey = Survey { nodes: nodes.clone(), syncs: true };
+        assert_eq!(message::encode(&survey).unwrap().as_ref(), [2, 2, 3, 1]);
+        let (is_ailing, is_disk_full) = (true, false);
+        let answer = Condition { reached: nodes, delay_ms: 4, is_ailing, is_disk_full, log_end: 5 };
+        assert_eq!(message::encode(&answer).unwrap().as_ref(), [2, 2, 3, 4, 1, 0, 5]);
+    }
+}

@@ -24,26 +24,24 @@ impl GroupLog for TimedLog {
     }
 
     async fn append(&self, records: Vec<LogRecord>) -> Result<(), LogError> {
-        let _timer = self.vitals.begin(Io::LogWrite, self.group);
-        self.log.append(records).await
+        self.vitals.time(Io::LogWrite, self.group, self.log.append(records)).await
     }
 
     async fn append_begin(&self, records: Vec<LogRecord>, completion: Completion) {
         let timer = self.vitals.begin(Io::LogWrite, self.group);
         let timed = move |outcome| {
-            drop(timer);
+            timer.complete();
             completion(outcome);
         };
         self.log.append_begin(records, Box::new(timed)).await;
     }
 
     async fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogRecord>, LogError> {
-        self.vitals.read(self.group, self.log.read(range, bytes_max)).await
+        self.vitals.time(Io::Read, self.group, self.log.read(range, bytes_max)).await
     }
 
     async fn truncate(&self, from: LogIndex) -> Result<(), LogError> {
-        let _timer = self.vitals.begin(Io::LogWrite, self.group);
-        self.log.truncate(from).await
+        self.vitals.time(Io::LogWrite, self.group, self.log.truncate(from)).await
     }
 
     async fn purge(&self, upto: LogIndex, marker: Bytes) -> Result<(), LogError> {
@@ -51,8 +49,7 @@ impl GroupLog for TimedLog {
     }
 
     async fn save_vote(&self, vote: Bytes) -> Result<(), LogError> {
-        let _timer = self.vitals.begin(Io::LogWrite, self.group);
-        self.log.save_vote(vote).await
+        self.vitals.time(Io::LogWrite, self.group, self.log.save_vote(vote)).await
     }
 
     fn vote(&self) -> Option<Bytes> {
@@ -68,7 +65,6 @@ impl GroupLog for TimedLog {
     }
 
     async fn sync(&self) -> Result<(), LogError> {
-        let _timer = self.vitals.begin(Io::LogWrite, self.group);
-        self.log.sync().await
+        self.vitals.time(Io::LogWrite, self.group, self.log.sync()).await
     }
 }

@@ -66,7 +66,7 @@ struct Timings {
 struct IoQueue {
     /// By a number that rises, so the oldest comes first.
     began: BTreeMap<u64, Instant>,
-    /// When a slow read last completed. A long queue that moves is overload and not a stall.
+    /// When a slow one last completed. A long queue that moves is overload and not a stall.
     moved: Option<Instant>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct IoTimer {
     vitals: Arc<Vitals>,
     queue: (Io, GroupId),
     number: u64,
-    has_read: bool,
+    is_complete: bool,
 }
 
 impl Vitals {
@@ -85,23 +85,25 @@ impl Vitals {
     }
 
     pub(crate) fn begin(self: &Arc<Self>, io: Io, group: GroupId) -> IoTimer {
+        // The log has one queue for all groups.
+        let group = if io == Io::LogWrite { GroupId::META } else { group };
         let mut timings = self.timings.lock();
         timings.begun += 1;
         let number = timings.begun;
         timings.pending.entry((io, group)).or_default().began.insert(number, runtime::now());
-        IoTimer { vitals: self.clone(), queue: (io, group), number, has_read: false }
+        IoTimer { vitals: self.clone(), queue: (io, group), number, is_complete: false }
     }
 
-    /// Times a read, including its wait for a reader thread.
-    pub(crate) async fn read<T>(
+    /// Times an operation, including its wait for a thread.
+    pub(crate) async fn time<T>(
         self: &Arc<Self>,
+        io: Io,
         group: GroupId,
-        read: impl Future<Output = T>,
+        operation: impl Future<Output = T>,
     ) -> T {
-        let mut timer = self.begin(Io::Read, group);
-        let result = read.await;
-        timer.has_read = true;
-        drop(timer);
+        let timer = self.begin(io, group);
+        let result = operation.await;
+        timer.complete();
         result
     }
 
@@ -177,6 +179,13 @@ impl Vitals {
     }
 }
 
+impl IoTimer {
+    /// Ends an operation that was not cancelled.
+    pub(crate) fn complete(mut self) {
+        self.is_complete = true;
+    }
+}
+
 impl Drop for IoTimer {
     fn drop(&mut self) {
         let (mut timings, now) = (self.vitals.timings.lock(), runtime::now());
@@ -184,7 +193,7 @@ impl Drop for IoTimer {
         let took = now.saturating_duration_since(queue.began.remove(&self.number).unwrap_or(now));
         if queue.began.is_empty() {
             timings.pending.remove(&self.queue);
-        } else if self.has_read && took >= SLOW {
+        } else if self.is_complete && took >= SLOW {
             queue.moved = Some(now);
         }
         timings.add(took, now, self.vitals.stall_time);
@@ -253,11 +262,11 @@ mod tests {
     async fn a_read_has_not_stalled_while_others_leave_the_queue() {
         let vitals = Vitals::new(&RaftOptions::default());
         let _last = vitals.begin(Io::Read, GroupId::META);
-        vitals.read(GroupId::META, runtime::sleep(vitals.stall_time)).await;
+        vitals.time(Io::Read, GroupId::META, runtime::sleep(vitals.stall_time)).await;
         assert!(causes(&vitals).is_empty());
         runtime::sleep(vitals.stall_time).await;
         // This one is served from memory.
-        vitals.read(GroupId::META, async {}).await;
+        vitals.time(Io::Read, GroupId::META, async {}).await;
         assert_eq!(causes(&vitals), [Ailment::READ_STALLED]);
     }
 

@@ -310,7 +310,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

@@ -16,6 +16,7 @@ use aspen_core::{
 use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
+use crate::health::vitals::Io;
 use crate::reads::lock_wait::{check_locks, wait_for_ranges};
 use crate::reads::read_rounds::{Keys, ReadResults, ReadRounds};
 use crate::replica::Replica;
@@ -102,7 +103,7 @@ impl Reader {
         // A count takes as long as its range is large, so it is not timed.
         let is_count = request.projection == Projection::CountOnly;
         let page = state.scan(request, past(consistency));
-        Ok(if is_count { page.await } else { vitals.read(*group, page).await }?)
+        Ok(if is_count { page.await } else { vitals.time(Io::Read, *group, page).await }?)
     }
 
     /// Answers SQL.
@@ -210,7 +211,7 @@ impl Reader {
             return;
         }
         let Replica { state, vitals, group, .. } = &*self.replica;
-        let replies = vitals.read(*group, state.read(batch)).await;
+        let replies = vitals.time(Io::Read, *group, state.read(batch)).await;
         for (position, reply) in positions.into_iter().zip(replies) {
             results[position] = Some(reply.map_err(ReadError::from));
         }

@@ -7,7 +7,9 @@ use aspen_core::Term;
 use aspen_core::runtime::{self, Instant};
 use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
 
-/// The pause after a count, as a multiple of the time that it took.
+use super::quotas::SCOPED_LEASES_MAX;
+
+/// The pause after a count that finds the quota used up, as a multiple of the time that it took.
 const RECOUNT_PAUSE_FACTOR: u32 = 4;
 
 /// Well below a client's attempt timeout, after which its write would have an unknown outcome.
@@ -73,7 +75,9 @@ async fn recount(
     count: impl Future<Output = Result<Credit, String>>,
 ) -> Result<Locked, String> {
     let (started, credit, finished) = (runtime::now(), count.await?, runtime::now());
-    let next_count = finished + finished.saturating_duration_since(started) * RECOUNT_PAUSE_FACTOR;
+    // Below the quota, a pause would stop a scope that has used its credit only to renew TTLs.
+    let factor = if credit.count < SCOPED_LEASES_MAX { 0 } else { RECOUNT_PAUSE_FACTOR };
+    let next_count = finished + finished.saturating_duration_since(started) * factor;
     let counted = Counted { credit, term, finished, next_count };
     Ok(OwnedMutexGuard::map(stale, |known| &mut known.insert(counted).credit))
 }
@@ -88,7 +92,7 @@ mod tests {
         let request = async |left: usize| {
             let count = || async move {
                 runtime::sleep(COUNT_WAIT_MAX.mul_f64(1.1)).await;
-                Ok(Credit { left, count: 0 })
+                Ok(Credit { left, count: if left == 0 { SCOPED_LEASES_MAX } else { 0 } })
             };
             let credit = shared.clone().lock(runtime::now(), Term::default(), 1, count).await;
             credit.map(|it| it.unwrap().left)
@@ -100,5 +104,7 @@ mod tests {
         assert_eq!(request(7).await, None);
         assert_eq!(request(9).await, Some(7));
         assert_eq!(request(9).await, Some(7), "no count while there is credit");
+        shared.0.lock().await.as_mut().unwrap().credit.left = 0;
+        assert_eq!((request(9).await, request(5).await), (None, Some(9)), "no pause below quota");
     }
 }

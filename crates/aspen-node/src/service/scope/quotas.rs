@@ -22,7 +22,7 @@ use crate::service::owners;
 use crate::service::refusal::Refusal;
 
 const SCOPED_PINS_MAX: usize = 16;
-const SCOPED_LEASES_MAX: usize = quota(LEASE_COUNT_MAX);
+pub(super) const SCOPED_LEASES_MAX: usize = quota(LEASE_COUNT_MAX);
 
 /// How long a denial is repeated while a new count has not finished.
 const DENIAL_VALID_FOR: Duration = Duration::from_secs(30);
