@@ -92,7 +92,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 idle.push(client.watch_client().watch(format!("idle/{index}/"), prefix).await?);
             }
             let new = |(index, client)| LoopClient::new(client, index, workload);
-            let measured = drive::drive(clients.iter().enumerate().map(new), &keys, options).await?;
+            let measured =
+                drive::drive(clients.iter().enumerate().map(new), &keys, options).await?;
             println!("{}", row::row("etcd", &workload.to_string(), options, &measured));
         }
     }

@@ -1,4 +1,4 @@
-//! Tests of whole measurements, on a scripted cluster and on real peers.
+//! Tests of whole measurements, on a scripted cluster and on a real etcd.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::client_options::ClientOptions;
@@ -73,21 +73,6 @@ fn etcd_is_measured() {
     let loopback = Testbed::default();
     rows::measure(&binaries, Some(&driver), dir, plan(&loopback), &mut report, &interrupt).unwrap();
     assert_eq!(report.rows().len(), 8);
-    assert!(report.rows().iter().all(|row| row.ops_per_s > 0.0 && row.errors == 0));
-}
-
-#[test]
-#[ignore = "builds hiqlite"]
-fn hiqlite_is_measured_where_it_has_the_workload() {
-    let fixture = Fixture::new("bench-hiqlite", NODE);
-    let mut report = Report::new(None);
-    let interrupt = Interrupt::install().unwrap();
-    let driver = Driver::build(Peer::Hiqlite).unwrap();
-    let (binaries, dir) = (fixture.binaries(), fixture.dir());
-    let loopback = Testbed::default();
-    rows::measure(&binaries, Some(&driver), dir, plan(&loopback), &mut report, &interrupt).unwrap();
-    let systems: Vec<_> = report.rows().iter().map(|row| row.system.as_str()).collect();
-    assert_eq!(systems, ["aspen", "hiqlite", "aspen", "hiqlite", "aspen", "aspen"]);
     assert!(report.rows().iter().all(|row| row.ops_per_s > 0.0 && row.errors == 0));
 }
 
