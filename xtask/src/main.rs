@@ -57,7 +57,7 @@ enum Task {
     Cluster(cluster::Action),
     /// Run simulated clusters with fault injection. The same seed reproduces the same run.
     Sim(sim::SimArguments),
-    /// Benchmark Aspen, and etcd for comparison, on this machine.
+    /// Benchmark Aspen, and etcd or hiqlite for comparison, on this machine.
     Bench(Box<bench::BenchArguments>),
     /// Build the Debian package.
     Deb(deb::DebArguments),
