@@ -8,7 +8,7 @@ use aspen_core::request::etcd::ProposeEtcd;
 use aspen_core::request::{EncodedRequest, RequestError, decode_response};
 use aspen_core::{
     Applied, ClientRequest, ClientResponse, Command, ErrorKind, InvalidRequest, Moved, Rejection,
-    Reply, SESSION_COUNT_MAX, SESSION_RESULTS_MAX, SessionStamp, WriteError, WriteFailure,
+    Reply, SESSION_COUNT_MAX, SESSION_RESULTS_MAX, SessionStamp, WriteError, WriteFailure, runtime,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -103,6 +103,7 @@ impl<'a> ProposeCall<'a> {
 
     /// One attempt: an answer, `None` to retry, or an error that ends the request.
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
+        let began = runtime::now();
         match self.shard.unless_deposed(peer, self.send(peer)).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
                 rejection @ (Rejection::TooManySessions { limit }
@@ -116,6 +117,7 @@ impl<'a> ProposeCall<'a> {
             }
             Ok(ClientResponse::Propose(Ok(reply))) => {
                 self.attempts.answered(peer);
+                self.shard.shared.claims.note_write(began.elapsed());
                 Ok(Some(reply))
             }
             Ok(ClientResponse::Propose(Err(error))) => self.refused(peer, error).map(|()| None),

@@ -3,12 +3,13 @@
 mod hot_keys;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aspen_core::request::contention::{EndClaim, ProtectReads, TURN_POLL_MS, TakeTurn};
 use aspen_core::request::{EncodedRequest, Request, decode_response};
 use aspen_core::runtime::{self, Instant};
-use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
+use aspen_core::turn::{Claim, ClaimGuard, Grant, HOLD_MS_MAX, Turns};
 use aspen_core::{Transaction, TransactionId};
 use aspen_net::CallError;
 use async_trait::async_trait;
@@ -38,16 +39,31 @@ const PAUSE_AFTER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A transaction's keys are hot if it waited for this many others. A single wait may be chance.
 const HOT_WAITS_MIN: u32 = 2;
 
+/// The writes that a claim waits for in a row: up to four in each of two cross-shard attempts.
+const WRITES_PER_CLAIM: u64 = 8;
+
 /// The limits on the claims of one client.
 pub(crate) struct ClaimLimits {
     queued: Semaphore,
     open: Arc<Semaphore>,
+    /// How long the client's last write took.
+    write_ms: AtomicU64,
 }
 
 impl ClaimLimits {
     pub(crate) fn new() -> Self {
         let open = Arc::new(Semaphore::new(OPEN_CLAIMS_MAX as usize));
-        Self { queued: Semaphore::new(QUEUED_TURNS_MAX), open }
+        Self { queued: Semaphore::new(QUEUED_TURNS_MAX), open, write_ms: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn note_write(&self, took: Duration) {
+        self.write_ms.store(u64::try_from(took.as_millis()).unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Adds the time of the commits to a claim. It would otherwise end early on slow disks.
+    fn extended(&self, claim: Claim) -> Claim {
+        let commits_ms = self.write_ms.load(Relaxed).saturating_mul(WRITES_PER_CLAIM);
+        Claim { hold_ms: claim.hold_ms.saturating_add(commits_ms).min(HOLD_MS_MAX), ..claim }
     }
 
     /// Waits until the nodes have been told of the end of every claim.
@@ -90,6 +106,7 @@ impl Turns for ShardClient {
         if self.are_turns_paused() {
             return None;
         }
+        let claim = self.shared.claims.extended(claim);
         let request = TakeTurn { group: self.group(), claim };
         let grant = loop {
             match self.send_hint(&request).await {
@@ -108,6 +125,7 @@ impl Turns for ShardClient {
     }
 
     async fn protect(&self, claim: Claim) {
+        let claim = self.shared.claims.extended(claim);
         if let Err(pause) = self.send_hint(&ProtectReads { group: self.group(), claim }).await {
             self.pause_turns(pause);
         }
@@ -146,5 +164,21 @@ impl ShardClient {
             }
         }
         Err(PAUSE_AFTER_REFUSAL)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_claim_outlasts_slow_commits_up_to_the_limit() {
+        let limits = ClaimLimits::new();
+        let id = TransactionId { begun_ms: 0, nonce: [0; 16] };
+        let hold_ms = |write_ms| {
+            limits.note_write(Duration::from_millis(write_ms));
+            limits.extended(Claim { id, footprint: Default::default(), hold_ms: 250 }).hold_ms
+        };
+        assert_eq!([0, 200, 60_000].map(hold_ms), [250, 1_850, HOLD_MS_MAX]);
     }
 }

@@ -125,7 +125,9 @@ async fn run_client(
             measured.partial += (window.share(sent, ended) - f64::from(counts)) * operations as f64;
         }
         match result {
-            Ok((outcome, operations)) if counts => {
+            // One that ends after the window has a latency too, or starvation would not show.
+            Ok((outcome, operations)) if ended >= window.from => {
+                let operations = if counts { operations } else { 0 };
                 let micros = ended.duration_since(started).as_micros();
                 measured.record(u64::try_from(micros).unwrap_or(u64::MAX), operations);
                 if let Outcome::Committed { attempts } = outcome {

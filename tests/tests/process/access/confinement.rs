@@ -189,9 +189,11 @@ async fn process_random_requests_stay_in_the_scope_and_planted_holes_are_caught(
 async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
     let world = World::start().await;
     let requests = world.populate(0).await;
-    // Zeros of some length encode every request of the open set. Only `QueuePolls` is allowed.
-    for (id, len) in
-        (1..40u8).filter(|id| *id != 12).flat_map(|id| (0..6).map(move |len| (id, len)))
+    // Zeros of some length encode every request of the open set. Only `QueuePolls` and
+    // `GetLeader` are allowed.
+    for (id, len) in (1..40u8)
+        .filter(|id| ![12, 27].contains(id))
+        .flat_map(|id| (0..6).map(move |len| (id, len)))
     {
         let request: EncodedRequest =
             codec::decode(&[vec![id, len], vec![0; len.into()]].concat()).unwrap();
