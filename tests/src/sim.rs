@@ -8,6 +8,7 @@ mod divergence;
 pub(crate) mod etcd_client;
 pub mod files;
 mod heal;
+mod liveness;
 mod machine;
 mod minimize;
 mod nemesis;

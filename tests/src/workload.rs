@@ -179,7 +179,13 @@ pub fn mixed(before: &str) -> Arc<dyn Workload> {
 
 /// A new instance of the workload of this name; `None` when there is none.
 pub fn named(name: &str) -> Option<Arc<dyn Workload>> {
-    all().into_iter().chain([etcd()]).find(|workload| workload.name() == name)
+    let others = [etcd(), background("liveness"), background("overload")];
+    all().into_iter().chain(others).find(|workload| workload.name() == name)
+}
+
+/// The safety checks that run beside the simulator's checks of liveness.
+fn background(name: &'static str) -> Arc<dyn Workload> {
+    Arc::new(Mixed::new(name, vec![Arc::new(Register::new("")), Arc::new(LeaseWorkload::new(""))]))
 }
 
 /// The checks that the simulator also runs through etcd gateways.

@@ -261,6 +261,11 @@ impl SimCluster {
         metrics.iter().find(leads).map(|metrics| metrics.node)
     }
 
+    /// The newest term of a group that a running node knows of.
+    pub(crate) fn term(&self, group: GroupId) -> u64 {
+        self.replicas(group).iter().map(|(_, replica)| replica.term().get()).max().unwrap_or(0)
+    }
+
     pub(crate) fn metrics(&self, group: GroupId) -> Vec<GroupMetrics> {
         self.replicas(group).iter().map(|(_, replica)| replica.metrics()).collect()
     }

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use aspen_core::{
     Compare, CompareOperator, CompareTarget, Consistency, Cursor, InvalidRequest, Key, KeyRange,
-    KeyValue, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation, LeaseStatus, Leases, Operation,
-    OperationResult, Pins, ReadError, ReadReply, ReadRequest, Rejection, Revision, ScanPage,
-    ScanRequest, ShardId, TransactionOutcome, WriteCommand, WriteError, WriteFailure, runtime,
+    KeyValue, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation, LeaseStatus, Leases, NodeId,
+    Operation, OperationResult, Pins, ReadError, ReadReply, ReadRequest, Rejection, Revision,
+    ScanPage, ScanRequest, ShardId, TransactionOutcome, WriteCommand, WriteError, WriteFailure,
+    runtime,
 };
 use aspen_etcd::proto::{self, LeaseRef, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use aspen_etcd::{Code, Error, Gateway};
@@ -25,6 +26,8 @@ use crate::workload::SeededRandom;
 pub(crate) struct EtcdClient {
     pub(crate) cluster: Arc<SimCluster>,
     pub(crate) random: SeededRandom,
+    /// The only gateway to use. Its calls then wait for the auth policy, as the listener's do.
+    pub(crate) gateway: Option<NodeId>,
 }
 
 impl EtcdClient {
@@ -33,13 +36,21 @@ impl EtcdClient {
         request: impl FnOnce(Arc<Gateway>) -> F,
     ) -> Result<T, Error> {
         runtime::sleep(Duration::from_millis(1)).await;
-        let machines = self.cluster.living();
+        let mut machines = self.cluster.living();
+        machines.retain(|machine| self.gateway.is_none_or(|node| node == machine.node));
         let machine = self.random.pick(&machines).filter(|machine| machine.composed().is_some());
         let found = machine
             .and_then(|it| it.gateway.lock().upgrade().zip(Handle::current().get_node(it.cell)));
         let (gateway, node) = found.ok_or_else(|| Error::new(Code::Unavailable, "it is down"))?;
         let timeout = Duration::from_millis(self.cluster.setup.client.request_timeout_ms);
-        let answer = runtime::timeout(timeout, node.spawn(request(gateway))).await;
+        let (authorizing, request) = (self.gateway.map(|_| gateway.clone()), request(gateway));
+        let serving = async move {
+            if let Some(gateway) = authorizing {
+                gateway.auth_status(proto::Empty {}).await?;
+            }
+            request.await
+        };
+        let answer = runtime::timeout(timeout, node.spawn(serving)).await;
         answer.ok().and_then(Result::ok).ok_or(Error::TIMED_OUT)?
     }
 

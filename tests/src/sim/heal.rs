@@ -50,7 +50,7 @@ pub(crate) async fn heal(world: &World) -> Result<(), Violation> {
     }
 }
 
-fn repair(world: &World) {
+pub(super) fn repair(world: &World) {
     trace::note("phase", "repair");
     buggify_nowhere();
     world.cluster.network.heal();

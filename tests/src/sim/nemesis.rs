@@ -78,6 +78,15 @@ impl Fault {
         text.split('(').next().unwrap_or_default().to_owned()
     }
 
+    /// Returns whether it leaves every group with the same voters, and their data intact.
+    fn keeps_voters(&self) -> bool {
+        use self::Fault::*;
+        matches!(self, CrashOne(_) | CrashAll(_) | Rolling(_) | PowerCut(_) | SyncFailure(_))
+            || matches!(self, Pause(_) | DiskFull(_) | DiskSlow(_) | ClockChange(_))
+            || matches!(self, Isolate(_) | Split(_) | Swizzle(_) | Weather(_) | KindTrouble(_))
+            || matches!(self, Transfer(_) | Snapshot(_))
+    }
+
     /// Begins, lasts, and ends.
     async fn strike(&self, world: &Arc<World>, lasts: Duration) {
         match self {

@@ -134,4 +134,8 @@ impl GroupLog for ObservedLog {
     fn committed(&self) -> Option<Bytes> {
         self.inner.committed()
     }
+
+    async fn sync(&self) -> Result<(), LogError> {
+        self.inner.sync().await
+    }
 }

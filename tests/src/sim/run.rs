@@ -195,6 +195,7 @@ pub(super) async fn play(
     if !cluster.wait_for(SETTLE_PATIENCE, has_converged).await {
         return Err(Violation::new("a healthy cluster comes together", cluster.describe()));
     }
+    let voters = cluster.groups().filter_map(|group| cluster.wanted(group)).collect();
     let stop = Stop::new();
     workload.prepare(&context(cluster, recorder, &stop, 0)).await?;
     trace::note("phase", "prepared");
@@ -205,6 +206,9 @@ pub(super) async fn play(
     trace::note("phase", "stop");
     world.heal();
     faults.await.expect("the nemesis is not killed");
+    if let Some(trial) = &setup.trial {
+        trial.play(world, &voters).await?;
+    }
     stop.set();
     heal(world).await?;
     end_clients(clients).await?;
@@ -254,7 +258,8 @@ fn context(cluster: &Arc<SimCluster>, recorder: &Recorder, stop: &Stop, client: 
     let setup = &cluster.setup;
     let random = SeededRandom::new(setup.seed ^ (client + 1).wrapping_mul(0x9e37_79b9));
     let reached = cluster.client(client);
-    let etcd = || Arc::new(EtcdClient { cluster: cluster.clone(), random: random.fork() });
+    let etcd =
+        || Arc::new(EtcdClient { cluster: cluster.clone(), random: random.fork(), gateway: None });
     let etcd = setup.has_gateways().then(etcd);
     let target: Arc<dyn Target> = match etcd.clone().filter(|_| setup.is_etcd()) {
         Some(etcd) => etcd,
@@ -281,6 +286,6 @@ fn context(cluster: &Arc<SimCluster>, recorder: &Recorder, stop: &Stop, client: 
     }
 }
 
-trait Target: KeyValueStore + Watch + Pins {}
+pub(super) trait Target: KeyValueStore + Watch + Pins {}
 
 impl<T: KeyValueStore + Watch + Pins> Target for T {}

@@ -7,6 +7,7 @@ use aspen_storage::state::HEAD_BYTES_MIN;
 use aspen_storage::{LogOptions, StateOptions};
 use serde::{Deserialize, Serialize};
 
+use super::liveness::Trial;
 use super::network::Latency;
 use crate::workload::SeededRandom;
 
@@ -55,6 +56,9 @@ pub struct Setup {
     /// A rare path that is taken every time.
     #[serde(default)]
     pub(crate) buggify_always: Option<String>,
+    /// What follows the faults in the workloads `liveness` and `overload`.
+    #[serde(default)]
+    pub(crate) trial: Option<Trial>,
     /// The planted bug.
     pub(crate) plant: Option<String>,
 }
@@ -94,9 +98,15 @@ impl Setup {
             disk_us_max: [0, 2_000, 10_000][random.below(3) as usize],
             buggify_per_mille: [(0, 0), (250, 50), (500, 10)][random.below(3) as usize],
             buggify_always: None,
+            trial: None,
             plant: None,
         };
-        if workload == "contention" { setup.without_random_delays() } else { setup }
+        match workload {
+            "contention" => setup.without_random_delays(),
+            "liveness" => setup.for_liveness(),
+            "overload" => setup.for_overload(),
+            _ => setup,
+        }
     }
 
     /// Removes the delays that would let other transactions overtake one even without faults:
@@ -127,7 +137,7 @@ impl Setup {
 
     /// Returns whether every node has an etcd gateway. The seed of a sequel has the same parity.
     pub(crate) fn has_gateways(&self) -> bool {
-        self.is_etcd() || self.is_lifecycle() && self.seed % 2 == 1
+        self.is_etcd() || self.workload == "liveness" || self.is_lifecycle() && self.seed % 2 == 1
     }
 
     /// Returns whether clients use only the gateways.

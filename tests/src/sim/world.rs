@@ -11,6 +11,7 @@ use aspen_core::runtime::sim::{self as seam, NodeId as Cell, sleep};
 use aspen_core::runtime::{self, watch};
 use madsim::rand::{Rng, thread_rng};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::cluster::SimCluster;
 use super::network::FaultId;
@@ -151,18 +152,44 @@ impl World {
     }
 }
 
+/// The work on a node's disk that hangs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Hang {
+    /// Writes and syncs of the log.
+    Log,
+    /// Reads of the state and of the log, and other work that has no worker of its own.
+    Reads,
+    Flush,
+    Apply,
+    /// Everything that touches the disk.
+    Disk,
+}
+
+impl Hang {
+    fn stops(self, worker: &str) -> bool {
+        match self {
+            Self::Log => worker == "aspen-log",
+            Self::Reads => worker.starts_with("state-read") || worker == "blocking",
+            Self::Flush => worker == "state-flush",
+            Self::Apply => worker == "state-apply",
+            Self::Disk => worker != "state-apply",
+        }
+    }
+}
+
 /// How long disks take.
 pub(crate) struct DiskTimes {
     /// A step's longest time when nothing is wrong, in microseconds.
     us_max: u64,
     /// What is added on some nodes, in milliseconds: at least and at most.
     slow: Mutex<BTreeMap<Cell, (u64, u64)>>,
+    hung: Mutex<BTreeMap<Cell, Hang>>,
 }
 
 impl DiskTimes {
     /// Disks without faults; from now on they determine how long workers take.
     pub(crate) fn install(us_max: u64) -> Arc<Self> {
-        let times = Arc::new(Self { us_max, slow: Mutex::default() });
+        let times = Arc::new(Self { us_max, slow: Mutex::default(), hung: Mutex::default() });
         let installed = times.clone();
         seam::set_blocking_time(move |worker| installed.step(worker));
         times
@@ -173,12 +200,21 @@ impl DiskTimes {
         self.slow.lock().insert(cell, ms);
     }
 
-    /// Ends that.
+    /// Makes some of a node's work hang.
+    pub(crate) fn hang(&self, cell: Cell, hang: Hang) {
+        self.hung.lock().insert(cell, hang);
+    }
+
+    /// Ends both.
     pub(crate) fn recover(&self, cell: Cell) {
         self.slow.lock().remove(&cell);
+        self.hung.lock().remove(&cell);
     }
 
     fn step(&self, worker: &str) -> Duration {
+        if self.hung.lock().get(&madsim::plugin::node()).is_some_and(|hang| hang.stops(worker)) {
+            return Duration::MAX;
+        }
         // Applying changes memory only.
         if worker == "state-apply" {
             return Duration::ZERO;

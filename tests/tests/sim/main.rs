@@ -11,6 +11,7 @@ mod divergence;
 mod draws;
 mod etcd;
 mod files;
+mod liveness;
 mod oracle;
 mod planted;
 mod scenarios;

@@ -143,3 +143,28 @@ fn slow_a_stale_read_through_an_etcd_gateway_is_found() {
 fn slow_a_transaction_that_starves_without_turns_is_found() {
     is_found("no-turns", "contention", 5);
 }
+
+#[test]
+fn slow_a_sick_leader_that_stays_is_found() {
+    is_found("sick-leader-stays", "liveness", 10);
+}
+
+#[test]
+fn slow_a_lease_that_expires_during_an_outage_is_found() {
+    is_found("outages-count-for-leases", "liveness", 40);
+}
+
+#[test]
+fn slow_a_request_that_waits_for_the_meta_leader_is_found() {
+    is_found("rights-need-meta-leader", "liveness", 40);
+}
+
+#[test]
+fn slow_a_client_that_waits_for_a_sick_leader_is_found() {
+    is_found("client-waits-for-sick-leader", "liveness", 40);
+}
+
+#[test]
+fn slow_a_lead_that_returns_to_a_slow_node_is_found() {
+    is_found("lead-returns-to-sick-node", "liveness", 40);
+}

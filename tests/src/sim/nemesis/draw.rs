@@ -69,6 +69,7 @@ impl Schedule {
         events.extend(replication_changes(setup));
         events.extend(member_changes(setup));
         events.extend(state_damage(setup));
+        events.retain(|event| setup.trial.is_none() || event.fault.keeps_voters());
         events.sort_by_key(|event| event.at_ms);
         Self { events }
     }

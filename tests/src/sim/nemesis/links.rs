@@ -20,7 +20,12 @@ pub(crate) enum Direction {
 }
 
 impl Direction {
-    fn rules(self, first: BTreeSet<Party>, second: BTreeSet<Party>, effect: Effect) -> Vec<Rule> {
+    pub(crate) fn rules(
+        self,
+        first: BTreeSet<Party>,
+        second: BTreeSet<Party>,
+        effect: Effect,
+    ) -> Vec<Rule> {
         let forth = || Rule::between(first.clone(), second.clone(), effect);
         let back = || Rule::between(second.clone(), first.clone(), effect);
         match self {

@@ -11,12 +11,14 @@ pub(crate) enum Which {
     Meta,
     /// A shard's, counted round.
     Shard(u16),
+    Etcd,
 }
 
 impl Which {
     pub(crate) fn group(self, cluster: &SimCluster) -> GroupId {
         match self {
             Self::Meta => GroupId::META,
+            Self::Etcd => GroupId::ETCD,
             Self::Shard(_) if cluster.setup.is_etcd() => GroupId::ETCD,
             Self::Shard(number) => {
                 let shards = cluster.shards();

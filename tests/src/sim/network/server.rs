@@ -70,8 +70,7 @@ pub(crate) async fn serve(
                 Kind::Encoded => {
                     runtime::spawn(answer_encoded(handlers.clone(), delivery));
                 }
-                // Answered when something happens: it shares a batch with nothing.
-                Kind::Client if is_watch(&delivery) => {
+                Kind::Client if is_sent_alone(&delivery) => {
                     let from = delivery.from;
                     runtime::spawn(answer_clients(handlers.clone(), from, vec![delivery]));
                 }
@@ -91,8 +90,9 @@ fn gather(batches: &mut Vec<(Party, Vec<Delivery>)>, delivery: Delivery) {
     }
 }
 
-fn is_watch(delivery: &Delivery) -> bool {
-    matches!(decode(delivery), Ok(ClientRequest::Watch { .. }))
+/// These may take long, so a real client does not batch them with other requests.
+fn is_sent_alone(delivery: &Delivery) -> bool {
+    matches!(decode(delivery), Ok(ClientRequest::Watch { .. } | ClientRequest::Control(_)))
 }
 
 fn node_of(party: Party) -> NodeId {
@@ -114,6 +114,9 @@ async fn answer_peer(handlers: Handlers, node: NodeId, delivery: Delivery, membe
 /// The kind of the peer messages that compare replicas.
 const DIGEST_KIND: u8 = 10;
 
+/// The kind of those that ask how a node is. The answer promises nothing about durability.
+const SURVEY_KIND: u8 = 15;
+
 /// What a node answers to a peer, with the oracle looking on.
 async fn observed(
     handlers: &Handlers,
@@ -123,11 +126,11 @@ async fn observed(
 ) -> PeerAnswer {
     let replica = Replica { node, group: request.group };
     let begun = handlers.oracle.appends_begun(replica);
-    let is_digest = request.kind == DIGEST_KIND;
+    let (is_digest, is_survey) = (request.kind == DIGEST_KIND, request.kind == SURVEY_KIND);
     let answer = handlers.peers.handle(from, request).await?;
     // The node answers this for a quarantined replica, whose last appends may never complete. It
     // only says that the replica is damaged.
-    if !(is_digest && handlers.oracle.is_quarantined(replica)) {
+    if !(is_survey || is_digest && handlers.oracle.is_quarantined(replica)) {
         handlers.oracle.answers(replica, begun);
     }
     Ok(answer)

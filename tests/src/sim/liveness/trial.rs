@@ -1,0 +1,108 @@
+//! What a run of the liveness mode tests, drawn from its seed.
+
+use aspen_client::ClientOptions;
+use aspen_raft::RaftOptions;
+use aspen_storage::LogOptions;
+use serde::{Deserialize, Serialize};
+
+use super::sickness::Sickness;
+use crate::sim::nemesis::{Target, Which};
+use crate::sim::network::Latency;
+use crate::sim::setup::{Setup, StateKind};
+use crate::workload::SeededRandom;
+
+/// What follows the ordinary faults.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Trial {
+    /// Some nodes fall sick as the ordinary faults end, while the others still recover.
+    AfterFaults(Vec<(Target, Sickness)>),
+    /// They fall sick in a healthy cluster, so the bound counts from the onset.
+    Sudden(Vec<(Target, Sickness)>),
+    /// The sick node leads only the meta group, and no request to another group may stall.
+    MetaLeader(Sickness),
+    /// Every disk takes this long, and the leaders must stay.
+    SlowDisks { ms: u64 },
+    /// Clients offer ten times what the cluster serves.
+    Overload,
+}
+
+impl Setup {
+    /// Turns a setup into one of the liveness mode.
+    pub(crate) fn for_liveness(self) -> Self {
+        let random = SeededRandom::new(self.seed ^ 0x11ae);
+        let mut setup = Self {
+            nodes: if self.nodes > 3 { 5 } else { 3 },
+            shards: [1, 2, 4][random.below(3) as usize],
+            run_ms: 2_000 + random.below(4_000),
+            ..self.with_sound_majority()
+        };
+        let trial = match random.below(16) {
+            0..5 => Trial::AfterFaults(sick_nodes(&random, &setup)),
+            5..12 => Trial::Sudden(sick_nodes(&random, &setup)),
+            12..15 => {
+                // One node must remain that leads neither a shard nor the etcd keyspace.
+                setup.shards = setup.shards.min(setup.nodes as u16 - 2);
+                Trial::MetaLeader(Sickness::draw(&random, &setup, false))
+            }
+            _ => {
+                // Timeouts shorter than a sync would be a mistake of the operator.
+                (setup.raft, setup.client) = Default::default();
+                Trial::SlowDisks { ms: [300, 1_500][random.below(2) as usize] }
+            }
+        };
+        Self { trial: Some(trial), ..setup }
+    }
+
+    /// Turns a setup into a small cluster with small limits, so that it is cheap to overload.
+    pub(crate) fn for_overload(self) -> Self {
+        let raft = RaftOptions {
+            operations_in_flight_max: 64,
+            batch_proposals_max: 4,
+            batches_in_flight_max: 1,
+            ..self.raft.clone()
+        };
+        let client = ClientOptions {
+            request_timeout_ms: 2_000,
+            writes_in_flight_max: 32,
+            ..ClientOptions::default()
+        };
+        Self {
+            nodes: 3,
+            shards: 1,
+            run_ms: 0,
+            raft,
+            client,
+            state: StateKind::Memory,
+            disk_us_max: 30_000,
+            trial: Some(Trial::Overload),
+            ..self.with_sound_majority()
+        }
+    }
+
+    /// Removes what would delay healthy nodes, or change the voters.
+    fn with_sound_majority(mut self) -> Self {
+        self.raft.operations_in_flight_max = RaftOptions::default().operations_in_flight_max;
+        Self {
+            clients: 2,
+            think_ms_max: 400,
+            replace_after_ms: 300_000,
+            latency: Latency { spikes_per_mille: 0, ..self.latency },
+            log: LogOptions { batch_max: 1_024, ..self.log },
+            ..self
+        }
+    }
+}
+
+/// Draws a minority, mostly of leaders. Only the first node may be partly connected.
+fn sick_nodes(random: &SeededRandom, setup: &Setup) -> Vec<(Target, Sickness)> {
+    let sick_node = |number| {
+        let target = match random.below(8) {
+            0 => Target::Nth(random.below(8)),
+            1 => Target::Leader(Which::Meta),
+            2..5 => Target::Leader(Which::Etcd),
+            _ => Target::Leader(Which::Shard(random.below(4) as u16)),
+        };
+        (target, Sickness::draw(random, setup, number == 0))
+    };
+    (0..setup.nodes / 2).map(sick_node).collect()
+}

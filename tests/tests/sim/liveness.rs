@@ -1,0 +1,25 @@
+//! A few fixed seeds of the workloads `liveness` and `overload`, which are not part of `all`.
+
+use aspen_tests::sim::{Plan, run};
+
+fn passes(workload: &str, seeds: impl IntoIterator<Item = u64>) {
+    for seed in seeds {
+        let verdict = run(Plan::draw(seed, workload, None), false).verdict;
+        assert!(verdict.is_ok(), "{workload}, seed {seed}: {}", verdict.unwrap_err());
+    }
+}
+
+#[test]
+fn a_sick_node_does_not_hold_up_a_healthy_majority() {
+    passes("liveness", [2, 8, 9]);
+}
+
+#[test]
+fn slow_overload_degrades_gracefully() {
+    passes("overload", 0..2);
+}
+
+#[test]
+fn slow_sick_nodes_are_survived_with_many_seeds() {
+    passes("liveness", 0..20);
+}
