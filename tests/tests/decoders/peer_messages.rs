@@ -19,7 +19,7 @@ use crate::heap::watch;
 use crate::hostile::{BYTES_PER_BYTE, FIXED_BYTES, Hostile};
 
 const GROUP: GroupId = GroupId::META;
-const KINDS: [u8; 13] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14];
+const KINDS: [u8; 14] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15];
 
 /// Messages as they are encoded: fields by position.
 type LogId = (u64, u64, u64);
@@ -104,6 +104,7 @@ fn good(kind: u8) -> Vec<Vec<u8>> {
         10 => vec![vec![0, 9, 1, 1], vec![1, 9], vec![2, 9]],
         11 => vec![vec![0, 0], vec![1, 0, 100]],
         14 => vec![encode((vote, nothing)), encode((vote, Some((1u64, 2u64, 300u64))))],
+        15 => vec![vec![0, 0], vec![2, 1, 2, 1]],
         _ => vec![vec![9]],
     }
 }
@@ -176,7 +177,7 @@ fn appended_entries() {
 #[test]
 fn digests_and_repairs() {
     let panics = count_panics();
-    let (malformed, taken) = bombard(33, &[10, 11], 1_000);
+    let (malformed, taken) = bombard(33, &[10, 11, 15], 1_500);
     assert!(malformed > 200 && taken > 20, "{malformed} malformed, {taken} taken");
     assert_eq!(panics.load(Ordering::SeqCst), 0);
 }
