@@ -1,6 +1,7 @@
 //! Retries of one request: the order of nodes, the pauses, and the end.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ const ROUND_PEERS_MAX: usize = 8;
 /// The slowest link on which large requests must still work: 1 MiB/s. Without this allowance, a
 /// page that takes longer than an attempt would be asked for again and again until the deadline.
 const SLOW_LINK_BYTES_PER_MS: usize = 1024;
+
+/// A node that takes longer to answer is slow.
+pub(crate) const SLOW_ANSWER: Duration = Duration::from_millis(250);
 
 /// How long a request is retried while nodes answer that they are unavailable: longer than a
 /// failover with default timeouts, which a caller should not notice. The followers wait for the
@@ -104,6 +108,33 @@ impl<'a> Attempts<'a> {
     pub(crate) fn timeout(&self, bytes: usize) -> Duration {
         let transfer = Duration::from_millis((bytes / SLOW_LINK_BYTES_PER_MS) as u64);
         (self.shared.options.attempt_timeout() + transfer).min(self.deadline.remaining())
+    }
+
+    /// The same for a read or a write. A slow node gets twice the time, or else every attempt might
+    /// end just before its answer, and only add to the node's load.
+    pub(crate) fn timeout_at(&self, peer: &PeerAddress, bytes: usize) -> Duration {
+        let timeout = self.timeout(bytes);
+        if self.shared.routes.is_slow(peer.endpoint) {
+            (2 * timeout).min(self.remaining())
+        } else {
+            timeout
+        }
+    }
+
+    /// Waits for a call that any replica can answer. Returns `None` if the peer is slow and another
+    /// one is not known to be. If all are slow, no call is given up.
+    pub(crate) async fn unless_slow<T>(
+        &self,
+        peer: &PeerAddress,
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut call = pin!(call);
+        if let Ok(result) = runtime::timeout(SLOW_ANSWER, &mut call).await {
+            return Some(result);
+        }
+        let routes = &self.shared.routes;
+        routes.slow(peer.endpoint);
+        if routes.has_healthy(self.group, &self.tried) { None } else { Some(call.await) }
     }
 
     /// The time left until the deadline.

@@ -25,7 +25,7 @@ pub struct ClientOptions {
     /// The timeout for one attempt on one node, in milliseconds. Large requests and pages get extra
     /// time according to their size. A longer timeout suits slow disks and links; a shorter one
     /// abandons a hung node sooner. An attempt also fails when the connection is lost, which takes
-    /// about 1 s to detect if the node has died.
+    /// about 1 s to detect if the node has died. A node that was slow lately gets twice as long.
     pub attempt_timeout_ms: u64,
     /// The timeout for a control request that changes the cluster, in milliseconds. Adding a node
     /// waits until it has caught up, so a longer timeout suits large stores; a shorter one reports

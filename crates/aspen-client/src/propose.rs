@@ -76,7 +76,8 @@ impl<'a> ProposeCall<'a> {
     }
 
     async fn send(&self, peer: &PeerAddress) -> Result<ClientResponse, CallError> {
-        let (channel, timeout) = (&self.shard.shared.channel, self.attempts.timeout(self.bytes));
+        let channel = &self.shard.shared.channel;
+        let timeout = self.attempts.timeout_at(peer, self.bytes);
         match &self.request {
             AnyRequest::Native(request) => channel.call(peer, request.clone(), timeout).await,
             AnyRequest::Etcd(request) => {

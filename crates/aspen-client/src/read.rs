@@ -144,11 +144,17 @@ impl<'a> ReadCall<'a> {
     async fn retry(&mut self) -> Result<ClientResponse, ReadError> {
         let shared = &self.shard.shared;
         while let Some(peer) = self.attempts.next().await {
-            let timeout = self.attempt_timeout();
+            let timeout = self.attempt_timeout(&peer);
             let call = shared.channel.call(&peer, self.request.clone(), timeout);
             let result = match (self.affinity, self.attempt) {
                 (Affinity::Leader, AttemptTimeout::Answer { .. }) => {
                     self.shard.unless_deposed(&peer, call).await
+                }
+                (Affinity::Any, AttemptTimeout::Answer { .. }) => {
+                    let Some(result) = self.attempts.unless_slow(&peer, call).await else {
+                        continue;
+                    };
+                    result
                 }
                 _ => call.await,
             };
@@ -167,9 +173,9 @@ impl<'a> ReadCall<'a> {
         })
     }
 
-    fn attempt_timeout(&self) -> Duration {
+    fn attempt_timeout(&self, peer: &PeerAddress) -> Duration {
         match self.attempt {
-            AttemptTimeout::Answer { bytes } => self.attempts.timeout(bytes),
+            AttemptTimeout::Answer { bytes } => self.attempts.timeout_at(peer, bytes),
             AttemptTimeout::UntilDeadline => self.attempts.remaining(),
             AttemptTimeout::Count => self.shard.shared.options.count_timeout(),
         }

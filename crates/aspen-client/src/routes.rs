@@ -20,6 +20,9 @@ const PEERS_MAX: usize = 10_000;
 /// until then.
 const AVOID_TIME: Duration = Duration::from_secs(2);
 
+/// How long a node counts as slow after a late answer.
+const SLOW_TIME: Duration = Duration::from_secs(10);
+
 /// The nodes that a request is sent to first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Affinity {
@@ -39,9 +42,19 @@ struct Peer {
     suspect: bool,
     /// It could not be reached: it is not asked before this instant unless there is no other.
     avoided_until: Option<Instant>,
+    slow_until: Option<Instant>,
 }
 
 impl Peer {
+    /// Peers are asked in this order: healthy, slow, suspect.
+    fn rank(&self) -> u8 {
+        if self.suspect { 2 } else { self.is_slow().into() }
+    }
+
+    fn is_slow(&self) -> bool {
+        self.slow_until.is_some_and(|until| runtime::now() < until)
+    }
+
     fn is_avoided(&self, now: Instant) -> bool {
         self.avoided_until.is_some_and(|until| now < until)
     }
@@ -93,13 +106,8 @@ impl Routes {
             return Some(leader);
         }
         table.turn = table.turn.wrapping_add(1);
-        let replicas = table.replicas.get(&group);
-        let is_replica = |peer: &Peer| {
-            peer.node
-                .is_some_and(|node| replicas.is_some_and(|replicas| replicas.nodes.contains(&node)))
-        };
         // Nodes without a replica at least know which nodes have one.
-        let found = table.next_in_turn(tried, is_replica);
+        let found = table.next_in_turn(tried, |peer| table.is_replica(group, peer));
         found.or_else(|| table.next_in_turn(tried, |_| true))
     }
 
@@ -128,6 +136,24 @@ impl Routes {
         if let Some(peer) = table.peers.get_mut(&peer) {
             peer.suspect = true;
         }
+    }
+
+    /// Notes that a peer is slow to answer.
+    pub(crate) fn slow(&self, peer: EndpointKey) {
+        if let Some(peer) = self.table.lock().peers.get_mut(&peer) {
+            peer.slow_until = Some(runtime::now() + SLOW_TIME);
+        }
+    }
+
+    pub(crate) fn is_slow(&self, peer: EndpointKey) -> bool {
+        self.table.lock().peers.get(&peer).is_some_and(Peer::is_slow)
+    }
+
+    /// Returns whether a replica that is neither slow nor suspect remains to be tried.
+    pub(crate) fn has_healthy(&self, group: GroupId, tried: &BTreeSet<EndpointKey>) -> bool {
+        let table = self.table.lock();
+        let is_healthy = |peer: &Peer| table.is_replica(group, peer) && peer.rank() == 0;
+        table.next_in_turn(tried, is_healthy).is_some()
     }
 
     /// Notes that a call to a peer failed.
@@ -224,8 +250,8 @@ impl Table {
             }
             None if has_room => {
                 let address = Arc::new(address);
-                let avoided_until = None;
-                let peer = Peer { address, node, from_ticket, suspect: false, avoided_until };
+                let (suspect, avoided_until, slow_until) = Default::default();
+                let peer = Peer { address, node, from_ticket, suspect, avoided_until, slow_until };
                 self.peers.insert(endpoint, peer);
             }
             None => tracing::warn!(limit = PEERS_MAX, "too many peers; ignoring one"),
@@ -250,12 +276,17 @@ impl Table {
         self.peers.iter().find(|(_, peer)| peer.node == Some(node)).map(|(endpoint, _)| *endpoint)
     }
 
+    fn is_replica(&self, group: GroupId, peer: &Peer) -> bool {
+        let known = peer.node.zip(self.replicas.get(&group));
+        known.is_some_and(|(node, replicas)| replicas.nodes.contains(&node))
+    }
+
     fn is_suspect(&self, endpoint: EndpointKey) -> bool {
         self.peers.get(&endpoint).is_none_or(|peer| peer.suspect)
     }
 
-    /// The next untried peer that `among` accepts, round-robin: trusted peers first, then suspects;
-    /// avoided ones only when there are no others.
+    /// The next untried peer that `among` accepts, round-robin within the best rank; avoided ones
+    /// only when there are no others.
     fn next_in_turn(
         &self,
         tried: &BTreeSet<EndpointKey>,
@@ -264,12 +295,12 @@ impl Table {
         let now = runtime::now();
         let mut peers = self.peers.values().filter(|peer| among(peer));
         let all_avoided = peers.all(|peer| peer.is_avoided(now));
-        [false, true].into_iter().find_map(|suspect| {
+        (0..=2).find_map(|rank| {
             let eligible = || {
                 self.peers.iter().filter(|(endpoint, peer)| {
                     let is_wanted = all_avoided || !peer.is_avoided(now);
                     let is_untried = is_wanted && !tried.contains(endpoint);
-                    among(peer) && peer.suspect == suspect && is_untried
+                    among(peer) && peer.rank() == rank && is_untried
                 })
             };
             let count = eligible().count();

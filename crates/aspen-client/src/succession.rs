@@ -14,20 +14,20 @@ use aspen_net::{CallError, PeerAddress};
 use parking_lot::Mutex;
 
 use crate::ShardClient;
+use crate::attempts::SLOW_ANSWER;
 use crate::routes::Affinity;
 
-/// How long a request waits before the client starts asking.
-const ASK_AFTER: Duration = Duration::from_millis(500);
-
-/// How often it asks then, for all requests to a group together.
+/// How often the client asks once an answer is slow, for all requests to a group together.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
+const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the other replicas of a group have said about its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
     asked: Mutex<Option<Instant>>,
-    /// The leader of the highest term, and when the client last asked and was told so.
-    named: Mutex<Option<(Term, EndpointKey, Instant)>>,
+    /// The leader of the highest term, and when the client last asked and was told so. It has no
+    /// endpoint if it has joined since the last refresh; a redirect then supplies one.
+    named: Mutex<Option<(Term, Option<EndpointKey>, Instant)>>,
 }
 
 impl ShardClient {
@@ -38,7 +38,8 @@ impl ShardClient {
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let deposed = async {
-            runtime::sleep(ASK_AFTER).await;
+            runtime::sleep(SLOW_ANSWER).await;
+            self.shared.routes.slow(peer.endpoint);
             Box::pin(self.wait_for_successor(peer.endpoint)).await;
         };
         tokio::select! {
@@ -58,7 +59,7 @@ impl ShardClient {
                 *asked.lock() = Some(now);
                 self.ask_for_leader(peer).await;
             }
-            if named.lock().is_some_and(|(_, leader, at)| leader != peer && at >= began) {
+            if named.lock().is_some_and(|(_, leader, at)| leader != Some(peer) && at >= began) {
                 return;
             }
             runtime::sleep_until(now + ASK_INTERVAL).await;
@@ -69,11 +70,12 @@ impl ShardClient {
         let (group, routes, began) = (self.group(), &self.shared.routes, runtime::now());
         let other = routes.pick(group, Affinity::Any, &BTreeSet::from([except]))?;
         let request = EncodedRequest::new(&GetLeader { group }).ok()?;
-        let response = self.shared.channel.request(&other, request, ASK_AFTER).await.ok()?;
+        let response = self.shared.channel.request(&other, request, ASK_TIMEOUT).await;
+        let response = response.inspect_err(|_| routes.slow(other.endpoint)).ok()?;
         let (term, node) = decode_response::<GetLeader>(response).ok()??;
         let mut named = self.group.succession.named.lock();
         if named.is_none_or(|(known, ..)| term >= known) {
-            *named = Some((term, routes.set_leader(group, node)?, began));
+            *named = Some((term, routes.set_leader(group, node), began));
         }
         Some(())
     }

@@ -191,7 +191,7 @@ impl Group {
     }
 
     /// Keeps leases alive, or reports their state. Only the leader knows it; other replicas answer
-    /// with the leader.
+    /// with the leader, or confirm that a lease has ended.
     ///
     /// # Errors
     /// See [`ReadError`]; after any, some of the leases may have been kept alive.

@@ -42,6 +42,10 @@ pub(crate) fn heard(metrics: &RaftMetrics<TypeConfig>, within: Duration) -> BTre
     recent.map(|(id, _)| NodeId::new(*id)).collect()
 }
 
+pub(crate) fn is_sole_voter(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    metrics.membership_config.voter_ids().all(|id| id == metrics.id)
+}
+
 /// Whether there are other members, and each has answered this leader within a time.
 pub(crate) fn is_heard_by_all(metrics: &RaftMetrics<TypeConfig>, within: Duration) -> bool {
     let heard = heard(metrics, within);

@@ -17,12 +17,12 @@ use crate::adapter::durability::Durability;
 use crate::adapter::log_end::LogEnd;
 use crate::adapter::types::{Member, Raft, TypeConfig};
 use crate::health::standing::Standing;
-use crate::health::vitals::Vitals;
+use crate::health::vitals::{Io, Vitals};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::integrity::snapshot_files::SnapshotFiles;
 use crate::leases::homes::SharedLeaseHomes;
-use crate::metrics::{group_metrics, role};
+use crate::metrics::{group_metrics, is_sole_voter, role};
 use crate::options::RaftOptions;
 use crate::peers::election_clock::LastHeard;
 use crate::peers::log_conflicts::LogConflicts;
@@ -97,6 +97,11 @@ impl Replica {
         Err(ReadError::Unavailable(format!("node {}: {detail}", self.node)))
     }
 
+    /// Runs a read of the state that should be short, so that the node notices if it hangs.
+    pub(crate) fn timed_read<T>(&self, read: impl Future<Output = T>) -> impl Future<Output = T> {
+        self.vitals.time(Io::Read, self.group, read)
+    }
+
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
     }
@@ -139,8 +144,8 @@ impl Replica {
             return self.heard.is_within(within);
         }
         self.with_metrics(|metrics| {
-            let is_alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
-            is_alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() <= within)
+            is_sole_voter(metrics)
+                || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() <= within)
         })
     }
 

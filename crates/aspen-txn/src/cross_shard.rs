@@ -6,6 +6,7 @@
 mod commit;
 mod finisher;
 mod forget_queue;
+mod keep_alive;
 mod leases;
 mod lock_wait;
 mod lock_waiting_store;

@@ -61,6 +61,8 @@ pub(super) struct Script {
     pub(super) lagging: BTreeMap<u8, u64>,
     /// How long a node takes to count.
     pub(super) count_takes: Duration,
+    /// Nodes that take a second for a read.
+    pub(super) slow: BTreeSet<u8>,
     /// Every call: the node and the request.
     pub(super) calls: Vec<(u8, ClientRequest)>,
     pub(super) in_flight_now: usize,
@@ -210,6 +212,10 @@ impl Channel for FakeCluster {
         let is_unknown = matches!(request, ClientRequest::SqlAllShards { .. });
         if is_unknown && self.script.lock().earlier.contains(&node) {
             return Err(CallError::Lost("stream reset".to_owned()));
+        }
+        if matches!(request, ClientRequest::Read { .. }) && self.script.lock().slow.contains(&node)
+        {
+            aspen_core::runtime::sleep(Duration::from_secs(1)).await;
         }
         if is_count(&request) {
             let counting = aspen_core::runtime::sleep(self.script.lock().count_takes);

@@ -40,6 +40,26 @@ async fn stale_reads_are_spread_and_survive_dead_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_leave_a_slow_replica_unless_all_are_slow() {
+    let cluster = FakeCluster::three();
+    let client = cluster.client(&[1, 2, 3]);
+    client.set(key("k"), value("v")).await.unwrap();
+    client.status().await.unwrap();
+    let calls_of_six_reads = async |slow: &[u8]| {
+        cluster.script.lock().slow = slow.iter().copied().collect();
+        cluster.script.lock().calls.clear();
+        for _ in 0..6 {
+            client.read(read(Consistency::Stale)).await.unwrap();
+        }
+        cluster.data_calls()
+    };
+    let calls = calls_of_six_reads(&[2]).await;
+    assert_eq!((calls.len(), calls.iter().filter(|node| **node == 2).count()), (7, 1));
+    calls_of_six_reads(&[1, 2, 3]).await;
+    assert_eq!(calls_of_six_reads(&[1, 2, 3]).await.len(), 6);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_past_revision_that_a_follower_lacks_is_read_at_the_leader() {
     let cluster = FakeCluster::three();
     let client = cluster.client(&[1, 2, 3]);

@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
-use aspen_core::{GroupId, LeaseId, Leases, ReadError, Revision, runtime};
+use aspen_core::{
+    ClientRequest, ClientResponse, GroupId, LeaseId, LeaseRequest, LeaseResponse, Leases,
+    ReadError, Revision, runtime,
+};
 use aspen_raft::LeaseHomes;
 use async_trait::async_trait;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 
 use crate::core::Core;
+use crate::peers::remote;
 
 /// How long a home may take to answer. Meanwhile its shard lets other leases wait.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,6 +34,21 @@ impl ShardLeaseHomes {
         let topology = self.core.topology()?;
         let shard = topology.router().shard_for_lease(lease);
         topology.placement(shard).map(|placement| placement.group)
+    }
+
+    /// Asks the other replicas of the home, because this node may be cut off from its leader.
+    async fn has_ended(&self, lease: LeaseId) -> bool {
+        let (Some(group), Some(topology)) = (self.home(lease), self.core.topology()) else {
+            return false;
+        };
+        let home = topology.shards().iter().filter(|shard| shard.group == group);
+        let others = home.flat_map(|home| &home.replicas).filter(|node| **node != self.core.node);
+        let request = LeaseRequest::TimeToLive { lease, with_keys: false };
+        let request = ClientRequest::Lease { group, request };
+        let calls: Vec<_> =
+            others.map(|node| remote::ask(&self.core, *node, request.clone())).collect();
+        let ended = ClientResponse::Lease(Ok(LeaseResponse::TimeToLive(None)));
+        join_all(calls).await.contains(&Some(ended))
     }
 
     async fn ask<T>(
@@ -59,8 +78,11 @@ impl LeaseHomes for ShardLeaseHomes {
     }
 
     async fn remaining(&self, lease: LeaseId) -> Result<Option<Duration>, String> {
-        let status = self.ask(lease, |home| home.time_to_live(lease, false)).await?;
-        Ok(status.map(|status| Duration::from_millis(status.remaining_ms)))
+        match self.ask(lease, |home| home.time_to_live(lease, false)).await {
+            Ok(status) => Ok(status.map(|status| Duration::from_millis(status.remaining_ms))),
+            Err(_) if self.has_ended(lease).await => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     async fn last_ttl_ms(&self, lease: LeaseId) -> Result<Option<u64>, String> {

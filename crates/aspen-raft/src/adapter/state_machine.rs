@@ -16,7 +16,7 @@ use crate::adapter::types::{
     LogId, RaftEntry, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::adapter::wire::{self, Malformed};
-use crate::health::vitals::{Io, Vitals};
+use crate::health::vitals::{Io, IoTimer, Vitals};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
 use crate::writes::applied_index::AppliedIndex;
@@ -78,6 +78,10 @@ impl StateAdapter {
         self.digests.clone()
     }
 
+    fn apply_timer(&self) -> Option<IoTimer> {
+        self.vitals.as_ref().map(|(vitals, group)| vitals.begin(Io::Apply, *group))
+    }
+
     async fn apply_batch(
         &self,
         batch: Vec<io::Result<EntryResponder<TypeConfig>>>,
@@ -95,7 +99,7 @@ impl StateAdapter {
         let Some(last) = entries.last().map(|entry| entry.position.index.get()) else {
             return Ok(());
         };
-        let _timer = self.vitals.as_ref().map(|(vitals, group)| vitals.begin(Io::Apply, *group));
+        let _timer = self.apply_timer();
         // Before the entries, so that no read and no flush can pass a dispute without the mark.
         if let Some(is_open) = entries.iter().rev().find_map(dispute_in)
             && let Err(error) = self.state.set_disputed(is_open).await
@@ -199,6 +203,8 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
             let entries = batch.iter().map(|item| item.as_ref().ok().map(|(entry, _)| entry));
             if let Some((round, position)) = self.digests.find(entries) {
                 self.apply_batch(batch.drain(..=position).collect()).await?;
+                // It waits for a running flush, and later entries wait for it.
+                let _timer = self.apply_timer();
                 self.digests.start(round, &*self.state).await;
             }
             self.apply_batch(batch).await?;

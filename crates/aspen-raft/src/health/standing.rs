@@ -48,10 +48,12 @@ pub(crate) fn resign(replica: &Replica, term: u64, successor: NodeId) {
     runtime::spawn(async move { raft.trigger().transfer_leader(successor.get()).await });
 }
 
-/// Returns the other members that have not answered this leader within its lease.
+/// Returns the other members that have left a heartbeat of this leader unanswered.
 pub(crate) fn silent_members(replica: &Replica) -> BTreeSet<NodeId> {
+    // One heartbeat may be skipped after an entry. Waiting for a long lease would delay a failover.
+    let within = replica.options.lease().min(replica.options.heartbeat() * 9 / 4);
     replica.with_metrics(|metrics| {
-        let heard = heard(metrics, replica.options.lease());
+        let heard = heard(metrics, within);
         let members = metrics.membership_config.nodes().map(|(id, _)| NodeId::new(*id));
         members.filter(|member| *member != replica.node && !heard.contains(member)).collect()
     })

@@ -40,6 +40,14 @@ pub(crate) struct Condition {
 /// The nodes that answered. `None` stands for one that cannot say more, such as one of 0.1.2.
 pub(crate) type Conditions = BTreeMap<NodeId, Option<Condition>>;
 
+impl Survey {
+    pub(crate) fn timeout(&self, replica: &Replica) -> Duration {
+        let (is_ping, timeout) =
+            (self.nodes.is_empty() && !self.syncs, replica.options.vote_timeout());
+        if is_ping { timeout } else { 2 * timeout + SLOW }
+    }
+}
+
 impl Condition {
     pub(crate) fn of(replica: &Replica, reached: BTreeSet<NodeId>) -> Self {
         let vitals = &replica.vitals;
@@ -63,9 +71,15 @@ pub(crate) async fn ask(
     nodes: &BTreeSet<NodeId>,
     survey: &Survey,
 ) -> Conditions {
-    let is_ping = survey.nodes.is_empty() && !survey.syncs;
-    let timeout = replica.options.vote_timeout();
-    let timeout = if is_ping { timeout } else { 2 * timeout + SLOW };
+    ask_within(replica, nodes, survey, survey.timeout(replica)).await
+}
+
+pub(crate) async fn ask_within(
+    replica: &Replica,
+    nodes: &BTreeSet<NodeId>,
+    survey: &Survey,
+    timeout: Duration,
+) -> Conditions {
     let Ok(payload) = message::encode(survey) else { return Conditions::new() };
     let request = PeerRequest { group: replica.group, kind: MessageKind::Survey as u8, payload };
     let ask_one = |node: NodeId| {

@@ -15,9 +15,6 @@ use crate::options::RaftOptions;
 /// A sync or a wake-up that takes this long is slow.
 pub(crate) const SLOW: Duration = Duration::from_millis(200);
 
-/// A node is slow once all its syncs, or all its wake-ups, have been slow for this long.
-const SUSTAINED: Duration = Duration::from_secs(3);
-
 /// A kind of storage operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Io {
@@ -38,6 +35,7 @@ pub(crate) struct PendingIo {
 /// A series of slow samples.
 #[derive(Clone, Copy)]
 struct Streak {
+    /// When the first one began.
     since: Instant,
     latest: Instant,
     took: Duration,
@@ -45,7 +43,8 @@ struct Streak {
 
 /// The timings of one node.
 pub(crate) struct Vitals {
-    /// An operation that takes this long has stalled.
+    /// An operation that takes this long has stalled. A node is slow once all its syncs, or all its
+    /// wake-ups, have been slow for this long.
     pub(crate) stall_time: Duration,
     pub(crate) is_disk_full: AtomicBool,
     timings: Mutex<Timings>,
@@ -149,8 +148,18 @@ impl Vitals {
 
     /// Returns how slow the node is, if it has been so for a while.
     pub(crate) fn slowness(&self) -> Option<Duration> {
-        let timings = self.timings.lock();
-        Streak::sustained(timings.slow_syncs).max(Streak::sustained(timings.late_wake_ups))
+        self.disk_slowness().max(self.starvation())
+    }
+
+    fn disk_slowness(&self) -> Option<Duration> {
+        let streak = self.timings.lock().slow_syncs?;
+        // A write may wait for two syncs, so waiting for the next sample would take too long.
+        let latest = if self.is_writing_for(SLOW) { runtime::now() } else { streak.latest };
+        Streak { latest, ..streak }.sustained(self.stall_time)
+    }
+
+    fn starvation(&self) -> Option<Duration> {
+        self.timings.lock().late_wake_ups?.sustained(self.stall_time)
     }
 
     /// Returns whether the node is slow, or any of its operations has stalled.
@@ -163,13 +172,12 @@ impl Vitals {
         let stalled = [Io::LogWrite, Io::Apply, Io::Read]
             .map(|io| self.oldest(self.stall_time, |pending| pending.io == io));
         let mut ailments: Vec<_> = stalled.iter().flatten().map(PendingIo::ailment).collect();
-        let timings = self.timings.lock();
         let slow = [
-            (timings.slow_syncs, Ailment::SLOW_DISK, "the disk is slow: a sync takes"),
-            (timings.late_wake_ups, Ailment::STARVED, "the process is starved: timers are late by"),
+            (self.disk_slowness(), Ailment::SLOW_DISK, "the disk is slow: a sync takes"),
+            (self.starvation(), Ailment::STARVED, "the process is starved: timers are late by"),
         ];
-        ailments.extend(slow.into_iter().filter_map(|(streak, cause, text)| {
-            let detail = format!("{text} {} ms", Streak::sustained(streak)?.as_millis());
+        ailments.extend(slow.into_iter().filter_map(|(took, cause, text)| {
+            let detail = format!("{text} {} ms", took?.as_millis());
             Some(Ailment::new(cause, false, detail))
         }));
         if self.is_disk_full.load(Relaxed) {
@@ -213,12 +221,13 @@ impl Timings {
 
 impl Streak {
     fn extend(streak: Option<Self>, took: Duration, now: Instant) -> Option<Self> {
-        let since = streak.map_or(now, |streak| streak.since);
+        let since = streak.map_or(now - took, |streak| streak.since);
         (took >= SLOW).then_some(Self { since, latest: now, took })
     }
 
-    fn sustained(streak: Option<Self>) -> Option<Duration> {
-        streak.filter(|streak| streak.latest >= streak.since + SUSTAINED).map(|streak| streak.took)
+    /// A single sample is no series, however long it took.
+    fn sustained(self, time: Duration) -> Option<Duration> {
+        (self.latest >= self.since + time.max(self.took + SLOW)).then_some(self.took)
     }
 }
 
@@ -277,9 +286,12 @@ mod tests {
             let _timer = vitals.begin(Io::LogWrite, GroupId::META);
             runtime::sleep(took).await;
         };
-        sync(SUSTAINED * 2).await;
+        sync(vitals.stall_time * 2).await;
         assert!(causes(&vitals).is_empty(), "one slow sync is no streak");
-        sync(SUSTAINED).await;
+        let running = vitals.begin(Io::LogWrite, GroupId::META);
+        runtime::sleep(SLOW).await;
+        assert_eq!(causes(&vitals), [Ailment::SLOW_DISK], "a running sync counts");
+        drop(running);
         assert_eq!(causes(&vitals), [Ailment::SLOW_DISK]);
         sync(SLOW / 2).await;
         assert!(causes(&vitals).is_empty());

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aspen_core::{NodeId, runtime};
+use futures_util::future::{join, join_all};
 
 use super::standing::{resign, silent_members};
 use super::successor::Comparison;
@@ -68,7 +69,7 @@ fn seems_sick(replica: &Replica) -> bool {
 }
 
 async fn round(mut groups: Vec<LedGroup>) {
-    let lost = find_lost(&groups).await;
+    let mut lost = find_lost(&groups).await;
     groups.retain(|group| group.check_majority(&lost) && group.replica.is_leader());
     let is_in_trouble =
         |group: &&LedGroup| !group.members.is_disjoint(&lost) || seems_sick(&group.replica);
@@ -77,12 +78,14 @@ async fn round(mut groups: Vec<LedGroup>) {
         nodes: troubled.iter().flat_map(|group| &group.members).copied().collect(),
         syncs: troubled.iter().any(|group| seems_sick(&group.replica)),
     };
-    let conditions = ask_each(troubled.iter().map(|group| (*group, group.voters(&lost))), &survey);
-    let conditions = conditions.await;
-    // A node that has just come back would make every follower look better connected.
-    let has_returned =
-        |node: &NodeId| conditions.values().flatten().any(|other| other.reached.contains(node));
-    let lost = if lost.iter().any(has_returned) { &lost & &find_lost(&groups).await } else { lost };
+    let voters = troubled.iter().map(|group| (*group, group.voters(&lost)));
+    // A member that has just come back, or that runs in bursts, would make every follower look
+    // better connected. So the leader pings again, for as long as the followers do.
+    let missing = troubled.iter().map(|group| (*group, &group.members & &lost));
+    let ping = Survey::default();
+    let (conditions, returned) =
+        join(ask_each(voters, &survey, Duration::ZERO), ask_each(missing, &ping, SLOW)).await;
+    lost.retain(|node| !returned.contains_key(node));
     for group in &groups {
         match group.comparison(&lost, &conditions).successors() {
             Some((successors, reason)) => group.hand_over(&successors, reason),
@@ -94,7 +97,7 @@ async fn round(mut groups: Vec<LedGroup>) {
 /// Returns the silent members that do not answer a ping either. The others may just be busy.
 async fn find_lost(groups: &[LedGroup]) -> BTreeSet<NodeId> {
     let silent = groups.iter().map(|group| (group, group.silent.clone()));
-    let answered = ask_each(silent, &Survey::default()).await;
+    let answered = ask_each(silent, &Survey::default(), Duration::ZERO).await;
     let silent = groups.iter().flat_map(|group| &group.silent);
     silent.filter(|node| !answered.contains_key(node)).copied().collect()
 }
@@ -103,15 +106,19 @@ async fn find_lost(groups: &[LedGroup]) -> BTreeSet<NodeId> {
 async fn ask_each<'a>(
     groups: impl Iterator<Item = (&'a LedGroup, BTreeSet<NodeId>)>,
     survey: &Survey,
+    extra_time: Duration,
 ) -> Conditions {
     let (mut asked, mut calls) = (BTreeSet::new(), Vec::new());
     for (group, mut nodes) in groups {
         nodes.retain(|node| asked.insert(*node));
         if !nodes.is_empty() {
-            calls.push(async move { survey::ask(&group.replica, &nodes, survey).await });
+            let timeout = survey.timeout(&group.replica) + extra_time;
+            calls.push(
+                async move { survey::ask_within(&group.replica, &nodes, survey, timeout).await },
+            );
         }
     }
-    futures_util::future::join_all(calls).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Returns whether a follower would lead a group no worse than this leader.

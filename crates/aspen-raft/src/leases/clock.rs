@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant, watch};
 use aspen_core::{
-    Access, Consistency, KeyRange, LEASE_LIST_MAX, LeaseId, LeaseRequest, LeaseResponse,
-    LeaseStatus, READ_KEYS_MAX, ReadError, SCAN_BYTES_MAX,
+    Access, Consistency, KeyRange, LEASE_LIST_MAX, LEASE_TTL_MS_MIN, LeaseId, LeaseRequest,
+    LeaseResponse, LeaseStatus, READ_KEYS_MAX, ReadError, SCAN_BYTES_MAX,
 };
-use aspen_storage::{LeaseNews, LeaseTerms, StateError};
+use aspen_storage::{LeaseNews, LeaseTerms, LeasedKeys, StateError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -30,6 +30,9 @@ use crate::reads::lock_wait::wait_for_ranges;
 use crate::reads::read_rounds::ReadRounds;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
+
+/// How often an unanswered keep-alive renews its leases.
+const HOLD_INTERVAL: Duration = Duration::from_millis(LEASE_TTL_MS_MIN / 5);
 
 /// The state of a group's leases at the replica that leads.
 pub(crate) struct LeaseKeeper {
@@ -121,7 +124,7 @@ impl LeaseKeeper {
             term.stale
         });
         if stale {
-            let leases = self.replica.state.leases().await?;
+            let leases = self.replica.timed_read(self.replica.state.leases()).await?;
             let now = self.now();
             if let Some(term) = self.term.lock().as_mut() {
                 term.deadlines.load(leases, now);
@@ -138,28 +141,57 @@ impl LeaseKeeper {
     pub(crate) async fn answer(&self, request: LeaseRequest) -> Result<LeaseResponse, ReadError> {
         let arrived = self.now();
         request.validate()?;
-        in_time(&self.replica, self.answer_as_leader(request, arrived)).await
+        if let LeaseRequest::TimeToLive { lease, with_keys: false } = request
+            && !self.replica.is_leader()
+            && runtime::timeout(self.replica.options.vote_timeout(), self.has_ended(lease))
+                .await
+                .unwrap_or(false)
+        {
+            return Ok(LeaseResponse::TimeToLive(None));
+        }
+        tokio::select! {
+            biased;
+            never = self.hold(&request) => never,
+            answer = in_time(&self.replica, self.answer_as_leader(&request, arrived)) => answer,
+        }
+    }
+
+    /// A follower knows no deadlines, but it can confirm that a lease has ended. The lease's copies
+    /// depend on that if their leader cannot reach this group's.
+    async fn has_ended(&self, lease: LeaseId) -> bool {
+        let is_absent = || async { matches!(self.leased(lease, 0).await, Ok(None)) };
+        is_absent().await
+            && self.rounds.confirm().await.is_ok()
+            // The lease may exist elsewhere while a resize has closed the shard.
+            && self.replica.state.resize_number().is_none()
+            && is_absent().await
+    }
+
+    /// Keeps renewing the leases of an unanswered keep-alive, because its sender waits for the
+    /// answer before it sends another. Only the answer is a promise.
+    async fn hold(&self, request: &LeaseRequest) -> ! {
+        if let LeaseRequest::KeepAlive { leases } = request {
+            while !runtime::planted("outages-count-for-leases") {
+                self.renew(leases, self.now());
+                runtime::sleep(HOLD_INTERVAL).await;
+            }
+        }
+        std::future::pending().await
     }
 
     async fn answer_as_leader(
         &self,
-        request: LeaseRequest,
+        request: &LeaseRequest,
         arrived: Instant,
     ) -> Result<LeaseResponse, ReadError> {
         let leader = self.wait_for_term().await?;
-        if let LeaseRequest::KeepAlive { leases } = &request
-            && !runtime::planted("outages-count-for-leases")
-        {
-            // The leases must not expire while the round is slow. Only the answer is a promise.
-            self.renew(leases, arrived);
-        }
         self.rounds.confirm().await?;
         // Leadership of a term that is lost never comes back, so the round was about this one.
         self.check_term(leader)?;
         self.update().await?;
-        match request {
-            LeaseRequest::KeepAlive { leases } => {
-                let kept = self.keep_alive(leader, &leases, arrived).await?;
+        match *request {
+            LeaseRequest::KeepAlive { ref leases } => {
+                let kept = self.keep_alive(leader, leases, arrived).await?;
                 Ok(LeaseResponse::KeptAlive(kept))
             }
             LeaseRequest::TimeToLive { lease, with_keys } => {
@@ -174,7 +206,7 @@ impl LeaseKeeper {
                 let (leases, more) = listed.ok_or_else(|| self.not_leader())?;
                 Ok(LeaseResponse::List { leases, more })
             }
-            LeaseRequest::Ttls { leases } => {
+            LeaseRequest::Ttls { ref leases } => {
                 let ttls = self.with_deadlines(|deadlines| {
                     let ttl_of = |lease: &LeaseId| deadlines.ttl_ms(*lease);
                     leases.iter().map(ttl_of).collect()
@@ -239,12 +271,20 @@ impl LeaseKeeper {
         wait_for_ranges(&self.replica, Consistency::Linearizable, &all).await
     }
 
+    async fn leased(
+        &self,
+        lease: LeaseId,
+        keys_max: usize,
+    ) -> Result<Option<LeasedKeys>, StateError> {
+        self.replica.timed_read(self.replica.state.leased(lease, keys_max)).await
+    }
+
     async fn status(
         &self,
         lease: LeaseId,
         keys_max: usize,
     ) -> Result<Option<LeaseStatus>, ReadError> {
-        let Some(leased) = self.replica.state.leased(lease, keys_max).await? else {
+        let Some(leased) = self.leased(lease, keys_max).await? else {
             return Ok(None);
         };
         let now = self.now();

@@ -103,7 +103,7 @@ async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> 
     let replica = &keeper.replica;
     confirm(replica).await?;
     replica.state.lease_feed().listen();
-    let leases = replica.state.leases().await?;
+    let leases = replica.timed_read(replica.state.leases()).await?;
     keeper.begin(leader, leases);
     Ok(())
 }

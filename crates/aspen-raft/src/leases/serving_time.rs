@@ -8,6 +8,7 @@ use aspen_core::runtime::{self, Instant};
 use openraft::Instant as _;
 use parking_lot::Mutex;
 
+use crate::metrics::is_sole_voter;
 use crate::replica::Replica;
 
 /// A shorter wait for storage, or a shorter pause of the process, is no outage.
@@ -33,8 +34,7 @@ impl ServingTime {
     pub(crate) fn now(&self, replica: &Replica) -> Instant {
         let Replica { options, vitals, group, .. } = replica;
         let (is_alone, unconfirmed) = replica.with_metrics(|metrics| {
-            let is_alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
-            (is_alone, metrics.last_quorum_acked.map(|acked| acked.elapsed()))
+            (is_sole_voter(metrics), metrics.last_quorum_acked.map(|acked| acked.elapsed()))
         });
         let stalled = vitals.blocking(*group, OUTAGE_MIN).map(|io| io.began.elapsed());
         let (mut outages, now) = (self.0.lock(), runtime::now());

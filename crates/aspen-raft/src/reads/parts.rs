@@ -16,7 +16,7 @@ pub(super) async fn list(
     request: PartsRequest,
 ) -> Result<PartsReply, ReadError> {
     let range = request.range.clone();
-    let mut reply = replica.state.parts(request).await?;
+    let mut reply = replica.timed_read(replica.state.parts(request)).await?;
     for state in &mut reply.states {
         if let PartState::Applied { revision, .. } = state
             && let Some(changed) = *revision
@@ -43,7 +43,7 @@ async fn has_changes(
             visits_max: VISITS_MAX,
             bytes_max: 1,
         };
-        let found = replica.state.changes(request).await?;
+        let found = replica.timed_read(replica.state.changes(request)).await?;
         if !found.changes.is_empty() {
             return Ok(true);
         }

@@ -9,7 +9,6 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::health::vitals::Io;
 use crate::pacer::Pacer;
 use crate::reads::lock_wait::{check_keys, wait_for_keys};
 use crate::reads::read_index::read_index;
@@ -192,8 +191,7 @@ impl ReadBatch {
     async fn carry_out(self, replica: Arc<Replica>) {
         let checked: Vec<Result<(), ReadError>> =
             self.requests.iter().map(|(keys, _)| check_keys(&replica, keys)).collect();
-        let replies =
-            replica.vitals.time(Io::Read, replica.group, replica.state.read(self.requests)).await;
+        let replies = replica.timed_read(replica.state.read(self.requests)).await;
         // Every caller gets one result per request, whatever the state machine does.
         let missing = || Err(ReadError::Bug("a read has no result".into()));
         let replies = checked

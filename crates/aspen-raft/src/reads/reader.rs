@@ -16,7 +16,6 @@ use aspen_core::{
 use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
-use crate::health::vitals::Io;
 use crate::reads::lock_wait::{check_locks, wait_for_ranges};
 use crate::reads::read_rounds::{Keys, ReadResults, ReadRounds};
 use crate::replica::Replica;
@@ -99,11 +98,10 @@ impl Reader {
         self.run_rounds(needed).await.of(consistency)?;
         let range = [Access::read_range(&request.remaining_range())];
         wait_for_ranges(&self.replica, consistency, &range).await?;
-        let Replica { state, vitals, group, .. } = &*self.replica;
         // A count takes as long as its range is large, so it is not timed.
         let is_count = request.projection == Projection::CountOnly;
-        let page = state.scan(request, past(consistency));
-        Ok(if is_count { page.await } else { vitals.time(Io::Read, *group, page).await }?)
+        let page = self.replica.state.scan(request, past(consistency));
+        Ok(if is_count { page.await } else { self.replica.timed_read(page).await }?)
     }
 
     /// Answers SQL.
@@ -130,7 +128,7 @@ impl Reader {
         };
         // Locks that are not released in time make the check below fail.
         let _ = wait_for_ranges(&self.replica, Consistency::Linearizable, &accesses).await;
-        Ok(self.replica.state.validate(reads, prepares).await?)
+        Ok(self.replica.timed_read(self.replica.state.validate(reads, prepares)).await?)
     }
 
     /// Lists what was applied of transactions over several shards.
@@ -210,8 +208,7 @@ impl Reader {
         if batch.is_empty() {
             return;
         }
-        let Replica { state, vitals, group, .. } = &*self.replica;
-        let replies = vitals.time(Io::Read, *group, state.read(batch)).await;
+        let replies = self.replica.timed_read(self.replica.state.read(batch)).await;
         for (position, reply) in positions.into_iter().zip(replies) {
             results[position] = Some(reply.map_err(ReadError::from));
         }

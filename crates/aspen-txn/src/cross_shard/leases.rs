@@ -16,13 +16,13 @@ use aspen_core::{
 };
 use aspen_sharding::SHARDS_ASKED_MAX;
 use async_trait::async_trait;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
-use super::CrossShardStore;
 use super::lock_waiting_store::LockWaitingStore;
 use super::shards::to_write_error;
+use super::{CrossShardStore, keep_alive};
 use crate::pin::is_already_ended;
 
 /// How many leases a client remembers. One that it has forgotten costs a request to every shard
@@ -293,24 +293,18 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
                 elsewhere.entry(shard).or_default().push(*lease);
             }
         }
-        let homes = at_home.into_iter().map(|(shard, places)| {
+        let (mut homes, mut copies) = (Vec::new(), Vec::new());
+        for (shard, places) in &at_home {
             let leases = places.iter().map(|place| leases[*place]).collect();
-            async move {
-                let kept = self.leases_to_read(shard)?.keep_alive(leases).await?;
-                Ok::<_, ReadError>((places, kept))
-            }
-        });
-        // Spares the others' leaders a question to the home. What fails here, they ask.
-        let others = elsewhere.into_iter().map(|(shard, leases)| async move {
-            if let Ok(pins) = self.leases_to_read(shard) {
-                let _ = pins.keep_alive(leases).await;
-            }
-        });
-        let (kept_at_home, _) = futures_util::join!(join_all(homes), join_all(others));
+            homes.push((self.leases_to_read(*shard)?, leases));
+        }
+        for (shard, leases) in elsewhere {
+            copies.push((self.leases_to_read(shard)?, leases));
+        }
+        let answers = keep_alive::renew(homes, copies).await;
         let mut kept = vec![None; leases.len()];
-        for answer in kept_at_home {
-            let (places, these) = answer?;
-            places.into_iter().zip(these).for_each(|(place, ttl_ms)| kept[place] = ttl_ms);
+        for (places, answer) in at_home.into_values().zip(answers) {
+            places.into_iter().zip(answer?).for_each(|(place, ttl_ms)| kept[place] = ttl_ms);
         }
         Ok(kept)
     }

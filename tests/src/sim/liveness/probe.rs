@@ -108,6 +108,9 @@ impl<'a> Probe<'a> {
             let name = format!("round-{}", self.requests.get());
             self.served("a write", async || self.put(&name, None).await).await?;
             self.count(&name).await?;
+            if self.partitions[0].0 != GroupId::ETCD {
+                self.served("a snapshot read", async || self.read_twice(&name).await).await?;
+            }
             // No cache can answer for keys that were never read, so this goes to the disk.
             let range = KeyRange::prefix(self.keys(&name)[0].successor());
             let scan = async || Ok(self.store.scan(ScanRequest::new(range.clone())).await?);
@@ -151,6 +154,15 @@ impl<'a> Probe<'a> {
         let put = |key| Operation::Put { key, value: value.clone(), lease };
         let operations = self.keys(name).into_iter().map(put).collect();
         self.store.write(WriteCommand::Batch { operations }).await?;
+        Ok(())
+    }
+
+    /// Reads as a transaction does: from the leader, and then from any replica.
+    async fn read_twice(&self, name: &str) -> Attempt<()> {
+        let keys = self.keys(name)[..1].to_vec();
+        let read = |consistency| self.store.read(ReadRequest { keys: keys.clone(), consistency });
+        let revision = read(Consistency::Linearizable).await?.revision;
+        read(Consistency::AtRevision(revision)).await?;
         Ok(())
     }
 

@@ -1,28 +1,68 @@
-//! Copies of a lease that are granted after it has ended at its home.
+//! Leases beside a shard that answers late.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{
     CommitReply, CommitStep, Key, KeyRange, KeyValueStore, LeaseGrant, LeaseId, LeaseRevocation,
     LeaseStatus, Leases, MemoryStore, Operation, Participant, Pins, ReadConflict, ReadError,
     ReadReply, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, ShardId,
-    TransactionOutcome, Validation, Value, WriteCommand, WriteError,
+    TransactionOutcome, Validation, Value, WriteCommand, WriteError, runtime,
 };
 use aspen_sharding::ShardedStore;
 use aspen_txn::CrossShardStore;
 use async_trait::async_trait;
 
-/// A shard whose grants are so slow that the lease ends in the other shard first.
-struct SlowToGrant {
+#[derive(Default)]
+struct SlowShard {
     store: MemoryStore,
+    /// Grants are so slow that the lease ends in this other shard first.
     other: MemoryStore,
+    keep_alive_takes: Duration,
+}
+
+/// Returns two shards, and a key of each. The second takes ten seconds for a keep-alive.
+fn beside_a_failover() -> (CrossShardStore<SlowShard>, [Key; 2]) {
+    let slow = SlowShard { keep_alive_takes: Duration::from_secs(10), ..Default::default() };
+    let sharded = ShardedStore::new(vec![Arc::default(), Arc::new(slow)]).unwrap();
+    let whole = CrossShardStore::over(&sharded);
+    let key_of = |shard| {
+        let mut keys = (0..).map(|number| Key::new(format!("{number}")).unwrap());
+        keys.find(|key| whole.router().shard_for_key(key.as_bytes()) == ShardId::new(shard))
+    };
+    let keys = [0, 1].map(|shard| key_of(shard).unwrap());
+    (whole, keys)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_outlives_a_failover_in_the_shard_of_its_copy() {
+    let (whole, [home, key]) = beside_a_failover();
+    let lease = whole.grant_for(&home, 1_000).await.unwrap().lease;
+    let operations = vec![Operation::Put { key, value: Value::default(), lease: Some(lease) }];
+    whole.write(WriteCommand::Batch { operations }).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(whole.keep_alive(vec![lease]).await.unwrap(), [Some(1_000)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_outlives_a_failover_at_the_home_of_another_in_its_batch() {
+    let (whole, [healthy, slow]) = beside_a_failover();
+    let short = whole.grant_for(&healthy, 1_000).await.unwrap().lease;
+    let long = whole.grant_for(&slow, 60_000).await.unwrap().lease;
+    for _ in 0..2 {
+        assert_eq!(whole.keep_alive(vec![long, short]).await.unwrap(), [Some(60_000), Some(1_000)]);
+    }
 }
 
 #[tokio::test]
 async fn a_key_is_not_attached_to_a_lease_that_ended_while_it_was_copied() {
     let stores = [MemoryStore::new(), MemoryStore::new()];
-    let shard =
-        |own: usize| SlowToGrant { store: stores[own].clone(), other: stores[1 - own].clone() };
+    let shard = |own: usize| SlowShard {
+        store: stores[own].clone(),
+        other: stores[1 - own].clone(),
+        ..Default::default()
+    };
     let sharded = ShardedStore::new(vec![Arc::new(shard(0)), Arc::new(shard(1))]).unwrap();
     let whole = CrossShardStore::over(&sharded);
     let key = Key::try_from("key").unwrap();
@@ -38,13 +78,14 @@ async fn a_key_is_not_attached_to_a_lease_that_ended_while_it_was_copied() {
 }
 
 #[async_trait]
-impl Leases for SlowToGrant {
+impl Leases for SlowShard {
     async fn grant(&self, lease: Option<LeaseId>, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
         self.other.revoke_lease(lease.unwrap());
         self.store.grant(lease, ttl_ms).await
     }
 
     async fn keep_alive(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError> {
+        runtime::sleep(self.keep_alive_takes).await;
         self.store.keep_alive(leases).await
     }
 
@@ -66,14 +107,14 @@ impl Leases for SlowToGrant {
 }
 
 #[async_trait]
-impl Pins for SlowToGrant {
+impl Pins for SlowShard {
     async fn pin(&self, lease: LeaseId, at: Option<Revision>) -> Result<Revision, WriteError> {
         self.store.pin(lease, at).await
     }
 }
 
 #[async_trait]
-impl KeyValueStore for SlowToGrant {
+impl KeyValueStore for SlowShard {
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
         self.store.read(request).await
     }
@@ -92,7 +133,7 @@ impl KeyValueStore for SlowToGrant {
 }
 
 #[async_trait]
-impl Participant for SlowToGrant {
+impl Participant for SlowShard {
     async fn commit_step(&self, step: CommitStep) -> Result<CommitReply, WriteError> {
         self.store.commit_step(step).await
     }
