@@ -202,16 +202,21 @@ impl Routes {
         let now = runtime::now();
         let listed: BTreeSet<_> = status.nodes.iter().map(|node| node.record.endpoint).collect();
         table.peers.retain(|endpoint, peer| peer.from_ticket || listed.contains(endpoint));
+        // A node that is cut off takes the others to be offline, and may name former leaders.
+        let offline = status.nodes.iter().filter(|node| node.state == NodeState::Offline);
+        let is_cut_off = 2 * offline.count() > status.nodes.len();
         for node in &status.nodes {
             table.insert(PeerAddress::from(&node.record), Some(node.record.id), false);
-            if let Some(peer) = table.peers.get_mut(&node.record.endpoint) {
+            if let Some(peer) = table.peers.get_mut(&node.record.endpoint)
+                && !is_cut_off
+            {
                 peer.suspect = node.state == NodeState::Offline || peer.is_avoided(now);
             }
         }
         if let Some(map) = &status.shards {
             table.learn_shards(map);
         }
-        for group in &status.groups {
+        for group in status.groups.iter().filter(|_| !is_cut_off) {
             let leader = group.metrics.leader.and_then(|leader| table.endpoint_of(leader));
             let trusted = leader.filter(|leader| !table.is_suspect(*leader));
             if let Some(leader) = trusted {

@@ -140,6 +140,14 @@ where
     Ok(sender)
 }
 
+/// Returns how long a worker pauses after a slow step, so that the callers which it has just
+/// answered can join the next one. They would otherwise get only every other step.
+fn linger(step: Duration, batch_max: usize) -> Option<Duration> {
+    const SLOW_STEP: Duration = Duration::from_millis(50);
+    const LINGER_MAX: Duration = Duration::from_millis(10);
+    (batch_max > 1 && step >= SLOW_STEP).then(|| (step / 100).min(LINGER_MAX))
+}
+
 /// Like [`spawn_worker`], for background work. On Linux the thread has a lower priority, so that
 /// requests go first on busy cores. It must release anything that other threads need quickly.
 ///

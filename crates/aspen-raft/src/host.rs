@@ -71,6 +71,7 @@ impl RaftHost {
         });
         let interval = host.options.heartbeat();
         runtime::spawn(heartbeats::run(Arc::downgrade(&host), host.timer, interval));
+        runtime::spawn(watchdog::time_wake_ups(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(watchdog::run(Arc::downgrade(&host), host.timer, interval));
         host
     }

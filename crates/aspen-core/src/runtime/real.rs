@@ -55,8 +55,12 @@ where
     let work = move || {
         let mut batch = Vec::new();
         while receiver.blocking_recv_many(&mut batch, batch_max) > 0 {
+            let began = std::time::Instant::now();
             step(&mut batch);
             batch.clear();
+            if let Some(pause) = super::linger(began.elapsed(), batch_max) {
+                std::thread::sleep(pause);
+            }
         }
     };
     std::thread::Builder::new().name(name.to_owned()).spawn(work).map(drop)

@@ -106,12 +106,13 @@ impl Vitals {
         result
     }
 
-    /// Records that a task which was due at this time runs now.
-    pub(crate) fn woke(&self, due: Instant) {
+    /// Records that a task which was due at this time runs now, and returns how late it is.
+    pub(crate) fn woke(&self, due: Instant) -> Duration {
         let (mut timings, now) = (self.timings.lock(), runtime::now());
         let late = now.saturating_duration_since(due);
         timings.add(late, now, self.stall_time);
         timings.late_wake_ups = Streak::extend(timings.late_wake_ups, late, now);
+        late
     }
 
     /// Returns the oldest operation that a group waits for, if it began at least `age` ago.

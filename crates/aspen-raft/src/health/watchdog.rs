@@ -20,6 +20,9 @@ use crate::peers::shared_timer::SharedTimer;
 use crate::reads::leadership::is_quorum;
 use crate::replica::Replica;
 
+/// The timer that follows one which was at least this late.
+const WAKE_UP_PROBE: Duration = Duration::from_millis(50);
+
 /// A group that this node leads.
 struct LedGroup {
     replica: Arc<Replica>,
@@ -43,6 +46,21 @@ pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Dura
         stalled.for_each(|replica| replica.standing.stalled.notify_waiters());
         let led = replicas.into_iter().filter(|replica| replica.raft.is_leader());
         round(led.filter(needs_a_look).map(LedGroup::of).collect()).await;
+    }
+}
+
+/// Measures how late timers fire, until the host is dropped.
+pub(crate) async fn time_wake_ups(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
+    let mut due = timer.next_tick(interval);
+    loop {
+        runtime::sleep_until(due).await;
+        let Some(late) = host.upgrade().map(|host| host.vitals.woke(due)) else { return };
+        // A tick may fall near the end of a pause. A timer that starts now shows most of the next.
+        due = if late >= WAKE_UP_PROBE {
+            runtime::now() + WAKE_UP_PROBE
+        } else {
+            timer.next_tick(interval)
+        };
     }
 }
 
@@ -155,6 +173,9 @@ impl LedGroup {
         let reached = self.members.difference(lost).map(|member| member.get()).collect();
         let has_majority = is_quorum(&self.configs, &reached);
         self.replica.standing.muted_term.store(if has_majority { 0 } else { self.term }, SeqCst);
+        if !has_majority {
+            self.replica.standing.excused.lock().clear();
+        }
         has_majority
     }
 

@@ -8,11 +8,12 @@ use aspen_core::runtime::{self, Instant};
 use openraft::Instant as _;
 use parking_lot::Mutex;
 
+use crate::health::standing::doubts_links;
 use crate::metrics::is_sole_voter;
 use crate::replica::Replica;
 
-/// A shorter wait for storage, or a shorter pause of the process, is no outage.
-const OUTAGE_MIN: Duration = Duration::from_millis(500);
+/// A shorter pause of the process is no outage.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
 
 pub(crate) struct ServingTime(Mutex<Outages>);
 
@@ -36,11 +37,12 @@ impl ServingTime {
         let (is_alone, unconfirmed) = replica.with_metrics(|metrics| {
             (is_sole_voter(metrics), metrics.last_quorum_acked.map(|acked| acked.elapsed()))
         });
-        let stalled = vitals.blocking(*group, OUTAGE_MIN).map(|io| io.began.elapsed());
+        // Slow disks, here or at the followers, are no outage: renewals still arrive.
+        let cut_off = unconfirmed.filter(|time| *time > options.lease() && doubts_links(replica));
+        let stalled = vitals.blocking(*group, vitals.stall_time).map(|io| io.began.elapsed());
         let (mut outages, now) = (self.0.lock(), runtime::now());
         let unread = now.saturating_duration_since(outages.last_read);
-        let paused = Some(unread).filter(|gap| *gap > options.heartbeat() + OUTAGE_MIN);
-        let cut_off = unconfirmed.filter(|time| *time > options.lease());
+        let paused = Some(unread).filter(|gap| *gap > options.heartbeat() + PAUSE_MIN);
         // No heartbeat tells a sole voter that it is running.
         let outage = if is_alone { stalled } else { stalled.max(paused).max(cut_off) };
         if let Some(outage) = outage.filter(|_| !runtime::planted("outages-count-for-leases")) {

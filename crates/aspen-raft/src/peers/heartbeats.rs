@@ -21,10 +21,8 @@ use crate::replica::Replica;
 /// tick, and counts changes of leader, until the host is dropped.
 pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
     loop {
-        let tick = timer.next_tick(interval);
-        runtime::sleep_until(tick).await;
+        runtime::sleep_until(timer.next_tick(interval)).await;
         let Some(host) = host.upgrade() else { return };
-        host.vitals.woke(tick);
         let groups = host.groups();
         for group in &groups {
             tick_if_needed(&group.replica);

@@ -92,6 +92,32 @@ async fn slow_worker() -> (u64, Duration) {
     (steps.load(Ordering::Relaxed), TimeHandle::current().elapsed() - start)
 }
 
+/// Two callers that each wait for their answer used to take turns, like two groups of a follower.
+#[test]
+fn callers_that_a_slow_worker_has_answered_join_its_next_step() {
+    let steps = simulate(1, |_| async {
+        set_blocking_time(|_| Duration::from_secs(1));
+        let steps = Arc::new(AtomicU64::new(0));
+        let counted = steps.clone();
+        let step = move |batch: &mut Vec<tokio::sync::oneshot::Sender<()>>| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            batch.drain(..).for_each(|done| done.send(()).unwrap());
+        };
+        let worker = &runtime::spawn_worker("slow", 100, 100, step).unwrap();
+        let caller = |start_ms| async move {
+            runtime::sleep(Duration::from_millis(start_ms)).await;
+            for _ in 0..10 {
+                let (request, done) = tokio::sync::oneshot::channel();
+                worker.send(request).await.unwrap();
+                done.await.unwrap();
+            }
+        };
+        futures_util::future::join(caller(0), caller(500)).await;
+        steps.load(Ordering::Relaxed)
+    });
+    assert_eq!(steps, 11);
+}
+
 #[test]
 fn a_slow_worker_merges_what_waits_for_it() {
     let (steps, took) = simulate(1, |_| slow_worker());

@@ -68,9 +68,13 @@ where
     spawn(async move {
         let mut batch = Vec::new();
         while receiver.recv_many(&mut batch, batch_max).await > 0 {
+            let began = now();
             blocking::wait(&name).await;
             step(&mut batch);
             batch.clear();
+            if let Some(pause) = crate::runtime::linger(now() - began, batch_max) {
+                sleep(pause).await;
+            }
         }
     });
     Ok(())
