@@ -10,6 +10,7 @@ mod contended_writes;
 mod control;
 mod damage;
 mod data;
+mod keep_alives;
 mod named_ticket;
 mod node_reports;
 mod owners;
@@ -126,7 +127,12 @@ impl Service {
                 }
             }
         }
-        let mut responses = timer.timeline.scope(batch.run(self, caller, others)).await;
+        let keep_alives = keep_alives::KeepAlives::among(&others);
+        let mut responses = tokio::select! {
+            biased;
+            never = keep_alives.hold(&self.core) => never,
+            responses = timer.timeline.scope(batch.run(self, caller, others)) => responses,
+        };
         checks.recheck(&mut responses);
         self.core.requests.record(began, &responses);
         responses

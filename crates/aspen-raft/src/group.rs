@@ -199,6 +199,12 @@ impl Group {
         Box::pin(self.leases.answer(request))
     }
 
+    /// Keeps renewing leases until it is dropped, if this replica leads. Unlike the answer to a
+    /// keep-alive, this promises nothing.
+    pub fn hold_leases<'a>(&'a self, leases: &'a [LeaseId]) -> BoxFuture<'a, ()> {
+        Box::pin(self.leases.hold(leases))
+    }
+
     /// How many leases are in force; `None` when this replica does not lead.
     pub fn lease_count(&self) -> Option<usize> {
         self.leases.with_deadlines(|deadlines| deadlines.count())

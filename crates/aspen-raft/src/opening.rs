@@ -57,7 +57,7 @@ impl ReplicaBuilder {
         let vote_holdoff = VoteHoldoff::at_start(&*self.log);
         let applied = Arc::new(AppliedIndex::default());
         let durability = Arc::new(Durability::default());
-        let log_end = Arc::<LogEnd>::default();
+        let log_end = Arc::new(LogEnd::new(self.group));
         let watch_interest = Arc::<WatchInterest>::default();
         let retained_log = Arc::<RetainedLog>::default();
         let log_conflicts = Arc::<LogConflicts>::default();

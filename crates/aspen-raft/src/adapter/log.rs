@@ -351,6 +351,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             entries.iter().filter(|it| matches!(it.payload, openraft::EntryPayload::Membership(_)));
         changes.for_each(|change| self.shared_index.raise(change.log_id.index));
         let last = entries.last().map(|entry| entry.log_id);
+        self.end.inspect(&entries);
         if self.are_received(&entries) || self.queue.is_busy() {
             self.append_queued(entries, callback);
         } else if self.overlaps {
@@ -366,7 +367,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = end_of(last);
         self.drain_queue().await?;
-        self.end.set(self.end.get().min(from));
+        self.end.truncate(from);
         self.cache.lock().truncate(from);
         self.log.truncate(LogIndex::new(from)).await?;
         // Appends that were under way have completed meanwhile, and are gone.

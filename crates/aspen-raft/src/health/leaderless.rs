@@ -1,7 +1,7 @@
 //! Confirming that a replica is current while its group has no leader.
 //!
-//! Every committed entry is on a majority. If the logs of a majority end where this replica has
-//! applied, no later entry was committed, and so the voters have not changed either.
+//! Every committed entry is on a majority. If this replica has applied every change in the logs of
+//! a majority, no later one was committed, and so the voters have not changed either.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -41,11 +41,12 @@ async fn is_current(replica: &Replica) -> bool {
     let settled = replica.with_metrics(|metrics| {
         let applied = metrics.last_applied?.index;
         let configs = metrics.membership_config.membership().get_joint_config().clone();
-        (metrics.last_log_index == Some(applied)).then_some((applied + 1, configs))
+        let configured = metrics.membership_config.log_id().as_ref()?.index;
+        (configured <= applied).then_some((applied + 1, configs))
     });
     let may_serve = !replica.has_stopped() && !runtime::planted("rights-need-meta-leader");
     let Some((end, configs)) = settled.filter(|_| may_serve) else { return false };
-    let ends_there = |voter: u64| async move {
+    let has_no_more = |voter: u64| async move {
         let node = NodeId::new(voter);
         let condition = if node == replica.node {
             Condition::of(replica, BTreeSet::new())
@@ -54,10 +55,10 @@ async fn is_current(replica: &Replica) -> bool {
                 .await
                 .remove(&node)??
         };
-        (condition.log_end == end).then_some(voter)
+        (condition.changes_end <= end).then_some(voter)
     };
     let voters: BTreeSet<u64> = configs.iter().flatten().copied().collect();
-    let mut answers: FuturesUnordered<_> = voters.into_iter().map(ends_there).collect();
+    let mut answers: FuturesUnordered<_> = voters.into_iter().map(has_no_more).collect();
     let mut agreeing = BTreeSet::new();
     while let Some(answer) = answers.next().await {
         agreeing.extend(answer);

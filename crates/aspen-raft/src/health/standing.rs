@@ -2,13 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use aspen_core::{NodeId, runtime};
+use aspen_core::{Lane, NodeId, PeerRequest, runtime};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::metrics::heard;
+use crate::peers::message::{self, MessageKind, TransferMessage};
 use crate::replica::Replica;
+
+/// How long an ordinary transfer may take before it is forced.
+const TRANSFER_WAIT: Duration = Duration::from_millis(200);
 
 /// Terms start at 1, so 0 stands for none.
 #[derive(Default)]
@@ -39,13 +46,32 @@ impl Standing {
 }
 
 /// Hands the leadership over. If the successor fails to take it, the followers hold an election.
-pub(crate) fn resign(replica: &Replica, term: u64, successor: NodeId) {
+pub(crate) fn resign(replica: &Arc<Replica>, term: u64, successor: NodeId) {
     replica.standing.successor.store(successor.get(), SeqCst);
     replica.standing.resigned_term.store(term, SeqCst);
     replica.counters.count_handover();
-    // openraft itself may be waiting for the disk.
     let raft = replica.raft.clone();
     runtime::spawn(async move { raft.trigger().transfer_leader(successor.get()).await });
+    runtime::spawn(force_transfer(Arc::downgrade(replica), term, successor));
+}
+
+/// openraft may be waiting for the disk, or for the successor to get entries that are stuck there.
+/// This lets the successor campaign with the log that it has.
+async fn force_transfer(replica: Weak<Replica>, term: u64, successor: NodeId) -> Option<()> {
+    runtime::sleep(TRANSFER_WAIT).await;
+    let replica = replica.upgrade()?;
+    let (vote, group) = (replica.known_commit().vote, replica.group);
+    if vote.leader_id.term != term || vote.leader_id.node_id != replica.node.get() {
+        return None;
+    }
+    let transfer = TransferMessage { from: vote.into(), to: successor.get(), last_log: None };
+    let (kind, payload) = (MessageKind::TransferLeader as u8, message::encode(&transfer).ok()?);
+    let (request, timeout) = (PeerRequest { group, kind, payload }, replica.options.vote_timeout());
+    let voters = replica.metrics().voters.into_iter().filter(|voter| *voter != replica.node);
+    let send = |voter| replica.transport.call(voter, Lane::Consensus, request.clone(), timeout);
+    let calls: Vec<_> = voters.map(send).collect();
+    join_all(calls).await;
+    Some(())
 }
 
 /// Returns the other members that have left a heartbeat of this leader unanswered.

@@ -33,8 +33,8 @@ pub(crate) struct Condition {
     pub(crate) delay_ms: u64,
     pub(crate) is_ailing: bool,
     pub(crate) is_disk_full: bool,
-    /// The index after the last entry that its replica of the group has accepted.
-    pub(crate) log_end: u64,
+    /// The index after the last change that its replica of the group has accepted.
+    pub(crate) changes_end: u64,
 }
 
 /// The nodes that answered. `None` stands for one that cannot say more, such as one of 0.1.2.
@@ -56,7 +56,7 @@ impl Condition {
             delay_ms: u64::try_from(vitals.delay().as_millis()).unwrap_or(u64::MAX),
             is_ailing: vitals.is_ailing(),
             is_disk_full: vitals.is_disk_full.load(Relaxed) || replica.durability.is_stalled(),
-            log_end: replica.log_end.get().max(replica.applied.end()),
+            changes_end: replica.log_end.of_changes(replica.applied.end()),
         }
     }
 
@@ -125,7 +125,8 @@ mod tests {
         let survey = Survey { nodes: nodes.clone(), syncs: true };
         assert_eq!(message::encode(&survey).unwrap().as_ref(), [2, 2, 3, 1]);
         let (is_ailing, is_disk_full) = (true, false);
-        let answer = Condition { reached: nodes, delay_ms: 4, is_ailing, is_disk_full, log_end: 5 };
+        let answer =
+            Condition { reached: nodes, delay_ms: 4, is_ailing, is_disk_full, changes_end: 5 };
         assert_eq!(message::encode(&answer).unwrap().as_ref(), [2, 2, 3, 4, 1, 0, 5]);
     }
 }

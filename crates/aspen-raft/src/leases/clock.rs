@@ -149,11 +149,7 @@ impl LeaseKeeper {
         {
             return Ok(LeaseResponse::TimeToLive(None));
         }
-        tokio::select! {
-            biased;
-            never = self.hold(&request) => never,
-            answer = in_time(&self.replica, self.answer_as_leader(&request, arrived)) => answer,
-        }
+        in_time(&self.replica, self.answer_as_leader(request, arrived)).await
     }
 
     /// A follower knows no deadlines, but it can confirm that a lease has ended. The lease's copies
@@ -167,21 +163,17 @@ impl LeaseKeeper {
             && is_absent().await
     }
 
-    /// Keeps renewing the leases of an unanswered keep-alive, because its sender waits for the
-    /// answer before it sends another. Only the answer is a promise.
-    async fn hold(&self, request: &LeaseRequest) -> ! {
-        if let LeaseRequest::KeepAlive { leases } = request {
-            while !runtime::planted("outages-count-for-leases") {
-                self.renew(leases, self.now());
-                runtime::sleep(HOLD_INTERVAL).await;
-            }
+    /// See [`crate::Group::hold_leases`].
+    pub(crate) async fn hold(&self, leases: &[LeaseId]) {
+        while !runtime::planted("outages-count-for-leases") {
+            self.renew(leases, self.now());
+            runtime::sleep(HOLD_INTERVAL).await;
         }
-        std::future::pending().await
     }
 
     async fn answer_as_leader(
         &self,
-        request: &LeaseRequest,
+        request: LeaseRequest,
         arrived: Instant,
     ) -> Result<LeaseResponse, ReadError> {
         let leader = self.wait_for_term().await?;
@@ -189,9 +181,9 @@ impl LeaseKeeper {
         // Leadership of a term that is lost never comes back, so the round was about this one.
         self.check_term(leader)?;
         self.update().await?;
-        match *request {
-            LeaseRequest::KeepAlive { ref leases } => {
-                let kept = self.keep_alive(leader, leases, arrived).await?;
+        match request {
+            LeaseRequest::KeepAlive { leases } => {
+                let kept = self.keep_alive(leader, &leases, arrived).await?;
                 Ok(LeaseResponse::KeptAlive(kept))
             }
             LeaseRequest::TimeToLive { lease, with_keys } => {
@@ -206,7 +198,7 @@ impl LeaseKeeper {
                 let (leases, more) = listed.ok_or_else(|| self.not_leader())?;
                 Ok(LeaseResponse::List { leases, more })
             }
-            LeaseRequest::Ttls { ref leases } => {
+            LeaseRequest::Ttls { leases } => {
                 let ttls = self.with_deadlines(|deadlines| {
                     let ttl_of = |lease: &LeaseId| deadlines.ttl_ms(*lease);
                     leases.iter().map(ttl_of).collect()
@@ -284,6 +276,10 @@ impl LeaseKeeper {
         lease: LeaseId,
         keys_max: usize,
     ) -> Result<Option<LeaseStatus>, ReadError> {
+        // The copies of an ended lease should not wait for this disk.
+        if self.with_deadlines(|deadlines| deadlines.ttl_ms(lease)) == Some(None) {
+            return Ok(None);
+        }
         let Some(leased) = self.leased(lease, keys_max).await? else {
             return Ok(None);
         };

@@ -33,7 +33,8 @@ pub(crate) async fn local_index(
     lease: bool,
     asker: Option<Asker>,
 ) -> Result<u64, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> {
-    if lease {
+    // A leader that has resigned has released its followers, perhaps before openraft knows.
+    if lease && replica.is_leader() {
         // A lease that lapsed, or that a fresh leader does not have yet, costs a round after all.
         let trusted = LinearizerOption::new(Some(replica.options.trusted_lease()), false);
         let trusted = trusted.with_wait_timeout(Duration::ZERO);
