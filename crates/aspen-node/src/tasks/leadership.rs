@@ -48,7 +48,7 @@ impl PreferredLeader {
     async fn hand_over(&mut self, core: &Core, group: &Group, to: NodeId) {
         self.ready = None;
         // It may be the node that gave up the leadership, and still be sick.
-        if !runtime::planted("lead-returns-to-sick-node") && !group.would_lead_as_well(to).await {
+        if !group.would_lead_as_well(to).await {
             return;
         }
         match core.host.transfer_leader(group.id(), to).await {
