@@ -258,6 +258,14 @@ groups:
         annotations:
           summary: "The continuous backup on {{ or $labels.instance $labels.job }} is {{ $value | humanizeDuration }} behind."
 
+      - alert: AspenBackupOverdue
+        expr: min by (job) (aspen_backup_overdue_seconds) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The next restore point of {{ $labels.job }} is {{ $value | humanizeDuration }} overdue."
+
       - alert: AspenBackupGap
         expr: increase(aspen_backup_gaps_total[1h]) > 0
         for: 1m

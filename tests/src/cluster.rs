@@ -37,6 +37,7 @@ pub struct NodeProcess {
     arguments: Vec<String>,
     /// Another program than the one under test.
     program: Option<PathBuf>,
+    environment: Vec<(&'static str, String)>,
     child: Option<Child>,
 }
 
@@ -45,6 +46,7 @@ pub struct ProcessCluster {
     directory: TempDir,
     arguments: Arguments,
     program: Option<PathBuf>,
+    environment: Vec<(&'static str, String)>,
     nodes: Vec<NodeProcess>,
 }
 
@@ -57,7 +59,7 @@ impl NodeProcess {
         }
         arguments.extend(origin);
         arguments.extend(more);
-        Self { id, directory, arguments, program: None, child: None }
+        Self { id, directory, arguments, program: None, environment: Vec::new(), child: None }
     }
 
     fn start(&mut self) {
@@ -77,6 +79,7 @@ impl NodeProcess {
         sync_delay::preload(&mut command, &self.directory);
         let child = command
             .args(&self.arguments)
+            .envs(self.environment.clone())
             .env("ASPEN_COOKIE", "process-test")
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())
@@ -142,7 +145,13 @@ impl ProcessCluster {
     pub fn new(arguments: impl Fn(u64) -> Vec<String> + Send + Sync + 'static) -> Self {
         wait_for_cores();
         let directory = tempfile::tempdir().unwrap();
-        Self { directory, arguments: Box::new(arguments), program: None, nodes: Vec::new() }
+        Self {
+            directory,
+            arguments: Box::new(arguments),
+            program: None,
+            environment: Vec::new(),
+            nodes: Vec::new(),
+        }
     }
 
     /// A cluster whose nodes run another program, each until it is [upgraded](Self::upgrade).
@@ -154,6 +163,13 @@ impl ProcessCluster {
     #[must_use]
     pub fn running(mut self, program: PathBuf) -> Self {
         self.program = Some(program);
+        self
+    }
+
+    /// Sets environment variables for the nodes that are added from now on.
+    #[must_use]
+    pub fn with_environment(mut self, environment: Vec<(&'static str, String)>) -> Self {
+        self.environment = environment;
         self
     }
 
@@ -213,6 +229,7 @@ impl ProcessCluster {
         let directory = self.node_directory(id);
         let mut node = NodeProcess::new(id, directory, origin, (self.arguments)(id));
         node.program.clone_from(&self.program);
+        node.environment.clone_from(&self.environment);
         node.start();
         self.nodes.push(node);
     }

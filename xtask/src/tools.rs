@@ -27,7 +27,7 @@ const FROM_SYSTEM: [(&str, &str); 15] = [
 ];
 
 /// Programs that Debian does not have.
-const KUBERNETES: [&str; 2] = ["kube-apiserver", "kube-controller-manager"];
+const FROM_ELSEWHERE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "minio"];
 
 /// Installs what cargo can install, and fails with the names of the other missing programs.
 pub(crate) const TOOLS: Check = Check {
@@ -35,7 +35,7 @@ pub(crate) const TOOLS: Check = Check {
     name: "external programs",
     run: |_| {
         require_from_system(is_installed)?;
-        if let Some(program) = KUBERNETES.into_iter().find(|program| !is_installed(program)) {
+        if let Some(program) = FROM_ELSEWHERE.into_iter().find(|program| !is_installed(program)) {
             return Err(Failure::new(format!("not on the PATH: {program}; see docs/testing.md")));
         }
         FROM_CARGO.into_iter().try_for_each(install)?;

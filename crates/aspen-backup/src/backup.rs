@@ -12,10 +12,13 @@ use futures_util::future::{join_all, try_join};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::file::BackupWriter;
+use crate::follow::in_background;
 use crate::frame;
 use crate::lease_ttls::{with_known_ttls, with_ttls};
 use crate::parts::{Part, PartQueue, midpoint};
-use crate::{BackupError, ETCD_SHARD, FileBlock, Moment, Progress, StoreShard, StoreShards};
+use crate::{
+    BackupError, ETCD_SHARD, FileBlock, Location, Moment, Progress, StoreShard, StoreShards,
+};
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
 /// leave more of the nodes to others, and need less memory.
@@ -54,7 +57,7 @@ pub async fn back_up<W: Write + Send + 'static>(
     progress: &Arc<Progress>,
 ) -> Result<(W, BackupSummary), BackupError> {
     let before = progress.keys();
-    let writer = BackupWriter::new(sink, &moment.header)?;
+    let writer = BackupWriter::new(sink, &moment.header, moment.manifest())?;
     let writer = BlockSink { jobs: start_writer(writer)?, progress: progress.clone() };
     let mut leases = moment.leases.len() as u64;
     write_keyspace(store, moment, &writer, None).await?;
@@ -68,6 +71,25 @@ pub async fn back_up<W: Write + Send + 'static>(
     }
     let (sink, len_bytes) = writer.finish().await?;
     Ok((sink, BackupSummary { keys: progress.keys() - before, leases, len_bytes }))
+}
+
+impl Location {
+    /// Like [`back_up`], into this file or object. It appears only once it is complete.
+    ///
+    /// # Errors
+    /// As [`back_up`].
+    pub async fn write_backup(
+        &self,
+        store: &StoreShards,
+        moment: &Moment,
+        progress: &Arc<Progress>,
+    ) -> Result<BackupSummary, BackupError> {
+        let file = self.clone();
+        let upload = in_background(move || file.create(false)).await?;
+        let (upload, summary) = back_up(store, moment, upload, progress).await?;
+        let published = runtime::spawn_blocking(move || upload.publish()).await;
+        published.flatten().map(|()| summary).map_err(self.failed("write"))
+    }
 }
 
 async fn write_keyspace<W: Send + 'static>(
@@ -123,17 +145,27 @@ fn start_writer<W: Write + Send + 'static>(
     writer: BackupWriter<W>,
 ) -> Result<mpsc::Sender<WriterJob<W>>, BackupError> {
     let mut writer = Some(writer);
+    // Every reader gets the cause, because any of them may be the one that reports it.
+    let mut failure = None;
     let step = move |jobs: &mut Vec<WriterJob<W>>| {
         for job in jobs.drain(..) {
             // The caller may have gone.
             match (job, writer.take()) {
                 (WriterJob::Block { frame, keys, done }, Some(mut open)) => {
                     let written = open.frame(&frame, keys);
+                    if let Err(BackupError::Io { source, .. }) = &written {
+                        failure = Some((source.kind(), source.to_string()));
+                    }
                     writer = written.is_ok().then_some(open);
                     let _ = done.send(written);
                 }
                 (WriterJob::Finish { done }, Some(open)) => drop(done.send(open.finish())),
-                (WriterJob::Block { done, .. }, None) => drop(done.send(Err(ended()))),
+                (WriterJob::Block { done, .. }, None) => {
+                    let cause = failure.clone().map(|(kind, text)| std::io::Error::new(kind, text));
+                    let error =
+                        cause.map_or_else(ended, BackupError::io("cannot write the backup"));
+                    let _ = done.send(Err(error));
+                }
                 (WriterJob::Finish { done }, None) => drop(done.send(Err(ended()))),
             }
         }

@@ -1,10 +1,11 @@
 //! The errors of backups.
 
 use std::io;
-use std::path::Path;
 
 use aspen_core::{ErrorKind, InvalidRequest, ReadError, WatchError, WriteError};
 use aspen_txn::TransactionError;
+
+use crate::Location;
 
 /// Why a backup or a restore has failed.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +49,7 @@ impl BackupError {
     }
 
     /// Adds the name of the file to an error that reports damage.
-    pub(crate) fn in_file(self, path: &Path) -> Self {
+    pub(crate) fn in_file(self, path: &Location) -> Self {
         match self {
             Self::Damaged(what) => Self::Damaged(format!("{}: {what}", path.display())),
             Self::Io { source, .. } => {

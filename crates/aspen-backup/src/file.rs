@@ -5,10 +5,11 @@
 //! | bytes | what |
 //! |---|---|
 //! | 8 | magic `ASPENBAK` |
-//! | 4 | format version: 1, or 2 with an etcd keyspace |
+//! | 4 | format version: 3; without a manifest 1, or 2 with an etcd keyspace |
 //! | 4 | length `H` of the header |
 //! | `H` | the header ([`BackupHeader`]) in the codec of `aspen_core::codec` |
 //! | 4 | CRC-32 of everything before |
+//! | frame | in format 3, the [`Manifest`] |
 //! | frames | any number of [`FileBlock`]s (see `frame.rs`) |
 //! | 4 | 0: there are no more |
 //! | 8 | the number of keys |
@@ -24,7 +25,7 @@ mod writer;
 use aspen_core::{LOAD_ENTRIES_MAX, LOAD_LEASES_MAX, LeaseGrant, LoadEntry, ShardId};
 use serde::{Deserialize, Serialize};
 
-pub use header::BackupHeader;
+pub use header::{BackupHeader, Manifest};
 pub use new_file::NewFile;
 pub(crate) use new_file::sync_parent;
 pub use reader::BackupReader;
@@ -37,6 +38,9 @@ const FORMAT: u32 = 1;
 
 /// Earlier releases must refuse such a file: they would restore etcd's keys into the shards.
 const FORMAT_WITH_ETCD: u32 = 2;
+
+/// Earlier releases must refuse such a file: they would restore the keys without their protection.
+const FORMAT_WITH_MANIFEST: u32 = 3;
 
 /// Stands for the etcd keyspace in a backup. Its blocks come last. The first is an empty block of
 /// keys, so that all leases after that one are the keyspace's.

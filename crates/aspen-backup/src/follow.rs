@@ -7,29 +7,41 @@
 //!   a *chain*; a new chain begins with a new base when changes were missed;
 //! * *cuts* among the changes, about one a second: a revision of each shard that together are one
 //!   state, with the time. A restore takes a base and the changes from there to a cut.
+//!
+//! The etcd keyspace is recorded as one more shard, and the credentials with the cuts. Objects
+//! cannot be appended to, so in object storage each upload is a segment of its own.
 
 mod catalog;
 mod directory;
+mod feed;
 mod follower;
 mod inspection;
 mod metrics;
 mod options;
-mod past_leases;
+mod past_keys;
+mod past_restore;
 mod past_state;
+mod plan;
 mod prune;
 mod recorder;
 mod retry;
 mod segment;
+mod segment_writer;
+mod separate_etcd;
 
 use aspen_core::runtime;
 use futures_util::future::BoxFuture;
 
 use crate::BackupError;
 
-pub use follower::follow;
-pub use inspection::{Inspection, inspect, last_recorded_ms};
+pub use inspection::{Inspection, inspect, inspect_location, last_recorded_ms};
 pub use options::{FollowOptions, FollowStatus};
-pub use past_state::{PastMoment, PastState, restore_past};
+pub use past_restore::restore_past;
+pub use past_state::{PastMoment, PastState};
+pub use plan::{BackupPlan, follow};
+
+/// Cuts that are further apart than this, in milliseconds, have a gap between them if keys changed.
+const GAP_MS: u64 = 5_000;
 
 /// Formats a time to the millisecond, so that `restore --at` finds exactly that cut.
 fn utc(unix_ms: u64) -> String {
@@ -39,7 +51,7 @@ fn utc(unix_ms: u64) -> String {
 }
 
 /// Runs work on files on a thread that may block.
-fn in_background<T: Send + 'static>(
+pub(crate) fn in_background<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> BoxFuture<'static, Result<T, BackupError>> {
     let work = runtime::spawn_blocking(work);

@@ -9,6 +9,9 @@
 //!   fencing tokens keep increasing and revisions saved elsewhere are not mistaken for new ones.
 //! * [`follow`] maintains a continuous backup: a directory with a base backup and every later
 //!   change. [`restore_past`] restores it to a point in time, and [`inspect`] verifies it.
+//! * With [`StoreShards::of_cluster`], all of these include the etcd keyspace and the credentials.
+//! * A [`Location`] is a local path or a name in [`ObjectStorage`]. A [`BackupPlan`] keeps periodic
+//!   or continuous backups there.
 //! * A [`Transfer`] copies a live store into one with a different shard count, until the new store
 //!   is ready for cutover.
 //! * [`BackupReader`] reads and verifies a backup without a store.
@@ -25,12 +28,14 @@
 
 mod backup;
 mod closing;
+mod cluster;
 mod error;
 mod file;
 mod follow;
 mod frame;
 mod lease_ttls;
 mod loader;
+mod location;
 mod moment;
 mod parts;
 mod progress;
@@ -40,12 +45,13 @@ mod transfer;
 
 pub use backup::{BackupSummary, back_up};
 pub use error::BackupError;
-pub use file::{BackupHeader, BackupReader, ETCD_SHARD, FileBlock, NewFile};
+pub use file::{BackupHeader, BackupReader, ETCD_SHARD, FileBlock, Manifest, NewFile};
 pub use follow::{
-    FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect,
-    last_recorded_ms, restore_past,
+    BackupPlan, FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect,
+    inspect_location, last_recorded_ms, restore_past,
 };
 pub use lease_ttls::LEASE_TTL_MS_UNKNOWN;
+pub use location::{Location, ObjectStorage, Upload};
 pub use moment::Moment;
 pub use progress::Progress;
 pub use restore::{

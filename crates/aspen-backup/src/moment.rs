@@ -10,7 +10,7 @@ use aspen_txn::{Database, Snapshot, TransactionError};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::lease_ttls::{ASKED_AT_ONCE, ttl_of};
-use crate::{BackupError, BackupHeader, ETCD_SHARD, StoreShards};
+use crate::{BackupError, BackupHeader, ETCD_SHARD, Manifest, StoreShards};
 
 /// A state of a store that can be backed up. It stays readable while this value lives.
 #[doc(alias = "ConsistentSnapshot")]
@@ -21,6 +21,7 @@ pub struct Moment {
     snapshot: Option<Snapshot>,
     /// No transaction spans both keyspaces, so this one has a moment of its own.
     pub(crate) etcd: Option<Box<Moment>>,
+    pub(crate) manifest: Option<Manifest>,
 }
 
 impl Moment {
@@ -34,9 +35,29 @@ impl Moment {
     /// # Errors
     /// When a shard cannot be reached.
     pub async fn newest(store: &StoreShards) -> Result<Self, BackupError> {
-        let shards = Self::newest_of_shards(store).await?;
-        let Some(etcd) = &store.etcd else { return Ok(shards) };
-        Ok(shards.with_etcd(Self::newest_of_shards(etcd).await?))
+        let mut moment = Self::newest_of_shards(store).await?;
+        if let Some(etcd) = &store.etcd {
+            moment = moment.with_etcd(Self::newest_of_shards(etcd).await?);
+        }
+        moment.with_manifest(store).await
+    }
+
+    /// Reads the credentials after the keys, so that no key is newer than its protection.
+    async fn with_manifest(self, store: &StoreShards) -> Result<Self, BackupError> {
+        let Some(cluster) = &store.cluster else { return Ok(self) };
+        let credentials = cluster.credentials(self.header.is_stale).await?;
+        if credentials.is_none() {
+            tracing::warn!(
+                "the backup omits named tickets and etcd's users and roles; they need an admin \
+                 ticket and nodes of version 0.1.3 or later"
+            );
+        }
+        Ok(Self { manifest: Some(Manifest { credentials, is_followed: false }), ..self })
+    }
+
+    /// Returns the manifest, if the store is [a whole cluster](StoreShards::of_cluster).
+    pub fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref()
     }
 
     fn with_etcd(mut self, etcd: Self) -> Self {
@@ -58,7 +79,7 @@ impl Moment {
             Position::OfShards(revisions) => revisions.iter().collect(),
         };
         let header = header(revisions, false);
-        Ok(Self { header, leases, snapshot: Some(snapshot), etcd: None })
+        Ok(Self { header, leases, snapshot: Some(snapshot), etcd: None, manifest: None })
     }
 
     /// The state that single nodes have, without a majority. The last writes may be missing, and
@@ -67,9 +88,11 @@ impl Moment {
     /// # Errors
     /// When no node answers for a shard.
     pub async fn stale(store: &StoreShards) -> Result<Self, BackupError> {
-        let shards = Self::stale_of_shards(store).await?;
-        let Some(etcd) = &store.etcd else { return Ok(shards) };
-        Ok(shards.with_etcd(Self::stale_of_shards(etcd).await?))
+        let mut moment = Self::stale_of_shards(store).await?;
+        if let Some(etcd) = &store.etcd {
+            moment = moment.with_etcd(Self::stale_of_shards(etcd).await?);
+        }
+        moment.with_manifest(store).await
     }
 
     async fn stale_of_shards(store: &StoreShards) -> Result<Self, BackupError> {
@@ -78,7 +101,13 @@ impl Moment {
             let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Stale };
             revisions.insert(shard, replica.read(request).await?.revision);
         }
-        Ok(Self { header: header(revisions, true), leases: Vec::new(), snapshot: None, etcd: None })
+        Ok(Self {
+            header: header(revisions, true),
+            leases: Vec::new(),
+            snapshot: None,
+            etcd: None,
+            manifest: None,
+        })
     }
 
     /// What a backup of it says of itself.

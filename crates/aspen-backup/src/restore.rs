@@ -1,5 +1,7 @@
 //! The restore of a backup into an empty store.
 
+mod operation;
+mod protection;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -7,14 +9,16 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::credentials::Credentials;
 use aspen_core::{
     KeyRange, KeyValueStore, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, ReadError, Revision,
     ScanRequest, ShardId, runtime,
 };
 
-use crate::loader::Loader;
+use crate::follow::in_background;
 use crate::loader::patience::patiently;
-use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards, closing};
+use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards};
+pub(crate) use operation::{RestoreOperation, Selection, Writers};
 pub(crate) use writer::RestoreWriter;
 
 /// How far the revisions of a restored store are above the highest of the backup: more than a
@@ -28,7 +32,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How a backup is restored.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
-    /// The keys to restore; all by default. The store must hold none of them.
+    /// The keys to restore; all by default. The store must hold none of them. If a narrower range
+    /// matches nothing in the backup, the store is left untouched and the summary has 0 keys.
     pub range: KeyRange,
     /// The revisions of the store go on above this one; by default [`REVISION_MARGIN`] above the
     /// highest of the backup.
@@ -102,10 +107,12 @@ pub async fn restore<R: Read + Send + 'static>(
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
     let header = reader.header().clone();
-    restore_blocks(store, &header, blocks_of(reader, progress.clone()), options, progress).await
+    let credentials = reader.manifest().and_then(|manifest| manifest.credentials.clone());
+    let blocks = blocks_of(reader, progress.clone());
+    restore_file(store, &header, credentials.as_deref(), blocks, options, progress).await
 }
 
-/// Like [`restore`], from any source of blocks. The iterator may block.
+/// Like [`restore`], from any source of blocks and without credentials. The iterator may block.
 ///
 /// # Errors
 /// As [`restore`].
@@ -116,41 +123,53 @@ pub async fn restore_blocks(
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
-    let needs_etcd = header.has_etcd() && options.range == KeyRange::all();
-    if needs_etcd && store.etcd.is_none() {
-        let detail = "the backup has an etcd keyspace; add one with `StoreShards::with_etcd`";
-        return Err(aspen_core::InvalidRequest::new(detail).into());
-    }
-    let store = &StoreShards { etcd: store.etcd.clone().filter(|_| needs_etcd), ..store.clone() };
-    let revision = options.revision(&header.revisions)?;
-    let load = options.load_id(header, &header.revisions);
-    if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
-        return Ok(finished);
-    }
-    let before = progress.keys();
-    let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
-    let mut writer = RestoreWriter::new(loader);
-    load_blocks(&mut writer, blocks, &options.range).await?;
-    let is_continued = writer.end().await?;
-    Ok(RestoreSummary { keys: progress.keys() - before, revision, is_continued })
+    restore_file(store, header, None, blocks, options, progress).await
 }
 
-/// Finishes a restore that was interrupted after it had loaded everything.
-pub(crate) async fn finish_if_loaded(
+async fn restore_file(
     store: &StoreShards,
-    load: LoadId,
+    header: &BackupHeader,
+    credentials: Option<&Credentials>,
+    mut blocks: Blocks,
     options: &RestoreOptions,
-    revision: Revision,
-) -> Result<Option<RestoreSummary>, BackupError> {
-    if !closing::is_loaded(store, load).await? {
-        return Ok(None);
+    progress: &Arc<Progress>,
+) -> Result<RestoreSummary, BackupError> {
+    let revisions = header.revisions.clone();
+    let mut operation =
+        RestoreOperation::prepare(store, header, revisions, credentials, options).await?;
+    // Closing a shard erases its history and ends its watches.
+    if options.range != KeyRange::all() {
+        let (range, is_etcd) = (options.range.clone(), operation.is_etcd_only);
+        match in_background(move || skip_to_match(blocks, &range, is_etcd)).await? {
+            Some(rest) => blocks = rest,
+            None => return Ok(operation.summary(0)),
+        }
     }
-    closing::open(store, load).await?;
-    let mut keys = count_keys(store, &options.range).await?;
-    if let Some(etcd) = &store.etcd {
-        keys += count_keys(etcd, &options.range).await?;
+    let before = progress.keys();
+    let Some(mut writers) = operation.close(progress).await? else {
+        operation.open(None).await?;
+        return operation.counted().await;
+    };
+    load_blocks(&mut writers, blocks, &options.range, false).await?;
+    operation.open(Some(writers)).await?;
+    Ok(operation.summary(progress.keys() - before))
+}
+
+/// Returns the blocks from the first one that has a key of the range in a keyspace.
+fn skip_to_match(
+    mut blocks: Blocks,
+    range: &KeyRange,
+    is_etcd: bool,
+) -> Result<Option<Blocks>, BackupError> {
+    while let Some(block) = blocks.next().transpose()? {
+        if let FileBlock::Keys { entries, .. } = &block
+            && block.has_etcd_keys() == is_etcd
+            && entries.iter().any(|entry| range.contains(entry.key().as_bytes()))
+        {
+            return Ok(Some(Box::new(std::iter::once(Ok(block)).chain(blocks))));
+        }
     }
-    Ok(Some(RestoreSummary { keys, revision, is_continued: true }))
+    Ok(None)
 }
 
 /// Counts the keys of a restore that has finished.
@@ -169,22 +188,20 @@ pub(crate) async fn count_keys(store: &StoreShards, range: &KeyRange) -> Result<
     ))))
 }
 
-/// Loads what a backup holds of a range.
+/// Loads what a backup holds of a range. `is_etcd` is the keyspace of the first block.
 pub(crate) async fn load_blocks(
-    shards: &mut RestoreWriter,
+    writers: &mut Writers,
     mut blocks: Blocks,
     range: &KeyRange,
+    mut is_etcd: bool,
 ) -> Result<(), BackupError> {
-    let (mut etcd, mut is_etcd) = (shards.for_etcd(), false);
     loop {
         let read = runtime::spawn_blocking(move || (blocks.next(), blocks)).await;
         let (block, rest) = read.map_err(BackupError::io("cannot read the backup"))?;
         blocks = rest;
-        let Some(block) = block.transpose()? else { break };
+        let Some(block) = block.transpose()? else { return Ok(()) };
         is_etcd |= block.has_etcd_keys();
-        let Some(writer) = (if is_etcd { etcd.as_mut() } else { Some(&mut *shards) }) else {
-            continue;
-        };
+        let Some(writer) = writers.of(is_etcd) else { continue };
         match block {
             FileBlock::Leases(leases) if *range == KeyRange::all() => {
                 writer.leases(leases).await?;
@@ -196,10 +213,6 @@ pub(crate) async fn load_blocks(
                 writer.keys(entries).await?;
             }
         }
-    }
-    match etcd {
-        Some(mut etcd) => etcd.flush().await,
-        None => Ok(()),
     }
 }
 

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, Participant, ShardId, Watch};
+use aspen_core::{Consistency, KeyRange, Participant, Projection, ScanRequest, ShardId, Watch};
 use aspen_sharding::{Router, ShardedStore};
 use aspen_txn::CrossShardStore;
+
+use crate::cluster::Cluster;
+use crate::restore::Selection;
+use crate::{BackupError, ETCD_SHARD};
 
 /// A shard that can be backed up and restored.
 pub trait StoreShard: Participant + Watch {}
@@ -17,6 +21,8 @@ pub struct StoreShards {
     pub(crate) sharded: ShardedStore<dyn StoreShard>,
     pub(crate) whole: Arc<CrossShardStore<dyn StoreShard>>,
     pub(crate) etcd: Option<Arc<StoreShards>>,
+    pub(crate) cluster: Option<Arc<dyn Cluster>>,
+    pub(crate) selection: Selection,
 }
 
 impl std::fmt::Debug for StoreShards {
@@ -30,7 +36,7 @@ impl StoreShards {
     pub fn new<S: Participant + Watch + 'static>(store: &ShardedStore<S>) -> Self {
         let sharded = store.map(|_, shard| -> Arc<dyn StoreShard> { shard.clone() });
         let whole = Arc::new(CrossShardStore::over(&sharded));
-        Self { sharded, whole, etcd: None }
+        Self { sharded, whole, etcd: None, cluster: None, selection: Selection::All }
     }
 
     /// A store of one group, such as the etcd keyspace.
@@ -38,16 +44,56 @@ impl StoreShards {
         Self::new(&ShardedStore::new(vec![Arc::new(group)]).expect("one is a valid shard count"))
     }
 
-    /// Adds the cluster's etcd keyspace, for [`crate::back_up`] and [`crate::restore`]. For a
-    /// continuous backup, follow it as a [single](Self::single) store instead.
+    /// Adds the cluster's etcd keyspace, but not its credentials; see [`Self::of_cluster`].
     #[must_use]
     pub fn with_etcd(self, keyspace: Option<impl Participant + Watch + 'static>) -> Self {
         Self { etcd: keyspace.map(|keyspace| Arc::new(Self::single(keyspace))), ..self }
     }
 
-    pub(crate) fn require_one_keyspace(&self) -> Result<(), InvalidRequest> {
-        let detail = "the etcd keyspace has its own continuous backup; use `StoreShards::single`";
-        if self.etcd.is_some() { Err(InvalidRequest::new(detail)) } else { Ok(()) }
+    /// Makes a restore leave out the etcd keyspace and its users.
+    #[must_use]
+    pub fn restoring_only_shards(self) -> Self {
+        Self { selection: Selection::Shards, ..self }
+    }
+
+    /// Makes a restore leave out the shards and the named tickets.
+    #[must_use]
+    pub fn restoring_only_etcd(self) -> Self {
+        Self { selection: Selection::Etcd, ..self }
+    }
+
+    /// Returns whether the store is new: it has no keys, and none was ever deleted.
+    ///
+    /// # Errors
+    /// If a group cannot be read, as during a restore.
+    pub async fn is_unused(&self) -> Result<bool, BackupError> {
+        let (projection, consistency) = (Projection::KeysOnly, Consistency::Linearizable);
+        let first =
+            ScanRequest { limit: 1, projection, consistency, ..ScanRequest::new(KeyRange::all()) };
+        for group in self.groups() {
+            let page = group.scan(first.clone()).await?;
+            // The etcd keyspace opens at revision 1, and a deletion takes two.
+            if !page.entries.is_empty() || page.revision.get() > 1 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the store with its cluster's current shards and keyspace.
+    pub(crate) async fn refreshed(&self) -> Result<Self, BackupError> {
+        match self.cluster.clone() {
+            Some(cluster) => cluster.current_store().await,
+            None => Ok(self.clone()),
+        }
+    }
+
+    /// Returns a shard, or the etcd keyspace for [`ETCD_SHARD`].
+    pub(crate) fn group(&self, shard: ShardId) -> Option<&Arc<dyn StoreShard>> {
+        match &self.etcd {
+            Some(etcd) if shard == ETCD_SHARD => etcd.group(ShardId::new(0)),
+            _ => self.sharded.shard(shard),
+        }
     }
 
     /// Returns every shard, and the etcd keyspace.

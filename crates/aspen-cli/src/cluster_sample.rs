@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use aspen_client::sharding::placement::GrowthAdvice;
 use aspen_client::{Client, PeerAddress};
-use aspen_core::request::backup::GetRestoringGroups;
+use aspen_core::request::backup::{BackupJob, GetBackupJob, GetRestoringGroups};
 use aspen_core::request::health::{Ailment, GetAilments};
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Quarantine};
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
@@ -37,6 +37,7 @@ pub(crate) struct ClusterSample {
     pub(crate) upgrade: Option<UpgradeStatus>,
     /// The resize that is under way, or the last one.
     pub(crate) resize: Option<ResizeStatus>,
+    pub(crate) backup: Option<BackupJob>,
     /// The groups that a restore keeps closed.
     pub(crate) restoring: Vec<GroupId>,
     /// Of the nodes that reported it.
@@ -74,20 +75,22 @@ impl ClusterSample {
         let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
         let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
         let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
+        let backup = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetBackupJob));
         let integrity = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetIntegrity));
         let ailments = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetAilments));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
         let is_led =
             meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
-        let (reports, upgrade, restoring, integrity, ailments, resize) =
-            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize);
+        let (reports, upgrade, restoring, integrity, ailments, resize, backup) =
+            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize, backup);
+        let backup = backup.ok().and_then(Result::ok).flatten();
         let ailments = ailments.ok().and_then(Result::ok).unwrap_or_default();
         let integrity = integrity.ok().and_then(Result::ok).unwrap_or_default();
         let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
         let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
-        Self { status, reports, upgrade, resize, restoring, integrity, ailments }
+        Self { status, reports, upgrade, resize, backup, restoring, integrity, ailments }
     }
 
     /// Returns what is wrong with a node; `None` if it has not reported.
@@ -119,6 +122,24 @@ impl ClusterSample {
 
     pub(crate) fn replicas_without_checksums(&self) -> usize {
         self.integrity.iter().map(|it| it.without_checksums.len()).sum()
+    }
+
+    /// Returns the age of the backup job's latest restore point.
+    pub(crate) fn backup_age_ms(&self) -> Option<u64> {
+        Some(runtime::unix_time_ms().saturating_sub(self.backup.as_ref()?.restorable_ms?))
+    }
+
+    /// Describes the backup job.
+    pub(crate) fn backup_state(&self) -> Option<String> {
+        let BackupJob { node, destination, problem, .. } = self.backup.as_ref()?;
+        let age = self.backup_age_ms().map_or("no restore point is known".to_owned(), |age_ms| {
+            let age = humantime::format_duration(Duration::from_secs(age_ms / 1_000));
+            format!("the latest restore point is {age} old")
+        });
+        let problem = problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
+        Some(text::escape(
+            format!("{age}; node {node} writes to {destination}{problem}").as_bytes(),
+        ))
     }
 
     /// Describes an unfinished restore.

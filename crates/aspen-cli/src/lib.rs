@@ -82,8 +82,9 @@ fn run(cli: Cli) -> Result<(), CliError> {
 /// Logs go to standard error, at the level of `ASPEN_LOG` (by default `error`, and the
 /// warnings of backups).
 fn init_tracing() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("error,aspen_backup=warn"));
+    let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG").unwrap_or_else(|_| {
+        tracing_subscriber::EnvFilter::new("error,aspen_backup=warn,aspen_s3=warn")
+    });
     let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     tracing_subscriber::fmt()
         .with_ansi(is_terminal)

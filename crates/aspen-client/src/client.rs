@@ -75,15 +75,7 @@ impl Client {
         ticket: Ticket,
         options: ClientOptions,
     ) -> Result<Self, ConnectError> {
-        options.validate()?;
-        if ticket.peers.is_empty() {
-            return Err(ConnectError::NoPeers);
-        }
-        let net_options =
-            ClientNetOptions { reach: options.reach_for(&ticket), ..ClientNetOptions::default() };
-        let net = ClientNet::bind(&ticket, net_options)
-            .await
-            .map_err(|error| ConnectError::Bind(error.to_string()))?;
+        let net = bind(&ticket, &options).await?;
         Ok(Self::over(net, ticket, options))
     }
 
@@ -150,6 +142,20 @@ impl Client {
         self.shared.close();
         self.shared.channel.close().await;
     }
+}
+
+#[cfg(not(madsim))]
+pub(crate) async fn bind(
+    ticket: &Ticket,
+    options: &ClientOptions,
+) -> Result<Arc<ClientNet>, ConnectError> {
+    options.validate()?;
+    if ticket.peers.is_empty() {
+        return Err(ConnectError::NoPeers);
+    }
+    let options =
+        ClientNetOptions { reach: options.reach_for(ticket), ..ClientNetOptions::default() };
+    ClientNet::bind(ticket, options).await.map_err(|error| ConnectError::Bind(error.to_string()))
 }
 
 /// Single attempts, routed by the topology that the client knows.

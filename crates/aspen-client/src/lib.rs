@@ -68,6 +68,7 @@ mod attempts;
 mod backoff;
 mod channel;
 mod client;
+mod cluster_access;
 mod compaction;
 mod control;
 mod deadline;
@@ -81,6 +82,8 @@ mod participant;
 mod propose;
 mod read;
 mod refresh;
+#[cfg(not(madsim))]
+mod renewal;
 mod request;
 mod rerouting;
 mod routes;

@@ -9,6 +9,7 @@
 pub mod access;
 pub mod backup;
 pub mod contention;
+pub mod credentials;
 pub mod etcd;
 pub mod health;
 pub mod integrity;

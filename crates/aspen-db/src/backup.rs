@@ -1,38 +1,34 @@
 //! Backup to a file, and restore from one.
 
-use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_backup::{BackupReader, Moment, NewFile, RestoreOptions, StoreShards, back_up, restore};
+use aspen_backup::{
+    BackupError, BackupReader, Location, Moment, RestoreOptions, StoreShards, restore,
+};
 use aspen_core::ErrorKind;
 
-use crate::files::with_file;
+use crate::files::{file_error, with_file};
 use crate::{Aspen, Error, Result};
 
 impl Aspen {
     /// Writes a consistent backup of the whole database to a file while writes continue, and
     /// returns the number of keys. An existing file is replaced only once the backup is complete.
     ///
-    /// The format is that of `aspen backup`.
+    /// The format is that of `aspen backup`. With the `s3` feature, the path may be
+    /// `s3://bucket/name`, here and in [`Aspen::restore`].
     pub async fn backup(&self, path: impl AsRef<Path>) -> Result<u64> {
         let path = path.as_ref();
-        let (new, sink) = with_file(path, |path| {
-            let new = NewFile::create(path)?;
-            let sink = new.file().try_clone()?;
-            Ok((new, sink))
-        })
-        .await?;
-        let client = self.if_open()?.client();
-        let store = StoreShards::new(client.sharded().await?);
-        let store = store.with_etcd(client.etcd_keyspace().await.map_err(refused)?);
+        let file = locate(path).await?;
+        let store = StoreShards::of_cluster(self.if_open()?.client()).await?;
         let moment = Moment::newest(&store).await?;
-        let written = back_up(&store, &moment, sink, &Arc::default()).await;
+        let written = file.write_backup(&store, &moment, &Arc::default()).await;
         moment.release().await;
-        let (_, summary) = written?;
-        with_file(path, |_| new.publish()).await?;
-        Ok(summary.keys)
+        match written {
+            Err(BackupError::Io { source, .. }) => Err(file_error(path, &source)),
+            written => Ok(written?.keys),
+        }
     }
 
     /// Restores a backup into this database, which must be empty, and returns the number of keys.
@@ -43,22 +39,22 @@ impl Aspen {
     /// refuses reads and writes until it is run again with the same file.
     pub async fn restore(&self, path: impl AsRef<Path>) -> Result<u64> {
         let path = path.as_ref();
-        let verified = with_file(path, |path| {
+        let file = locate(path).await?;
+        let verified = with_file(path, move |path| {
             if path.is_dir() {
                 let hint = "is a directory; restore a continuous backup with `aspen restore`";
                 return Err(io::Error::new(io::ErrorKind::IsADirectory, hint));
             }
-            let (first, second) = (File::open(path)?, File::open(path)?);
-            Ok(open_verified(first, second))
+            let open = || match file.open() {
+                Err(BackupError::Io { source, .. }) => Err(source),
+                opened => opened.map_err(io::Error::other),
+            };
+            Ok(open_verified(open()?.0, open()?.0))
         });
         let in_file =
             |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
         let reader = verified.await?.map_err(in_file)?;
-        let client = self.if_open()?.client();
-        let mut store = StoreShards::new(client.sharded().await?);
-        if reader.header().has_etcd() {
-            store = store.with_etcd(Some(client.create_etcd_keyspace().await.map_err(refused)?));
-        }
+        let store = StoreShards::of_cluster(self.if_open()?.client()).await?;
         match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
             Ok(summary) => Ok(summary.keys),
             Err(error) if error.to_string().contains("is not empty") => Err(Error::invalid(
@@ -72,12 +68,21 @@ impl Aspen {
     }
 }
 
-fn refused(error: aspen_core::request::RequestError) -> Error {
-    Error::new(error.kind(), error.to_string())
+#[cfg(feature = "s3")]
+async fn locate(path: &Path) -> Result<Location> {
+    Ok(with_file(path, |path| Ok(aspen_s3::locate(path, aspen_s3::RETRY_FOR_DEFAULT))).await??)
+}
+
+#[cfg(not(feature = "s3"))]
+async fn locate(path: &Path) -> Result<Location> {
+    if path.to_string_lossy().starts_with("s3://") {
+        return Err(Error::invalid("an s3:// URL needs the `s3` feature of aspen-db"));
+    }
+    Ok(Location::local(path))
 }
 
 /// Reads one handle of a file to its end, and opens the other.
-fn open_verified(first: File, second: File) -> Result<BackupReader<File>> {
+fn open_verified<R: io::Read>(first: R, second: R) -> Result<BackupReader<R>> {
     BackupReader::open(first)?.verify()?;
     Ok(BackupReader::open(second)?)
 }

@@ -13,12 +13,17 @@ pub(crate) async fn with_file<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T> {
     let owned = path.to_owned();
-    runtime::spawn_blocking(move || work(&owned)).await.flatten().map_err(|error| {
-        let kind = match error.kind() {
-            io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => ErrorKind::Invalid,
-            io::ErrorKind::PermissionDenied => ErrorKind::Denied,
-            _ => ErrorKind::Unavailable,
-        };
-        Error::new(kind, format!("{}: {error}", path.display()))
-    })
+    runtime::spawn_blocking(move || work(&owned))
+        .await
+        .flatten()
+        .map_err(|error| file_error(path, &error))
+}
+
+pub(crate) fn file_error(path: &Path, error: &io::Error) -> Error {
+    let kind = match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => ErrorKind::Invalid,
+        io::ErrorKind::PermissionDenied => ErrorKind::Denied,
+        _ => ErrorKind::Unavailable,
+    };
+    Error::new(kind, format!("{}: {error}", path.display()))
 }

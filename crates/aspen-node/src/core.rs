@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::backup::BackupJob;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
@@ -75,6 +76,8 @@ pub(crate) struct Core {
     pub(crate) integrity: IntegrityState,
     /// This node's etcd gateway, if it has one.
     pub(crate) gateway: OnceLock<GatewayRecord>,
+    /// What this node knows of the backup job; `None` if it has no destination.
+    pub(crate) backup_job: Mutex<Option<BackupJob>>,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is

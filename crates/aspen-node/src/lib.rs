@@ -85,6 +85,8 @@ pub use recovery::{
 
 // Everything below is about processes and sockets, which a simulation replaces.
 #[cfg(not(madsim))]
+mod backup_job;
+#[cfg(not(madsim))]
 mod config;
 #[cfg(not(madsim))]
 mod node;

@@ -1,5 +1,6 @@
 //! The operations listener: `/health`, `/ready` and `/metrics` over HTTP, for monitoring systems.
 
+mod backup_metrics;
 mod contention_metrics;
 mod deprecated;
 mod disk_checks;

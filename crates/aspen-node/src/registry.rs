@@ -97,6 +97,8 @@ pub(crate) struct Registry {
     pub(crate) etcd: etcd::EtcdRegistry,
     /// The named tickets, including ended ones.
     pub(crate) tickets: BTreeMap<String, TicketRecord>,
+    /// The revision at which a ticket or etcd's users last changed.
+    pub(crate) credentials_revision: Revision,
 }
 
 impl Registry {
@@ -125,6 +127,10 @@ impl Registry {
             registry.revision = page.revision;
             for entry in &page.entries {
                 registry.take(entry.key.as_bytes(), entry.value.as_bytes());
+                if keys::is_credential(entry.key.as_bytes()) {
+                    registry.credentials_revision =
+                        registry.credentials_revision.max(entry.mod_revision);
+                }
             }
             match page.cursor {
                 Some(cursor) => request.cursor = Some(cursor),

@@ -8,6 +8,7 @@ mod closed_shard;
 mod connect_peer;
 mod contended_writes;
 mod control;
+mod credentials;
 mod damage;
 mod data;
 mod keep_alives;

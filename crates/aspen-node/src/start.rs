@@ -36,7 +36,7 @@ use crate::disk_guard::FileSystemProbe;
 use crate::peers::join::succeeds;
 use crate::retry::RetryTimer;
 use crate::tasks::save_ticket;
-use crate::{Config, NodeBuilder, NodeOptions, StartError, ops, recovery};
+use crate::{Config, NodeBuilder, NodeOptions, StartError, backup_job, ops, recovery};
 
 pub use init::init_cluster;
 use peer_files::PeerFiles;
@@ -114,6 +114,7 @@ impl Started {
             self.config.bootstrap && self.dir.identity().cluster.is_none(),
         )
         .await?;
+        let backup_to = backup_job::destination(&self.open).await?;
         let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
@@ -156,6 +157,7 @@ impl Started {
         #[cfg(feature = "etcd")]
         etcd.into_iter().for_each(|listeners| listeners.serve(&node, &monitor));
         node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
+        backup_to.inspect(|destination| backup_job::start(&node, destination, &self.open));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));

@@ -38,6 +38,7 @@
 //! Architecture invariant: this crate depends only on `aspen-core`, and uses no network, disk or
 //! clock.
 
+mod cluster_access;
 mod jump_hash;
 mod partition;
 pub mod placement;
@@ -49,6 +50,7 @@ mod sharded_watch;
 mod topology;
 
 pub use aspen_core::{SHARD_COUNT_MAX, ShardRevisions};
+pub use cluster_access::ClusterAccess;
 pub use jump_hash::jump_hash;
 pub use partition::partition;
 pub use router::Router;

@@ -10,4 +10,6 @@ mod programs;
 mod protocol;
 mod released;
 mod requests;
+mod restore;
+mod site_loss;
 mod stalled_client;

@@ -8,6 +8,7 @@
 mod hosts;
 mod isolation;
 mod load;
+mod object_storage;
 mod only_node;
 mod operator;
 mod probe;
@@ -16,6 +17,7 @@ mod shell;
 mod access;
 mod alerts;
 mod backup;
+mod backup_job;
 mod containers;
 mod contention;
 mod damage;

@@ -11,6 +11,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("aspen-sharding", &["aspen-core"]),
     ("aspen-txn", &["aspen-core", "aspen-sharding"]),
     ("aspen-backup", &["aspen-core", "aspen-sharding", "aspen-txn"]),
+    ("aspen-s3", &["aspen-core", "aspen-backup"]),
     ("aspen-layers-derive", &[]),
     ("aspen-layers", &["aspen-core", "aspen-txn", "aspen-layers-derive"]),
     ("aspen-storage", &["aspen-core"]),
@@ -31,6 +32,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-net",
             "aspen-client",
             "aspen-etcd",
+            "aspen-s3",
         ],
     ),
     (
@@ -44,10 +46,14 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-storage",
             "aspen-client",
             "aspen-node",
+            "aspen-s3",
         ],
     ),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
-    ("aspen-cli", &["aspen-core", "aspen-backup", "aspen-client", "aspen-etcd", "aspen-layers"]),
+    (
+        "aspen-cli",
+        &["aspen-core", "aspen-backup", "aspen-client", "aspen-etcd", "aspen-layers", "aspen-s3"],
+    ),
     ("xtask", &[]),
     // They measure other systems and must not be able to borrow from this one.
     ("peer-etcd", &[]),

@@ -26,7 +26,7 @@ fn listed_crates(text: &str) -> BTreeSet<&str> {
 }
 
 fn is_crate_name(cell: &str) -> bool {
-    let plain = |c: char| c.is_ascii_lowercase() || c == '-';
+    let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     cell.starts_with("aspen-") && cell.chars().all(plain)
 }
 

@@ -4,7 +4,9 @@ use std::io::{BufReader, Read};
 
 use aspen_core::codec;
 
-use super::{BACKUP_HEADER_BYTES_MAX, BackupHeader, FORMAT, FORMAT_WITH_ETCD, FileBlock, MAGIC};
+use super::{
+    BACKUP_HEADER_BYTES_MAX, BackupHeader, FORMAT, FORMAT_WITH_MANIFEST, FileBlock, MAGIC, Manifest,
+};
 use crate::BackupError;
 use crate::frame::{self, FrameRead};
 
@@ -16,6 +18,7 @@ const READ_BYTES: usize = 256 * 1024;
 pub struct BackupReader<R> {
     source: Digested<BufReader<R>>,
     header: BackupHeader,
+    manifest: Option<Manifest>,
     keys: u64,
     has_ended: bool,
 }
@@ -44,13 +47,20 @@ impl<R: Read> BackupReader<R> {
     pub fn open(source: R) -> Result<Self, BackupError> {
         let source = BufReader::with_capacity(READ_BYTES, source);
         let mut source = Digested { source, digest: blake3::Hasher::new(), len_bytes: 0 };
-        let header = read_header(&mut source)?;
-        Ok(Self { source, header, keys: 0, has_ended: false })
+        let (format, header) = read_header(&mut source)?;
+        let manifest =
+            (format == FORMAT_WITH_MANIFEST).then(|| read_manifest(&mut source)).transpose()?;
+        Ok(Self { source, header, manifest, keys: 0, has_ended: false })
     }
 
     /// What it is a backup of.
     pub fn header(&self) -> &BackupHeader {
         &self.header
+    }
+
+    /// Returns the manifest, which backups before version 0.1.3 lack.
+    pub fn manifest(&self) -> Option<&Manifest> {
+        self.manifest.as_ref()
     }
 
     /// How many bytes were read so far.
@@ -108,16 +118,27 @@ impl<R: Read> BackupReader<R> {
     }
 }
 
-fn read_header(source: &mut impl Read) -> Result<BackupHeader, BackupError> {
+fn read_manifest(source: &mut impl Read) -> Result<Manifest, BackupError> {
+    match frame::read(source)? {
+        FrameRead::Content(content) => {
+            codec::decode(&content).map_err(|error| damaged(&error.to_string()))
+        }
+        FrameRead::End | FrameRead::Nothing => Err(damaged("its manifest is missing")),
+        FrameRead::Damaged(what) => Err(damaged(what)),
+    }
+}
+
+fn read_header(source: &mut impl Read) -> Result<(u32, BackupHeader), BackupError> {
     let mut fixed = [0; 16];
     if frame::fill(source, &mut fixed)? < fixed.len() || fixed[..8] != MAGIC[..] {
         return Err(damaged("it does not start with a backup header"));
     }
     let [.., a, b, c, d, e, f, g, h] = fixed;
     let format = u32::from_le_bytes([a, b, c, d]);
-    if format != FORMAT && format != FORMAT_WITH_ETCD {
+    if !(FORMAT..=FORMAT_WITH_MANIFEST).contains(&format) {
         return Err(damaged(&format!(
-            "it has format {format}, and this program reads format {FORMAT} or {FORMAT_WITH_ETCD}"
+            "it has format {format}, and this program reads format {FORMAT} to \
+             {FORMAT_WITH_MANIFEST}"
         )));
     }
     let len = u32::from_le_bytes([e, f, g, h]) as usize;
@@ -134,7 +155,7 @@ fn read_header(source: &mut impl Read) -> Result<BackupHeader, BackupError> {
     if expected.finalize() != u32::from_le_bytes(crc) {
         return Err(damaged("the checksum of its header does not match"));
     }
-    codec::decode(&header).map_err(|error| damaged(&error.to_string()))
+    Ok((format, codec::decode(&header).map_err(|error| damaged(&error.to_string()))?))
 }
 
 fn exact(source: &mut impl Read, target: &mut [u8]) -> Result<(), BackupError> {

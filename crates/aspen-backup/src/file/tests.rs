@@ -30,7 +30,7 @@ fn blocks() -> [FileBlock; 2] {
 }
 
 fn written() -> Vec<u8> {
-    let mut writer = BackupWriter::new(Vec::new(), &header()).unwrap();
+    let mut writer = BackupWriter::new(Vec::new(), &header(), None).unwrap();
     for (block, keys) in blocks().iter().zip([0, 1]) {
         writer.frame(&frame::encode(block).unwrap(), keys).unwrap();
     }
@@ -76,4 +76,22 @@ fn every_changed_missing_or_additional_byte_is_noticed() {
         assert!(verify(&whole[..place]).is_err(), "cut off at {place}");
     }
     assert!(verify(&[&whole[..], b"x"].concat()).is_err());
+}
+
+#[test]
+fn the_manifest_is_pinned_and_verified() {
+    let manifest = Manifest { credentials: Some(Default::default()), is_followed: true };
+    assert_eq!(aspen_core::codec::encode(&manifest).unwrap()[..], [1, 0, 0, 1]);
+    let whole =
+        BackupWriter::new(Vec::new(), &header(), Some(&manifest)).unwrap().finish().unwrap().0;
+    assert_eq!(whole[8..12], [3, 0, 0, 0]);
+    assert_eq!(BackupReader::open(&whole[..]).unwrap().manifest(), Some(&manifest));
+    for place in 0..whole.len() {
+        let mut changed = whole.clone();
+        changed[place] ^= 1;
+        assert!(
+            BackupReader::open(&changed[..]).and_then(BackupReader::verify).is_err(),
+            "{place}"
+        );
+    }
 }

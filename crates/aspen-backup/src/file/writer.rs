@@ -4,8 +4,8 @@ use std::io::Write;
 
 use aspen_core::codec;
 
-use super::{BackupHeader, FORMAT, FORMAT_WITH_ETCD, MAGIC};
-use crate::BackupError;
+use super::{BackupHeader, FORMAT, FORMAT_WITH_ETCD, FORMAT_WITH_MANIFEST, MAGIC, Manifest};
+use crate::{BackupError, frame};
 
 /// Writes a backup, block by block.
 pub(crate) struct BackupWriter<W> {
@@ -17,9 +17,17 @@ pub(crate) struct BackupWriter<W> {
 
 impl<W: Write> BackupWriter<W> {
     /// Begins a backup.
-    pub(crate) fn new(sink: W, header: &BackupHeader) -> Result<Self, BackupError> {
+    pub(crate) fn new(
+        sink: W,
+        header: &BackupHeader,
+        manifest: Option<&Manifest>,
+    ) -> Result<Self, BackupError> {
         let mut writer = Self { sink, digest: blake3::Hasher::new(), keys: 0, len_bytes: 0 };
-        let format = if header.has_etcd() { FORMAT_WITH_ETCD } else { FORMAT };
+        let format = match manifest {
+            Some(_) => FORMAT_WITH_MANIFEST,
+            None if header.has_etcd() => FORMAT_WITH_ETCD,
+            None => FORMAT,
+        };
         let header = codec::encode(header).map_err(|error| BackupError::Bug(error.to_string()))?;
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&format.to_le_bytes());
@@ -27,6 +35,9 @@ impl<W: Write> BackupWriter<W> {
         bytes.extend_from_slice(&header);
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
         writer.emit(&bytes)?;
+        if let Some(manifest) = manifest {
+            writer.emit(&frame::encode(manifest)?)?;
+        }
         Ok(writer)
     }
 

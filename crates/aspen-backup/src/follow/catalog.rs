@@ -5,12 +5,15 @@
 //! are read when they are needed, and at most once.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use aspen_core::request::credentials::Credentials;
 
 use super::directory::{BaseFile, FollowDirectory, Listing, SegmentFile};
-use super::segment::{ChangeRecord, Revisions, SegmentReader, Tail, includes};
-use super::{PastMoment, PastState, metrics};
-use crate::BackupError;
+use super::segment::{CLUSTER_FORMAT, ChangeRecord, Revisions, SegmentReader, Tail, includes};
+use super::{GAP_MS, PastMoment, PastState, metrics};
+use crate::{BackupError, Location};
 
 /// The files of a directory, as far as they matter for one moment.
 pub(super) struct Catalog<'a> {
@@ -30,6 +33,8 @@ pub(super) struct Catalog<'a> {
 struct Scan {
     /// The last cut that the moment admits.
     cut: Option<Cut>,
+    /// The times of its cuts, each with whether keys have changed since the cut before.
+    times_ms: Vec<(u64, bool)>,
     /// Whether a cut follows that is too late for the moment.
     is_passed: bool,
     /// Whether its last record is a cut, as in every segment that another continues.
@@ -43,6 +48,7 @@ struct Scan {
 struct Cut {
     time_ms: u64,
     revisions: Revisions,
+    credentials: Option<Arc<Credentials>>,
     /// The offset at which its frame ends.
     end: u64,
 }
@@ -67,8 +73,10 @@ pub(super) enum End {
 }
 
 impl<'a> Catalog<'a> {
-    pub(super) fn open(path: &Path, moment: &'a PastMoment) -> Result<Self, BackupError> {
-        let directory = FollowDirectory::new(path);
+    pub(super) fn open(
+        directory: FollowDirectory,
+        moment: &'a PastMoment,
+    ) -> Result<Self, BackupError> {
         // First, so that a running backup cannot be ahead of the files that are read.
         let recorded_ms = metrics::last_time_ms(&directory);
         let (bases, segments) = (directory.bases()?, directory.segments()?);
@@ -79,7 +87,7 @@ impl<'a> Catalog<'a> {
     /// Reads a base to its end; returns what is wrong with it.
     pub(super) fn base_problem(&mut self, base: &BaseFile) -> Option<String> {
         let verify = || base.verify().err().map(|error| error.detail());
-        self.base_problems.entry(base.path.clone()).or_insert_with(verify).clone()
+        self.base_problems.entry(base.path.path().to_owned()).or_insert_with(verify).clone()
     }
 
     /// Follows the segments from a base, which it does not read.
@@ -96,13 +104,16 @@ impl<'a> Catalog<'a> {
             return Reach {
                 state,
                 segments: later..later,
-                end: gap.map_or(End::OfChain, End::Broken),
+                end: gap.filter(|_| !base.is_standalone()).map_or(End::OfChain, End::Broken),
             };
         };
         let (mut place, mut read, mut last_needed) = (first, Vec::new(), None);
         loop {
             let (scan, path) = (self.scan(place), self.segments.usable[place].path.clone());
             if let Some(cut) = scan.cut.clone().filter(|cut| includes(&cut.revisions, revisions)) {
+                if cut.time_ms >= state.time_ms || cut.revisions != state.revisions {
+                    state.credentials = cut.credentials;
+                }
                 (state.time_ms, state.revisions) = (cut.time_ms.max(state.time_ms), cut.revisions);
                 last_needed = Some((read.len(), cut.end));
             }
@@ -117,6 +128,22 @@ impl<'a> Catalog<'a> {
             }
             place += 1;
         }
+    }
+
+    /// Returns the spans of time on the way from a base that have restore points.
+    pub(super) fn spans_ms(&mut self, reach: &Reach) -> Vec<std::ops::RangeInclusive<u64>> {
+        let mut spans = Vec::new();
+        let [mut first_ms, mut last_ms] = [reach.state.base.header.taken_ms; 2];
+        let cuts = reach.segments.clone().flat_map(|place| self.scan(place).times_ms);
+        for (time_ms, has_changed) in cuts.filter(|cut| cut.0 <= reach.state.time_ms) {
+            if has_changed && time_ms.saturating_sub(last_ms) > GAP_MS {
+                spans.push(first_ms..=last_ms);
+                first_ms = time_ms;
+            }
+            last_ms = last_ms.max(time_ms);
+        }
+        spans.push(first_ms..=last_ms);
+        spans
     }
 
     /// Returns why the way ends with a segment; `None` if the next one continues it.
@@ -278,7 +305,16 @@ impl<'a> Catalog<'a> {
 /// Returns the place of the segment in which the changes after a base begin.
 pub(super) fn first_segment(segments: &[SegmentFile], base: &BaseFile) -> Option<usize> {
     let revisions = &base.header.revisions;
-    segments.iter().rposition(|segment| includes(revisions, &segment.header.revisions))
+    let mut place =
+        segments.iter().rposition(|segment| includes(revisions, &segment.header.revisions))?;
+    // While no key changes, later segments begin at the same revisions, but credentials may differ.
+    while let [.., before, segment] = &segments[..=place]
+        && segment.header.begun_ms > base.header.taken_ms
+        && (before.header.chain, before.number + 1) == (segment.header.chain, segment.number)
+    {
+        place -= 1;
+    }
+    (!base.is_standalone()).then_some(place)
 }
 
 impl Scan {
@@ -286,6 +322,7 @@ impl Scan {
         let position = segment.header.revisions.clone();
         let mut scan = Self {
             cut: None,
+            times_ms: Vec::new(),
             is_passed: false,
             ends_with_cut: false,
             position,
@@ -298,15 +335,24 @@ impl Scan {
         scan
     }
 
-    fn read(&mut self, path: &Path, moment: &PastMoment) -> Result<(), BackupError> {
+    fn read(&mut self, path: &Location, moment: &PastMoment) -> Result<(), BackupError> {
         let mut reader = SegmentReader::reopen(path)?;
+        // In object storage, a chain begins with an empty segment.
+        self.ends_with_cut = reader.format == CLUSTER_FORMAT;
+        let (mut credentials, mut previous) = (None, reader.position.clone());
         while let Some(records) = reader.next_records()? {
             for record in records {
                 self.ends_with_cut = matches!(record, ChangeRecord::Cut { .. });
+                if let ChangeRecord::Credentials(changed) = &record {
+                    credentials.clone_from(changed);
+                }
                 let ChangeRecord::Cut { time_ms, revisions } = record else { continue };
+                self.times_ms.push((time_ms, revisions != previous));
+                previous.clone_from(&revisions);
                 self.is_passed = !moment.admits(time_ms, &revisions);
                 if !self.is_passed {
-                    self.cut = Some(Cut { time_ms, revisions, end: reader.whole_bytes });
+                    let (credentials, end) = (credentials.clone(), reader.whole_bytes);
+                    self.cut = Some(Cut { time_ms, revisions, credentials, end });
                 }
             }
         }

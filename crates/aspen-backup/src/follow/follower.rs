@@ -1,22 +1,22 @@
 //! The task that keeps a continuous backup up to date.
 
 use std::convert::Infallible;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{KeyRange, Shards, WatchError, WatchRequest, WatchUpdate, WriteError};
-use aspen_sharding::{ShardedUpdate, ShardedWatchError, ShardedWatchStream};
+use aspen_core::{ReadError, WatchError, WatchUpdate};
+use aspen_sharding::ShardedUpdate;
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 
 use super::catalog::first_segment;
-use super::directory::FollowDirectory;
+use super::directory::BaseFile;
+use super::feed::{Feed, Point};
 use super::recorder::Recorder;
-use super::retry::{Liveness, RETRY_AFTER, retryable};
 use super::segment::{Revisions, includes};
-use super::{FollowOptions, FollowStatus, PastMoment, PastState, in_background, metrics, prune};
-use crate::{BackupError, Moment, NewFile, StoreShards, back_up};
+use super::{
+    BackupPlan, FollowStatus, GAP_MS, PastMoment, PastState, in_background, metrics, prune,
+};
+use crate::{BackupError, Moment, StoreShards};
 
 /// How often a moment is recorded that can be restored. More often locks the store more often for
 /// a moment, if it is written to constantly.
@@ -34,56 +34,25 @@ const BASE_AFTER_BYTES_MIN: u64 = 64 * 1024 * 1024;
 /// The length at which a segment is followed by the next, in bytes.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Writes a backup into a directory, and then every change as it happens, until it is dropped.
-/// `observe` is called for every moment that can be restored.
-///
-/// After an interruption it goes on where it was, if the store still has the changes since: that
-/// is, for as long as the store keeps history.
-///
-/// # Errors
-/// When the directory cannot be written to or belongs to another store, or the ticket is denied. A
-/// store that cannot be reached, or is being restored, is waited for, with warnings in the log.
-/// [`WatchError::Moved`] when the number of shards has changed: call it again with the new ones, of
-/// which it writes another base.
-#[doc(alias = "continuous_backup")]
-pub async fn follow(
-    store: &StoreShards,
-    directory: &Path,
-    options: &FollowOptions,
-    observe: &mut (dyn FnMut(&FollowStatus) + Send),
-) -> Result<Infallible, BackupError> {
-    store.require_one_keyspace()?;
-    let directory = FollowDirectory::new(directory);
-    let _lock = directory.lock()?;
-    let liveness = Liveness::new();
-    let mut status = FollowStatus::default();
-    let mut observe = |status: &FollowStatus| {
-        liveness.recorded();
-        observe(status);
-    };
-    let recording = async {
-        loop {
-            let Err(error) = record(store, &directory, options, &mut status, &mut observe).await;
-            liveness.failed(&retryable(error)?);
-            runtime::sleep(RETRY_AFTER).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        failed = recording => failed,
-        never = liveness.warn_while_stalled() => match never {},
-    }
-}
+/// How often changes go to object storage. More often risks fewer writes, and costs more requests.
+const UPLOAD_EVERY: Duration = Duration::from_secs(10);
+
+/// How often an idle backup uploads its cuts, and how often old objects are looked for.
+const REMOTE_UPKEEP_EVERY: Duration = Duration::from_secs(3_600);
+
+/// The length of a segment in object storage. Only an upload of one request is atomically
+/// exclusive.
+const REMOTE_SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
 
 /// Records until the first error. `status` carries the counters on to the next call.
-async fn record(
+pub(super) async fn record(
     store: &StoreShards,
-    directory: &FollowDirectory,
-    options: &FollowOptions,
+    plan: &BackupPlan,
     status: &mut FollowStatus,
     observe: &mut (dyn FnMut(&FollowStatus) + Send),
 ) -> Result<Infallible, BackupError> {
-    let mut follower = Follower::begin(store, directory, options, status).await?;
+    let store = &store.refreshed().await?;
+    let mut follower = Follower::begin(store, plan, status).await?;
     loop {
         match follower.step().await {
             Ok(Some(status)) => observe(status),
@@ -94,8 +63,8 @@ async fn record(
     }
 }
 
-/// A base under way; its length in bytes when it is there.
-type NewBase = BoxFuture<'static, Result<u64, BackupError>>;
+/// A base under way.
+type NewBase<'a> = BoxFuture<'a, Result<BaseFile, BackupError>>;
 
 /// What the files of a chain are good for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -107,23 +76,25 @@ enum Chain {
 
 struct Follower<'a> {
     store: &'a StoreShards,
-    directory: &'a FollowDirectory,
-    options: &'a FollowOptions,
+    plan: &'a BackupPlan,
     recorder: Recorder,
-    changes: ShardedWatchStream,
-    base: Option<NewBase>,
-    /// Whether the chain has a base.
-    has_base: bool,
-    base_bytes: u64,
+    changes: Feed,
+    base: Option<NewBase<'a>>,
+    /// The newest base of the chain, if it has one.
+    last_base: Option<BaseFile>,
     /// How many bytes were recorded when the last base was begun.
     recorded_at_base: u64,
     base_not_before: Instant,
     /// Files that are being verified or pruned, never both at once.
-    chore: Option<BoxFuture<'static, Result<Chain, BackupError>>>,
+    chore: Option<BoxFuture<'a, Result<Chain, BackupError>>>,
     /// A consistent state that is being asked for.
-    asked: Option<BoxFuture<'a, Result<Revisions, WriteError>>>,
-    /// A consistent state, with its time, of which changes are yet to come.
-    expected: Option<(u64, Revisions)>,
+    asked: Option<BoxFuture<'a, Result<Option<Point>, BackupError>>>,
+    /// A consistent state of which changes are yet to come.
+    expected: Option<Point>,
+    /// Until the first cut after a resumption, the time and the position at which the files ended.
+    resumed_from: Option<(u64, Revisions)>,
+    /// The last cut in object storage, and when its upload began.
+    uploaded: Option<(Point, Instant)>,
     next_cut: Instant,
     next_prune: Instant,
     status: &'a mut FollowStatus,
@@ -132,57 +103,50 @@ struct Follower<'a> {
 impl<'a> Follower<'a> {
     async fn begin(
         store: &'a StoreShards,
-        directory: &'a FollowDirectory,
-        options: &'a FollowOptions,
+        plan: &'a BackupPlan,
         status: &'a mut FollowStatus,
     ) -> Result<Self, BackupError> {
-        prune::discard_unfinished(directory, options.origin)?;
-        let resumed = Recorder::resume(directory, store, options.origin).await?;
-        // Shards of another number have no changes of those that were recorded.
-        let has_same_shards = |recorder: &Recorder| {
-            store.iter().map(|(shard, _)| shard).eq(recorder.position.keys().copied())
-        };
-        if let Some(recorder) = resumed.filter(has_same_shards) {
-            match watch(store, &recorder.position).await {
+        discard_unfinished(plan).await?;
+        let resumed = Recorder::resume(&plan.files(), store, plan.options.origin).await?;
+        if let Some((recorder, last_ms)) = resumed {
+            match Feed::after(store, recorder.position.clone()).await {
                 Ok(changes) => {
-                    let mut follower =
-                        Self::new(store, directory, options, status, recorder, changes);
+                    let mut follower = Self::new(store, plan, status, recorder, changes);
+                    follower.resumed_from = Some((last_ms, follower.recorder.position.clone()));
                     follower.find_base().await?;
                     return Ok(follower);
                 }
-                Err(error) if is_compacted(&error) => count_gap(status),
-                Err(error) => return Err(error.error.into()),
+                Err(WatchError::Compacted { .. }) => count_gap(status),
+                Err(error) => return Err(error.into()),
             }
         }
-        let (recorder, changes, base) = new_chain(store, directory, options).await?;
-        let follower = Self::new(store, directory, options, status, recorder, changes);
-        Ok(Self { base: Some(base), ..follower })
+        let (recorder, changes, base) = new_chain(store, plan).await?;
+        Ok(Self { base: Some(base), ..Self::new(store, plan, status, recorder, changes) })
     }
 
     fn new(
         store: &'a StoreShards,
-        directory: &'a FollowDirectory,
-        options: &'a FollowOptions,
+        plan: &'a BackupPlan,
         status: &'a mut FollowStatus,
         mut recorder: Recorder,
-        changes: ShardedWatchStream,
+        changes: Feed,
     ) -> Self {
         let now = runtime::now();
         recorder.recorded_bytes = status.recorded_bytes;
         Self {
             store,
-            directory,
-            options,
+            plan,
             recorder,
             changes,
             base: None,
-            has_base: false,
-            base_bytes: 0,
+            last_base: None,
             recorded_at_base: status.recorded_bytes,
             base_not_before: now,
             chore: None,
             asked: None,
             expected: None,
+            resumed_from: None,
+            uploaded: None,
             next_cut: now,
             next_prune: now,
             status,
@@ -192,21 +156,32 @@ impl<'a> Follower<'a> {
     /// Looks for the base of a chain that goes on. Reading its files may take longer than the store
     /// keeps history, so that happens while changes are recorded.
     async fn find_base(&mut self) -> Result<(), BackupError> {
-        let directory = self.directory.clone();
+        let directory = self.plan.files();
         let found = in_background(move || {
-            let segments = directory.segments()?.usable;
-            let chain = segments.last().map(|segment| segment.header.chain);
-            let bases = directory.bases()?.usable;
-            let base = bases.iter().rfind(|base| {
-                first_segment(&segments, base).map(|first| segments[first].header.chain) == chain
-            });
-            Ok(base.and_then(|base| std::fs::metadata(&base.path).ok()).map(|found| found.len()))
+            let chain = directory
+                .within(u64::MAX..=u64::MAX)
+                .segments()?
+                .usable
+                .pop()
+                .map(|segment| segment.header.chain);
+            for base in directory.near(u64::MAX)?.bases()?.usable.into_iter().rev() {
+                let taken_ms = base.header.taken_ms;
+                let segments = directory.within(taken_ms..=taken_ms).segments()?.usable;
+                if first_segment(&segments, &base).map(|first| segments[first].header.chain)
+                    == chain
+                {
+                    return Ok(Some(base));
+                }
+            }
+            Ok(None)
         });
-        let Some(base_bytes) = found.await? else { return Ok(()) };
-        (self.has_base, self.base_bytes) = (true, base_bytes);
-        let path = self.directory.path().to_owned();
+        self.last_base = found.await?;
+        if self.last_base.is_none() {
+            return Ok(());
+        }
+        let path = self.plan.directory.clone();
         self.chore =
-            Some(in_background(move || match PastState::find(&path, &PastMoment::Latest) {
+            Some(in_background(move || match PastState::search(&path, &PastMoment::Latest) {
                 Ok(state) => {
                     state
                         .warnings()
@@ -230,54 +205,52 @@ impl<'a> Follower<'a> {
             Some(written) = OptionFuture::from(self.base.as_mut()) => self.base_written(written)?,
             Some(chain) = OptionFuture::from(self.chore.as_mut()) => {
                 self.chore = None;
-                self.has_base &= chain? == Chain::Intact;
+                if chain? == Chain::Broken {
+                    self.last_base = None;
+                }
             }
-            Some(found) = OptionFuture::from(self.asked.as_mut()) => self.found(found),
+            Some(found) = OptionFuture::from(self.asked.as_mut()) => self.found(found)?,
             () = runtime::sleep_until(self.next_cut), if is_idle => self.ask(),
-            update = self.changes.next() => self.update(update).await?,
+            update = self.changes.next() => self.update(update?).await?,
         }
         self.cut_if_complete().await
     }
 
     /// Asks for a consistent state.
     fn ask(&mut self) {
-        let store = self.store;
-        self.asked = Some(async { store.whole.snapshot(&KeyRange::all()).await }.boxed());
+        self.asked = Some(Point::current(self.store).boxed());
     }
 
-    fn found(&mut self, found: Result<Revisions, WriteError>) {
+    fn found(&mut self, found: Result<Option<Point>, BackupError>) -> Result<(), BackupError> {
         self.asked = None;
         match found {
-            Ok(revisions) => self.expected = Some((runtime::unix_time_ms(), revisions)),
+            Ok(Some(point)) => self.expected = Some(point),
+            Ok(None) => {
+                let detail = "the new etcd keyspace needs a new base";
+                return Err(ReadError::Unavailable(detail.to_owned()).into());
+            }
             Err(error) => {
                 tracing::debug!(%error, "the shards tell no consistent state yet");
                 self.next_cut = runtime::now() + CUT_EVERY;
             }
         }
+        Ok(())
     }
 
-    async fn update(
-        &mut self,
-        update: Result<ShardedUpdate, ShardedWatchError>,
-    ) -> Result<(), BackupError> {
-        match update {
-            Ok(ShardedUpdate { shard, update: WatchUpdate::Events { revision, events } }) => {
-                self.recorder.add(shard, revision, events).await
-            }
-            Ok(_) => Ok(()),
-            Err(error) => Err(error.error.into()),
-        }
+    async fn update(&mut self, update: ShardedUpdate) -> Result<(), BackupError> {
+        let WatchUpdate::Events { revision, events } = update.update else { return Ok(()) };
+        self.recorder.add(update.shard, revision, events).await
     }
 
     /// Begins a new chain, because changes were missed.
     async fn begin_again(&mut self) -> Result<(), BackupError> {
         self.base = None;
-        prune::discard_unfinished(self.directory, self.options.origin)?;
-        let (mut recorder, changes, base) =
-            new_chain(self.store, self.directory, self.options).await?;
+        discard_unfinished(self.plan).await?;
+        let (mut recorder, changes, base) = new_chain(self.store, self.plan).await?;
         recorder.recorded_bytes = self.recorder.recorded_bytes;
         (self.recorder, self.changes, self.base) = (recorder, changes, Some(base));
-        (self.asked, self.expected, self.has_base) = (None, None, false);
+        (self.asked, self.expected, self.last_base) = (None, None, None);
+        (self.resumed_from, self.uploaded) = (None, None);
         self.recorded_at_base = self.recorder.recorded_bytes;
         count_gap(self.status);
         Ok(())
@@ -285,60 +258,107 @@ impl<'a> Follower<'a> {
 
     /// Records the expected state once all of its changes are here.
     async fn cut_if_complete(&mut self) -> Result<Option<&FollowStatus>, BackupError> {
-        let position: Revisions = self.changes.position().iter().collect();
-        let Some((time_ms, revisions)) =
-            self.expected.take_if(|(_, revisions)| includes(&position, revisions))
+        let position = self.changes.position();
+        let Some(point) = self.expected.take_if(|point| includes(&position, &point.revisions))
         else {
             return Ok(None);
         };
-        self.recorder.cut(time_ms, revisions.clone()).await?;
-        let segment_bytes = self.options.segment_bytes.unwrap_or(SEGMENT_BYTES);
-        self.recorder.next_segment_after(segment_bytes)?;
-        self.next_cut = runtime::now() + CUT_EVERY;
+        self.recorder.cut(point.clone()).await?;
+        self.count_downtime(&point);
+        let Point { time_ms, revisions, .. } = point.clone();
         let lag_ms = runtime::unix_time_ms().saturating_sub(time_ms);
         let (recorded_bytes, gaps) = (self.recorder.recorded_bytes, self.status.gaps);
         *self.status = FollowStatus { time_ms, lag_ms, revisions, recorded_bytes, gaps };
-        self.upkeep()?;
-        // Without a base there is nothing that the changes could be added to.
-        Ok(self.has_base.then_some(&*self.status))
+        let is_restorable = self.save(point).await?;
+        self.next_cut = runtime::now() + CUT_EVERY;
+        self.prune_if_due();
+        self.start_base_if_due();
+        Ok(is_restorable.then_some(&*self.status))
     }
 
-    fn upkeep(&mut self) -> Result<(), BackupError> {
-        if self.has_base {
-            metrics::write(self.directory, self.status)?;
+    /// The store's history has no times, so changes that are recorded late have no restore points.
+    fn count_downtime(&mut self, point: &Point) {
+        let Some((last_ms, position)) = self.resumed_from.take() else { return };
+        let was_down = self.status.time_ms == 0 || point.time_ms.saturating_sub(last_ms) > GAP_MS;
+        if was_down && position != point.revisions {
+            let since = super::utc(last_ms);
+            tracing::warn!(since, "the missed changes can be restored by position, not by time");
+            self.status.gaps += 1;
         }
-        let now = runtime::now();
-        let may_prune = now >= self.next_prune && self.chore.is_none();
-        if let Some(keep_ms) = self.options.keep_ms.filter(|_| may_prune) {
-            let directory = self.directory.clone();
-            let oldest_ms = runtime::unix_time_ms().saturating_sub(keep_ms);
-            let prune = move || prune::prune(&directory, oldest_ms).map(|()| Chain::Intact);
-            self.chore = Some(in_background(prune));
-            self.next_prune = now + PRUNE_EVERY;
-        }
-        let changed = self.recorder.recorded_bytes - self.recorded_at_base;
-        let enough = || {
-            let by_default = self.base_bytes.max(BASE_AFTER_BYTES_MIN);
-            changed >= self.options.base_after_bytes.unwrap_or(by_default)
-        };
-        if self.base.is_none() && now >= self.base_not_before && (!self.has_base || enough()) {
-            self.recorded_at_base = self.recorder.recorded_bytes;
-            let (store, directory) = (self.store.clone(), self.directory.clone());
-            self.base = Some(
-                async move {
-                    let moment = Moment::newest(&store).await?;
-                    write_base(store, directory, moment).await
+    }
+
+    /// Ends the segment after a cut if that is due. Returns whether the state can be restored.
+    async fn save(&mut self, point: Point) -> Result<bool, BackupError> {
+        let (is_remote, has_base) = (self.plan.directory.is_remote(), self.last_base.is_some());
+        let by_default = if is_remote { REMOTE_SEGMENT_BYTES } else { SEGMENT_BYTES };
+        let is_full =
+            self.recorder.len_bytes >= self.plan.options.segment_bytes.unwrap_or(by_default);
+        if is_remote {
+            if !has_base {
+                return Ok(false);
+            }
+            if let Some((last, at)) = self.uploaded.as_ref().filter(|_| !is_full) {
+                let is_idle = point.has_state_of(last);
+                if runtime::now() < *at + if is_idle { REMOTE_UPKEEP_EVERY } else { UPLOAD_EVERY } {
+                    return Ok(is_idle);
                 }
-                .boxed(),
-            );
+            }
+            self.uploaded = Some((point, runtime::now()));
         }
-        Ok(())
+        if is_remote || is_full {
+            self.recorder.next_segment().await?;
+        }
+        if has_base {
+            let (files, status) = (self.plan.files(), self.status.clone());
+            in_background(move || metrics::write(&files, &status)).await?;
+        }
+        Ok(has_base)
     }
 
-    fn base_written(&mut self, written: Result<u64, BackupError>) -> Result<(), BackupError> {
+    fn prune_if_due(&mut self) {
+        let (now, plan) = (runtime::now(), self.plan);
+        if now < self.next_prune || self.chore.is_some() {
+            return;
+        }
+        self.next_prune =
+            now + if plan.directory.is_remote() { REMOTE_UPKEEP_EVERY } else { PRUNE_EVERY };
+        self.chore = Some(Box::pin(async move {
+            // A destination that forbids deletions must still get new changes.
+            if let Err(error) = plan.prune().await {
+                tracing::warn!(%error, "failed to remove old backups");
+            }
+            Ok(Chain::Intact)
+        }));
+    }
+
+    fn start_base_if_due(&mut self) {
+        let (store, plan) = (self.store, self.plan);
+        let changed = self.recorder.recorded_bytes - self.recorded_at_base;
+        let is_outdated = |base: &BaseFile| {
+            let by_default = base.len_bytes.max(BASE_AFTER_BYTES_MIN);
+            let age_ms = self.status.time_ms.saturating_sub(base.header.taken_ms);
+            let is_old = plan.base_every_ms.is_some_and(|every_ms| age_ms >= every_ms);
+            changed >= plan.options.base_after_bytes.unwrap_or(by_default)
+                || (is_old && base.header.revisions != self.status.revisions)
+        };
+        let may_start = self.base.is_none() && runtime::now() >= self.base_not_before;
+        if may_start && self.last_base.as_ref().is_none_or(is_outdated) {
+            self.recorded_at_base = self.recorder.recorded_bytes;
+            let writing =
+                async move { write_base(store, plan, Moment::newest(store).await?).await };
+            self.base = Some(writing.boxed());
+        }
+    }
+
+    fn base_written(&mut self, written: Result<BaseFile, BackupError>) -> Result<(), BackupError> {
         self.base = None;
         match written {
-            Ok(len_bytes) => (self.base_bytes, self.has_base) = (len_bytes, true),
+            Ok(base) => {
+                self.last_base = Some(base);
+                if self.plan.directory.is_remote() {
+                    self.next_prune = runtime::now();
+                }
+            }
             Err(error @ BackupError::Io { .. }) => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to write the base; starting it again");
@@ -355,44 +375,31 @@ fn count_gap(status: &mut FollowStatus) {
 }
 
 /// Begins a chain: its base, and the changes since then.
-async fn new_chain(
-    store: &StoreShards,
-    directory: &FollowDirectory,
-    options: &FollowOptions,
-) -> Result<(Recorder, ShardedWatchStream, NewBase), BackupError> {
+async fn new_chain<'a>(
+    store: &'a StoreShards,
+    plan: &'a BackupPlan,
+) -> Result<(Recorder, Feed, NewBase<'a>), BackupError> {
     let moment = Moment::newest(store).await?;
     let revisions = moment.header().revisions.clone();
-    let changes = watch(store, &revisions).await.map_err(|error| error.error)?;
-    let recorder = Recorder::begin(directory, store, options.origin, revisions)?;
-    Ok((recorder, changes, write_base(store.clone(), directory.clone(), moment).boxed()))
+    let changes = Feed::after(store, revisions.clone()).await?;
+    let recorder = Recorder::begin(&plan.files(), store, plan.options.origin, revisions).await?;
+    Ok((recorder, changes, write_base(store, plan, moment).boxed()))
 }
 
 async fn write_base(
-    store: StoreShards,
-    directory: FollowDirectory,
-    moment: Moment,
-) -> Result<u64, BackupError> {
-    let path = directory.base_path(moment.header());
-    let failed = || BackupError::io(format!("cannot write {}", path.display()));
-    let base = NewFile::create(&path).map_err(failed())?;
-    let sink = base.file().try_clone().map_err(failed())?;
-    let (_, summary) = back_up(&store, &moment, sink, &Arc::default()).await?;
-    let published = runtime::spawn_blocking(move || base.publish()).await;
-    published.and_then(|published| published).map_err(failed())?;
-    moment.release().await;
-    Ok(summary.len_bytes)
-}
-
-/// Watches everything after these revisions.
-async fn watch(
     store: &StoreShards,
-    after: &Revisions,
-) -> Result<ShardedWatchStream, ShardedWatchError> {
-    let request = WatchRequest::new(KeyRange::all()).with_progress();
-    let after = (!runtime::planted("backup-misses-changes")).then(|| after.clone().into());
-    store.sharded.watch_shards(request, after.as_ref()).await
+    plan: &BackupPlan,
+    mut moment: Moment,
+) -> Result<BaseFile, BackupError> {
+    moment.manifest.iter_mut().for_each(|manifest| manifest.is_followed = true);
+    let (header, manifest) = (moment.header.clone(), moment.manifest.clone());
+    let path = plan.files().base_path(&header);
+    let len_bytes = path.write_backup(store, &moment, &plan.progress).await?.len_bytes;
+    moment.release().await;
+    Ok(BaseFile { path, header, manifest, len_bytes })
 }
 
-fn is_compacted(error: &ShardedWatchError) -> bool {
-    matches!(error.error, WatchError::Compacted { .. })
+async fn discard_unfinished(plan: &BackupPlan) -> Result<(), BackupError> {
+    let (files, origin) = (plan.files(), plan.options.origin);
+    in_background(move || prune::discard_unfinished(&files, origin)).await
 }

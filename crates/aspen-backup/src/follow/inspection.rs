@@ -6,9 +6,10 @@ use std::path::Path;
 
 use aspen_core::InvalidRequest;
 
-use super::PastMoment;
 use super::catalog::{Catalog, End};
-use crate::BackupError;
+use super::directory::FollowDirectory;
+use super::{PastMoment, plan, separate_etcd};
+use crate::{BackupError, Location};
 
 /// The result of [`inspect`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +17,10 @@ use crate::BackupError;
 pub struct Inspection {
     /// The spans of time that can be restored, in Unix milliseconds, the earliest first.
     pub spans_ms: Vec<RangeInclusive<u64>>,
+    /// The spans that include an etcd keyspace.
+    pub etcd_spans_ms: Vec<RangeInclusive<u64>>,
+    /// Whether the latest restore point has the cluster's credentials.
+    pub has_credentials: bool,
     /// The damaged and missing files, one sentence each.
     pub problems: Vec<String>,
 }
@@ -25,12 +30,39 @@ pub struct Inspection {
 /// # Errors
 /// If the directory cannot be read, or holds no continuous backup.
 pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
-    let mut catalog = Catalog::open(directory, &PastMoment::Latest)?;
+    inspect_location(&Location::local(directory))
+}
+
+/// Like [`inspect`], for any location.
+///
+/// # Errors
+/// As [`inspect`].
+pub fn inspect_location(directory: &Location) -> Result<Inspection, BackupError> {
+    let directory = plan::only_cluster(directory)?;
+    let mut found = inspect_chains(&directory)?;
+    if let Some(etcd) = separate_etcd::directory(&directory)? {
+        let etcd = inspect_chains(&etcd)?;
+        found
+            .problems
+            .extend(etcd.problems.iter().map(|problem| format!("etcd keyspace: {problem}")));
+        found.etcd_spans_ms = merged([found.etcd_spans_ms, etcd.spans_ms].concat());
+    }
+    Ok(found)
+}
+
+fn inspect_chains(directory: &Location) -> Result<Inspection, BackupError> {
+    let mut catalog = Catalog::open(FollowDirectory::new(directory), &PastMoment::Latest)?;
+    let (mut etcd_spans, mut has_credentials) = (Vec::new(), None);
     let (mut spans, mut problems, mut reached) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for base in catalog.admitted_bases() {
         if catalog.base_problem(&base).is_none() {
             let reach = catalog.reach(&base);
-            spans.push(base.header.taken_ms..=reach.state.time_ms);
+            let restorable = catalog.spans_ms(&reach);
+            if base.header.has_etcd() {
+                etcd_spans.extend(restorable.clone());
+            }
+            spans.extend(restorable);
+            has_credentials.get_or_insert(reach.state.credentials.is_some());
             reached.extend(reach.segments);
             if let End::Broken(problem) = reach.end {
                 problems.insert(problem);
@@ -47,13 +79,18 @@ pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
         let detail = format!("{} holds no continuous backup", directory.display());
         return Err(InvalidRequest::new(detail).into());
     }
-    Ok(Inspection { spans_ms: merged(spans), problems: problems.into_iter().collect() })
+    Ok(Inspection {
+        spans_ms: merged(spans),
+        etcd_spans_ms: merged(etcd_spans),
+        has_credentials: has_credentials == Some(true),
+        problems: problems.into_iter().collect(),
+    })
 }
 
 /// Returns the last moment that a continuous backup has reported as restorable, in Unix
 /// milliseconds; `None` if it has reported none. It reads one small file, and blocks while it does.
 pub fn last_recorded_ms(directory: &Path) -> Option<u64> {
-    super::metrics::last_time_ms(&super::directory::FollowDirectory::new(directory))
+    super::metrics::last_time_ms(&FollowDirectory::new(&Location::local(directory)))
 }
 
 fn merged(mut spans: Vec<RangeInclusive<u64>>) -> Vec<RangeInclusive<u64>> {

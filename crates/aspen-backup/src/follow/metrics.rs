@@ -5,7 +5,7 @@ use std::fs;
 
 use super::FollowStatus;
 use super::directory::FollowDirectory;
-use crate::BackupError;
+use crate::{BackupError, ETCD_SHARD};
 
 /// The name of the file in the backup's directory.
 const FILE: &str = "aspen_backup.prom";
@@ -13,15 +13,21 @@ const FILE: &str = "aspen_backup.prom";
 /// Replaces the file.
 pub(crate) fn write(directory: &FollowDirectory, status: &FollowStatus) -> Result<(), BackupError> {
     let path = directory.path().join(FILE);
-    let partial = directory.path().join(format!(".{FILE}.partial"));
-    let written = fs::write(&partial, text(status)).and_then(|()| fs::rename(&partial, &path));
-    written.map_err(BackupError::io(format!("cannot write {}", path.display())))
+    if path.is_remote() {
+        let mut upload = path.create(false)?;
+        let written = upload.write_all(text(status).as_bytes());
+        return written.and_then(|()| upload.publish()).map_err(path.failed("write"));
+    }
+    let partial = path.path().with_file_name(format!(".{FILE}.partial"));
+    let written =
+        fs::write(&partial, text(status)).and_then(|()| fs::rename(&partial, path.path()));
+    written.map_err(path.failed("write"))
 }
 
 /// Returns the latest moment that was reported as restorable, in Unix milliseconds. Only this shows
 /// that the newest segment is missing or was cut off between two frames.
 pub(crate) fn last_time_ms(directory: &FollowDirectory) -> Option<u64> {
-    let text = fs::read_to_string(directory.path().join(FILE)).ok()?;
+    let text = directory.path().join(FILE).read_text()?;
     let time =
         text.lines().find_map(|line| line.strip_prefix("aspen_backup_last_time_seconds "))?;
     let (seconds, milliseconds) = time.split_once('.').filter(|(_, rest)| rest.len() == 3)?;
@@ -55,7 +61,7 @@ fn text(status: &FollowStatus) -> String {
         (
             "gaps_total",
             "counter",
-            "Times that changes were missed since the start.",
+            "Spans without restore points since the start.",
             status.gaps.to_string(),
         ),
     ] {
@@ -67,6 +73,7 @@ fn text(status: &FollowStatus) -> String {
     let _ = writeln!(text, "# HELP aspen_backup_revision Revision of each shard at that moment.");
     let _ = writeln!(text, "# TYPE aspen_backup_revision gauge");
     for (shard, revision) in &status.revisions {
+        let shard = if *shard == ETCD_SHARD { "etcd".to_owned() } else { shard.to_string() };
         let _ = writeln!(text, "aspen_backup_revision{{shard=\"{shard}\"}} {revision}");
     }
     text

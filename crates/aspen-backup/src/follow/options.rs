@@ -33,7 +33,7 @@ pub struct FollowStatus {
     pub revisions: BTreeMap<ShardId, Revision>,
     /// How many bytes of changes were recorded since the start.
     pub recorded_bytes: u64,
-    /// How often changes were missed since the start, because they were compacted. The moments
-    /// before the next base cannot be restored.
+    /// How many spans without restore points there were since the start, because changes were
+    /// compacted or the backup was not running.
     pub gaps: u64,
 }

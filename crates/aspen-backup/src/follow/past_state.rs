@@ -1,18 +1,17 @@
-//! The restore of a continuous backup to a moment of the past.
+//! The search for a past state in a continuous backup.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::{InvalidRequest, KeyRange, LoadEntry, ShardId, runtime};
+use aspen_core::request::credentials::Credentials;
+use aspen_core::{InvalidRequest, KeyRange, LoadEntry, ShardId};
 
 use super::catalog::Catalog;
-use super::directory::BaseFile;
-use super::past_leases::leases_with_keys;
+use super::directory::{BaseFile, FollowDirectory};
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
-use super::utc;
-use crate::loader::Loader;
-use crate::restore::{RestoreWriter, blocks_of, count_keys, finish_if_loaded, load_blocks};
-use crate::{BackupError, Progress, RestoreOptions, RestoreSummary, StoreShards};
+use super::{plan, separate_etcd, utc};
+use crate::restore::Selection;
+use crate::{BackupError, ETCD_SHARD, Location, StoreShards};
 
 /// A moment to go back to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +31,7 @@ impl PastMoment {
         match self {
             Self::Latest => true,
             Self::Time(latest_ms) => time_ms <= *latest_ms,
-            Self::Position(position) => includes(position, revisions),
+            Self::Position(position) => includes(&completed(position, revisions), revisions),
         }
     }
 
@@ -46,16 +45,25 @@ impl PastMoment {
     }
 }
 
+/// Adds the etcd keyspace's revision to a position that names only the shards.
+fn completed(position: &Revisions, revisions: &Revisions) -> Revisions {
+    let etcd = revisions.get_key_value(&ETCD_SHARD);
+    etcd.into_iter().chain(position).map(|(shard, revision)| (*shard, *revision)).collect()
+}
+
 /// A state that a continuous backup can restore.
 #[derive(Clone, Debug)]
 pub struct PastState {
     /// When it was the state, in Unix milliseconds.
     pub time_ms: u64,
-    /// The revision of each shard.
+    /// The revision of each shard, and that of the etcd keyspace as [`ETCD_SHARD`].
     pub revisions: Revisions,
     pub(super) base: BaseFile,
     /// The segments to read, each up to a length in bytes.
-    pub(super) segments: Vec<(PathBuf, u64)>,
+    pub(super) segments: Vec<(Location, u64)>,
+    pub(super) credentials: Option<Arc<Credentials>>,
+    /// The etcd keyspace, if it was recorded in a directory of its own.
+    pub(super) separate_etcd: Option<Box<PastState>>,
     warnings: Vec<String>,
 }
 
@@ -67,7 +75,84 @@ impl PastState {
     /// `Invalid` if no state is old enough. [`BackupError::Damaged`] if a damaged or missing file
     /// hides that state; it names the file and the last restorable time.
     pub fn find(directory: &Path, moment: &PastMoment) -> Result<Self, BackupError> {
-        let mut catalog = Catalog::open(directory, moment)?;
+        Self::search(&Location::local(directory), moment)
+    }
+
+    /// Like [`PastState::find`], for any location and for all parts that are to be restored into
+    /// `target`. A position yields exactly that state, even between two restore points. Blocks.
+    ///
+    /// # Errors
+    /// As [`PastState::find`], and `Invalid` if the changes up to a position were not recorded.
+    pub fn locate(
+        directory: &Location,
+        moment: &PastMoment,
+        target: &StoreShards,
+    ) -> Result<Self, BackupError> {
+        let directory = &plan::only_cluster(directory)?;
+        separate_etcd::require_parent(directory)?;
+        let mut state = Self::search(directory, moment)?;
+        let wants_etcd = target.selection != Selection::Shards;
+        if wants_etcd && state.base.manifest.is_none() && !state.base.header.has_etcd() {
+            state.separate_etcd = separate_etcd::find(directory, moment)?.map(Box::new);
+            state
+                .warnings
+                .extend(state.separate_etcd.iter().flat_map(|etcd| etcd.warnings.clone()));
+        }
+        let PastMoment::Position(position) = moment else { return Ok(state) };
+        let complete = completed(position, &state.revisions);
+        if wants_etcd && complete != *position {
+            return Err(separate_etcd::position_without_etcd());
+        }
+        state.advanced_to(directory, complete)
+    }
+
+    /// Adds the changes from this restore point up to a position.
+    fn advanced_to(
+        mut self,
+        directory: &Location,
+        position: Revisions,
+    ) -> Result<Self, BackupError> {
+        if self.revisions == position {
+            return Ok(self);
+        }
+        let mut catalog = Catalog::open(FollowDirectory::new(directory), &PastMoment::Latest)?;
+        let last = catalog.reach(&self.base).state;
+        if !includes(&last.revisions, &position) {
+            let detail = format!(
+                "the changes up to that position were not recorded; the last restorable time \
+                 before it is {}",
+                utc(self.time_ms)
+            );
+            return Err(InvalidRequest::new(detail).into());
+        }
+        if position.range(..ETCD_SHARD).count() > 1 {
+            tracing::warn!(
+                "the position is no restore point, so it may split a cross-shard commit"
+            );
+        }
+        // Authentication may have been enabled at any time since the restore point.
+        let is_protected =
+            |state: &Self| state.credentials().is_some_and(Credentials::protects_etcd);
+        if is_protected(&last) && !is_protected(&self) {
+            self.credentials = last.credentials;
+        }
+        Ok(Self { revisions: position, segments: last.segments, ..self })
+    }
+
+    /// In object storage, tries the nearest base first, to avoid a request for every file.
+    pub(super) fn search(directory: &Location, moment: &PastMoment) -> Result<Self, BackupError> {
+        let files = FollowDirectory::new(directory);
+        let time_ms = if let PastMoment::Time(time_ms) = moment { *time_ms } else { u64::MAX };
+        if directory.is_remote()
+            && let Ok(state) = Self::search_files(&files.near(time_ms)?, moment)
+        {
+            return Ok(state);
+        }
+        Self::search_files(&files, moment)
+    }
+
+    fn search_files(files: &FollowDirectory, moment: &PastMoment) -> Result<Self, BackupError> {
+        let (directory, mut catalog) = (files.path(), Catalog::open(files.clone(), moment)?);
         let mut short = Vec::new();
         for base in catalog.admitted_bases() {
             let reach = catalog.reach(&base);
@@ -105,8 +190,26 @@ impl PastState {
             revisions: base.header.revisions.clone(),
             base: base.clone(),
             segments: Vec::new(),
+            credentials: base.manifest.as_ref().and_then(|manifest| manifest.credentials.clone()),
+            separate_etcd: None,
             warnings: Vec::new(),
         }
+    }
+
+    /// Returns the cluster's credentials, unless the backup omits them.
+    pub fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_deref()
+    }
+
+    /// Drops the credentials, so that the keys can be restored into a store that has none.
+    #[must_use]
+    pub fn without_credentials(self) -> Self {
+        Self { credentials: None, ..self }
+    }
+
+    /// Returns whether the backup states its parts, which those before version 0.1.3 do not.
+    pub fn has_manifest(&self) -> bool {
+        self.base.manifest.is_some()
     }
 
     /// Returns the damaged or missing files that were noticed, and that this state does not need.
@@ -116,7 +219,7 @@ impl PastState {
 
     /// Returns the path of the base that a restore of this state begins with.
     pub fn base_path(&self) -> &Path {
-        &self.base.path
+        self.base.path.path()
     }
 
     /// Reads everything that a restore reads, as [`PastState::find`] has done before.
@@ -129,21 +232,18 @@ impl PastState {
             let mut reader = SegmentReader::reopen(path)?;
             while reader.next_records_within(*len_bytes)?.is_some() {}
         }
-        Ok(())
+        self.separate_etcd.as_deref().map_or(Ok(()), Self::verify)
     }
 
-    /// Returns the changes of a range that these records add to the base, in order.
-    pub(super) fn changes(&self, records: Vec<ChangeRecord>, range: &KeyRange) -> Vec<LoadEntry> {
-        let mut changes = Vec::new();
-        for record in records {
-            if let ChangeRecord::Changes { shard, entries, .. } = record {
-                let belongs = |entry: &LoadEntry| {
-                    self.adds(shard, entry) && range.contains(entry.key().as_bytes())
-                };
-                changes.extend(entries.into_iter().filter(belongs));
-            }
-        }
-        changes
+    /// Returns the changes of a range that a record adds to the base, and whether they are etcd's.
+    pub(super) fn changes(
+        &self,
+        record: ChangeRecord,
+        range: &KeyRange,
+    ) -> Option<(bool, Vec<LoadEntry>)> {
+        let ChangeRecord::Changes { shard, mut entries, .. } = record else { return None };
+        entries.retain(|entry| self.adds(shard, entry) && range.contains(entry.key().as_bytes()));
+        Some((shard == ETCD_SHARD, entries))
     }
 
     /// Whether a change of a shard belongs to the state and not to its base.
@@ -151,58 +251,5 @@ impl PastState {
         let of = |revisions: &Revisions| revisions.get(&shard).copied().unwrap_or_default();
         entry.revision() > of(&self.base.header.revisions)
             && entry.revision() <= of(&self.revisions)
-    }
-}
-
-/// Puts a state of the past into a store that is empty, as [`crate::restore`] does.
-///
-/// # Errors
-/// As [`crate::restore`].
-#[doc(alias("point_in_time_recovery", "pitr"))]
-pub async fn restore_past(
-    store: &StoreShards,
-    state: &PastState,
-    options: &RestoreOptions,
-    progress: &Arc<Progress>,
-) -> Result<RestoreSummary, BackupError> {
-    store.require_one_keyspace()?;
-    let reader = state.base.open()?;
-    let revision = options.revision(&state.revisions)?;
-    let load = options.load_id(&state.base.header, &state.revisions);
-    if let Some(finished) = finish_if_loaded(store, load, options, revision).await? {
-        return Ok(finished);
-    }
-    let (owned, range) = (state.clone(), options.range.clone());
-    let leases = runtime::spawn_blocking(move || leases_with_keys(&owned, &range)).await;
-    let leases = leases.map_err(BackupError::io("cannot read the backup"))??;
-    let loader = Loader::begin_restore(store, load, &options.range, revision, progress).await?;
-    let mut writer = RestoreWriter::new(loader).with_only(leases);
-    load_blocks(&mut writer, blocks_of(reader, progress.clone()), &options.range).await?;
-    for (path, len_bytes) in &state.segments {
-        load_changes(&mut writer, path, *len_bytes, state, options).await?;
-    }
-    let is_continued = writer.end().await?;
-    // Changes overwrite and delete keys, so only the store knows how many there are.
-    let keys = count_keys(store, &options.range).await?;
-    Ok(RestoreSummary { keys, revision, is_continued })
-}
-
-async fn load_changes(
-    writer: &mut RestoreWriter,
-    path: &Path,
-    len_bytes: u64,
-    state: &PastState,
-    options: &RestoreOptions,
-) -> Result<(), BackupError> {
-    let mut reader = SegmentReader::reopen(path)?;
-    loop {
-        let read = runtime::spawn_blocking(move || {
-            let records = reader.next_records_within(len_bytes);
-            (reader, records)
-        });
-        let (next, records) = read.await.map_err(BackupError::io("cannot read the changes"))?;
-        reader = next;
-        let Some(records) = records? else { return Ok(()) };
-        writer.changes(state.changes(records, &options.range)).await?;
     }
 }

@@ -1,22 +1,24 @@
 //! The recorder, which appends changes to the newest segment.
 
 use std::collections::BTreeMap;
-use std::fs::{File, OpenOptions};
-use std::io::{Seek, SeekFrom, Write};
+use std::sync::Arc;
 
+use aspen_core::request::credentials::Credentials;
 use aspen_core::{
     InvalidRequest, KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange,
     WatchError, WatchEvents, runtime,
 };
 
-use super::directory::{FollowDirectory, SegmentFile, remove};
+use super::directory::{FollowDirectory, SegmentFile};
+use super::feed::Point;
 use super::segment::{
-    ChangeRecord, Revisions, SegmentHeader, SegmentReader, StoreIdentity, Tail, UNSYNCED_BYTES_MAX,
-    beginning,
+    CLUSTER_FORMAT, ChangeRecord, Revisions, SHARDS_FORMAT, SegmentHeader, SegmentReader,
+    StoreIdentity, Tail, UNSYNCED_BYTES_MAX, beginning,
 };
+use super::segment_writer::SegmentWriter;
 use super::{in_background, metrics};
 use crate::lease_ttls::with_ttls;
-use crate::{BackupError, NewFile, StoreShards, frame};
+use crate::{BackupError, ETCD_SHARD, StoreShards, frame};
 
 /// How many bytes of keys and values a frame gathers.
 const FRAME_BYTES: usize = 1024 * 1024;
@@ -26,14 +28,16 @@ pub(crate) struct Recorder {
     directory: FollowDirectory,
     store: StoreShards,
     /// `None` while it is being written to.
-    file: Option<File>,
+    file: Option<SegmentWriter>,
     segment: SegmentFile,
     /// How long the segment is, and how much of it is not synced, in bytes.
-    len_bytes: u64,
+    pub(crate) len_bytes: u64,
     unsynced_bytes: u64,
     /// What each shard has changed since the last frame, and up to which revision that is complete.
     waiting: BTreeMap<ShardId, (Revision, Vec<WatchChange>)>,
     waiting_bytes: usize,
+    /// The last credentials in this segment.
+    credentials: Option<Arc<Credentials>>,
     /// All changes up to these revisions are in the files.
     pub(crate) position: Revisions,
     /// How many bytes were recorded in all.
@@ -42,50 +46,74 @@ pub(crate) struct Recorder {
 
 impl Recorder {
     /// Begins a chain.
-    pub(crate) fn begin(
+    pub(crate) async fn begin(
         directory: &FollowDirectory,
         store: &StoreShards,
         origin: StoreIdentity,
         revisions: Revisions,
     ) -> Result<Self, BackupError> {
-        let number = directory.segments()?.next_number();
+        let listed = directory.clone();
+        let number = in_background(move || listed.next_number()).await?;
         let begun_ms = runtime::unix_time_ms();
         let chain = runtime::random_bytes();
         let header = SegmentHeader { origin, chain, begun_ms, revisions };
-        let (file, segment, len_bytes) = create(directory, number, header)?;
-        Ok(Self::new(directory, store, file, segment, len_bytes))
+        let segment = SegmentFile { path: directory.segment_path(number), number, header };
+        let mut recorder = Self::new(directory, store, segment);
+        recorder.create_segment().await?;
+        // Published empty, so that a base never exists without its chain.
+        if directory.path().is_remote() {
+            recorder.next_segment().await?;
+        }
+        Ok(recorder)
     }
 
-    /// Continues after the last whole frame of the newest segment. Returns `None` if there is no
-    /// segment, or the newest is damaged: that one stays as it is, for a new chain to follow it.
+    /// Continues after the last whole frame of the newest segment, and returns the time of its last
+    /// cut. Returns `None` if there is no segment, or the newest is damaged or has other parts than
+    /// the store: that one stays as it is, for a new chain to follow it.
     pub(crate) async fn resume(
         directory: &FollowDirectory,
         store: &StoreShards,
         origin: StoreIdentity,
-    ) -> Result<Option<Self>, BackupError> {
-        let listed = directory.clone();
-        let mut segments = in_background(move || listed.segments()).await?;
+    ) -> Result<Option<(Self, u64)>, BackupError> {
+        let (listed, owned) = (directory.clone(), store.clone());
+        let found = in_background(move || Self::reopen(&listed, &owned, origin)).await?;
+        let Some((mut recorder, last_ms)) = found else { return Ok(None) };
+        if directory.path().is_remote() {
+            recorder.next_segment().await?;
+        }
+        Ok(Some((recorder, last_ms)))
+    }
+
+    fn reopen(
+        directory: &FollowDirectory,
+        store: &StoreShards,
+        origin: StoreIdentity,
+    ) -> Result<Option<(Self, u64)>, BackupError> {
+        // First, so that a previous writer cannot be ahead of the files that are read.
+        let reported_ms = metrics::last_time_ms(directory);
+        let mut segments = directory.within(u64::MAX..=u64::MAX).segments()?;
         let Some(segment) = segments.usable.pop() else { return Ok(None) };
         if segment.header.origin != origin {
             let path = directory.path().display();
-            return Err(
-                InvalidRequest::new(format!("{path} holds the backup of another store")).into()
-            );
+            let detail = format!("{path} holds the backup of another store; use a new directory");
+            return Err(InvalidRequest::new(detail).into());
         }
         let mut reader = SegmentReader::reopen(&segment.path)?;
-        let reader = in_background(move || {
-            let mut last_ms = reader.header.begun_ms;
-            while let Some(records) = reader.next_records()? {
-                last_ms = records.iter().filter_map(ChangeRecord::cut_ms).fold(last_ms, u64::max);
+        let (mut last_ms, mut credentials) = (reader.header.begun_ms, None);
+        while let Some(records) = reader.next_records()? {
+            for record in records {
+                match record {
+                    ChangeRecord::Cut { time_ms, .. } => last_ms = last_ms.max(time_ms),
+                    ChangeRecord::Credentials(changed) => credentials = changed,
+                    ChangeRecord::Changes { .. } => {}
+                }
             }
-            Ok((reader, last_ms))
-        });
-        let (reader, last_ms) = reader.await?;
+        }
         let later: Vec<_> =
             segments.unusable.iter().filter(|it| it.number > segment.number).collect();
         let problem = match &reader.tail {
             Tail::Damaged(what) => Some(format!("{}: {what}", segment.path.display())),
-            _ if metrics::last_time_ms(directory) > Some(last_ms) => {
+            _ if reported_ms > Some(last_ms) => {
                 Some(format!("the changes at the end of {} are missing", segment.path.display()))
             }
             Tail::Clean | Tail::Torn => {
@@ -96,31 +124,30 @@ impl Recorder {
             tracing::warn!(problem, "the newest changes are damaged; writing a new base");
             return Ok(None);
         }
-        later.iter().try_for_each(|stub| remove(&stub.path))?;
+        later.iter().try_for_each(|stub| stub.path.remove())?;
         let len_bytes = reader.whole_bytes;
-        let failed = || BackupError::io(format!("cannot write {}", segment.path.display()));
-        let mut file = OpenOptions::new().write(true).open(&segment.path).map_err(failed())?;
-        file.set_len(len_bytes).map_err(failed())?;
-        file.seek(SeekFrom::End(0)).map_err(failed())?;
-        file.sync_all().map_err(failed())?;
-        let recorder = Self::new(directory, store, file, segment, len_bytes);
-        Ok(Some(Self { position: reader.position, ..recorder }))
+        let reopen = || SegmentWriter::reopen(&segment.path, len_bytes);
+        let file = (!segment.path.is_remote()).then(reopen).transpose()?;
+        let parts =
+            store.iter().map(|(shard, _)| shard).chain(store.etcd.as_ref().map(|_| ETCD_SHARD));
+        if reader.format != format_of(directory, store)
+            || !parts.eq(reader.position.keys().copied())
+        {
+            return Ok(None);
+        }
+        let (position, recorder) = (reader.position, Self::new(directory, store, segment));
+        Ok(Some((Self { file, len_bytes, credentials, position, ..recorder }, last_ms)))
     }
 
-    fn new(
-        directory: &FollowDirectory,
-        store: &StoreShards,
-        file: File,
-        segment: SegmentFile,
-        len_bytes: u64,
-    ) -> Self {
+    fn new(directory: &FollowDirectory, store: &StoreShards, segment: SegmentFile) -> Self {
         Self {
             directory: directory.clone(),
             store: store.clone(),
-            file: Some(file),
+            file: None,
+            credentials: None,
             position: segment.header.revisions.clone(),
             segment,
-            len_bytes,
+            len_bytes: 0,
             unsynced_bytes: 0,
             waiting: BTreeMap::new(),
             waiting_bytes: 0,
@@ -145,26 +172,42 @@ impl Recorder {
         if is_full { self.write_waiting().await } else { Ok(()) }
     }
 
-    /// Records a consistent state, all of whose changes were added. When this returns, it can be
-    /// restored whatever happens.
-    pub(crate) async fn cut(
-        &mut self,
-        time_ms: u64,
-        revisions: Revisions,
-    ) -> Result<(), BackupError> {
+    /// Records a consistent state, all of whose changes were added. In a file it is then durable,
+    /// and in an object after [`Recorder::next_segment`].
+    pub(super) async fn cut(&mut self, point: Point) -> Result<(), BackupError> {
         self.write_waiting().await?;
-        self.write(vec![ChangeRecord::Cut { time_ms, revisions }], true).await
+        let Point { time_ms, revisions, credentials } = point;
+        let mut records = Vec::new();
+        if credentials != self.credentials {
+            self.credentials.clone_from(&credentials);
+            records.push(ChangeRecord::Credentials(credentials));
+        }
+        records.push(ChangeRecord::Cut { time_ms, revisions });
+        self.write(records, true).await
     }
 
-    /// Begins another segment if this one has so many bytes. Call it right after a cut.
-    pub(crate) fn next_segment_after(&mut self, len_bytes: u64) -> Result<(), BackupError> {
-        if self.len_bytes < len_bytes {
-            return Ok(());
+    /// Finishes this segment and begins another. Call it right after a cut.
+    pub(crate) async fn next_segment(&mut self) -> Result<(), BackupError> {
+        let SegmentFile { path, number, header } = &mut self.segment;
+        if let Some(file) = self.file.take() {
+            let finished = runtime::spawn_blocking(move || file.finish()).await;
+            finished.flatten().map_err(path.failed("write"))?;
         }
-        let (begun_ms, revisions) = (runtime::unix_time_ms(), self.position.clone());
-        let header = SegmentHeader { begun_ms, revisions, ..self.segment.header.clone() };
-        let (file, segment, len_bytes) = create(&self.directory, self.segment.number + 1, header)?;
-        (self.file, self.segment, self.len_bytes) = (Some(file), segment, len_bytes);
+        *number += 1;
+        *path = self.directory.segment_path(*number);
+        // With the same time and revisions, it would pass for a copy of its predecessor.
+        let now_ms = runtime::unix_time_ms();
+        header.begun_ms =
+            now_ms + u64::from(now_ms == header.begun_ms && header.revisions == self.position);
+        header.revisions.clone_from(&self.position);
+        self.create_segment().await
+    }
+
+    async fn create_segment(&mut self) -> Result<(), BackupError> {
+        let header = beginning(&self.segment.header, format_of(&self.directory, &self.store))?;
+        (self.len_bytes, self.credentials) = (header.len() as u64, None);
+        let path = self.segment.path.clone();
+        self.file = Some(in_background(move || SegmentWriter::create(&path, &header)).await?);
         Ok(())
     }
 
@@ -198,7 +241,7 @@ impl Recorder {
         changes: Vec<WatchChange>,
     ) -> Result<Vec<LoadEntry>, BackupError> {
         let missing = || BackupError::Bug(format!("there is no shard {shard}"));
-        let store = self.store.sharded.shard(shard).ok_or_else(missing)?;
+        let store = self.store.group(shard).ok_or_else(missing)?;
         let puts: Vec<KeyValue> = changes
             .iter()
             .filter_map(|change| match change {
@@ -222,16 +265,8 @@ impl Recorder {
         let closed = || BackupError::Bug("an earlier write to the segment has failed".to_owned());
         let mut file = self.file.take().ok_or_else(closed)?;
         let syncs = is_cut || self.unsynced_bytes + bytes > UNSYNCED_BYTES_MAX;
-        let written = runtime::spawn_blocking(move || {
-            file.write_all(&frame)?;
-            if syncs {
-                file.sync_data()?;
-            }
-            Ok::<_, std::io::Error>(file)
-        });
-        let failed = || BackupError::io(format!("cannot write {}", self.segment.path.display()));
-        let written = written.await.and_then(|written| written);
-        self.file = Some(written.map_err(failed())?);
+        let written = runtime::spawn_blocking(move || file.append(&frame, syncs).map(|()| file));
+        self.file = Some(written.await.flatten().map_err(self.segment.path.failed("write"))?);
         self.unsynced_bytes = if syncs { 0 } else { self.unsynced_bytes + bytes };
         records.iter().for_each(|record| record.advance(&mut self.position));
         self.len_bytes += bytes;
@@ -240,20 +275,7 @@ impl Recorder {
     }
 }
 
-/// Creates a segment and makes it durable.
-fn create(
-    directory: &FollowDirectory,
-    number: u64,
-    header: SegmentHeader,
-) -> Result<(File, SegmentFile, u64), BackupError> {
-    let (path, bytes) = (directory.segment_path(number), beginning(&header)?);
-    let created = || {
-        let new = NewFile::create(&path)?;
-        let mut file = new.file().try_clone()?;
-        file.write_all(&bytes)?;
-        new.publish()?;
-        Ok(file)
-    };
-    let file = created().map_err(BackupError::io(format!("cannot write {}", path.display())))?;
-    Ok((file, SegmentFile { path, number, header }, bytes.len() as u64))
+fn format_of(directory: &FollowDirectory, store: &StoreShards) -> u32 {
+    let has_only_shards = store.cluster.is_none() && store.etcd.is_none();
+    if has_only_shards && !directory.path().is_remote() { SHARDS_FORMAT } else { CLUSTER_FORMAT }
 }

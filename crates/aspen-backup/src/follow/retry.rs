@@ -32,6 +32,13 @@ pub(super) fn retryable(error: BackupError) -> Result<BackupError, BackupError> 
     }
 }
 
+/// Returns whether an error of object storage may pass.
+pub(super) fn is_outage(error: &BackupError) -> bool {
+    use std::io::ErrorKind::{InvalidInput, NotFound, PermissionDenied};
+    let BackupError::Io { source, .. } = error else { return false };
+    !matches!(source.kind(), InvalidInput | NotFound | PermissionDenied)
+}
+
 fn moved(error: &BackupError) -> Option<Moved> {
     let of_write = |error: &WriteError| match error.failure {
         WriteFailure::Moved(moved) => Some(moved),

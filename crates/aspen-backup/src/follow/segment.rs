@@ -5,28 +5,32 @@
 //! | bytes | what |
 //! |---|---|
 //! | 8 | magic `ASPENCHG` |
-//! | 4 | format version, 1 |
+//! | 4 | format version: 1, or 2 if it may hold the etcd keyspace or credentials |
 //! | frames | a [`SegmentHeader`], then sequences of [`ChangeRecord`]s (see `frame.rs`) |
 //!
 //! A crash may cut the last frame off, which is harmless. Anything else that does not parse is
 //! damage.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufReader, Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::fs::{self, File};
+use std::io::{BufReader, Read, Seek, SeekFrom, Take};
+use std::sync::Arc;
 
+use aspen_core::request::credentials::Credentials;
 use aspen_core::{LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, codec};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::BackupError;
 use crate::frame::{self, FrameRead};
+use crate::{BackupError, Location};
 
 const MAGIC: &[u8; 8] = b"ASPENCHG";
 
-/// The format of segments that this program writes and reads.
-const SEGMENT_FORMAT: u32 = 1;
+/// The format of segments that hold only shards.
+pub(crate) const SHARDS_FORMAT: u32 = 1;
+
+/// The format of segments that hold a whole cluster. Earlier releases refuse it.
+pub(crate) const CLUSTER_FORMAT: u32 = 2;
 
 /// How many bytes the recorder writes before it syncs, at the latest.
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -75,12 +79,14 @@ pub(crate) enum ChangeRecord {
         /// The revisions that it consists of.
         revisions: Revisions,
     },
+    /// The credentials at the following cuts of this segment; `None` if they are omitted.
+    Credentials(Option<Arc<Credentials>>),
 }
 
 /// The bytes with which a segment begins.
-pub(crate) fn beginning(header: &SegmentHeader) -> Result<Vec<u8>, BackupError> {
+pub(crate) fn beginning(header: &SegmentHeader, format: u32) -> Result<Vec<u8>, BackupError> {
     let header = frame::encode(header)?;
-    Ok([&MAGIC[..], &SEGMENT_FORMAT.to_le_bytes(), &header].concat())
+    Ok([&MAGIC[..], &format.to_le_bytes(), &header].concat())
 }
 
 /// How a segment ends.
@@ -94,10 +100,14 @@ pub(crate) enum Tail {
     Damaged(String),
 }
 
+/// The limit counts down from `u64::MAX`, and so tells the position.
+type Counted = Take<BufReader<Box<dyn Read + Send>>>;
+
 /// Reads a segment.
 pub(crate) struct SegmentReader {
-    source: BufReader<File>,
-    path: PathBuf,
+    source: Counted,
+    pub(crate) format: u32,
+    path: Location,
     pub(crate) header: SegmentHeader,
     /// How long the part is that was read and found whole, in bytes.
     pub(crate) whole_bytes: u64,
@@ -109,14 +119,15 @@ pub(crate) struct SegmentReader {
 
 impl SegmentReader {
     /// Opens a segment; `None` when a crash has left less than its header.
-    pub(crate) fn open(path: &Path) -> Result<Option<Self>, BackupError> {
-        let mut source = BufReader::new(File::open(path).map_err(unreadable(path))?);
+    pub(crate) fn open(path: &Location) -> Result<Option<Self>, BackupError> {
+        let mut source = BufReader::new(path.open()?.0).take(u64::MAX);
         let mut fixed = [0; 12];
         if frame::fill(&mut source, &mut fixed)? < fixed.len() {
             return Ok(None);
         }
         let [.., a, b, c, d] = fixed;
-        if fixed[..8] != MAGIC[..] || u32::from_le_bytes([a, b, c, d]) != SEGMENT_FORMAT {
+        let format = u32::from_le_bytes([a, b, c, d]);
+        if fixed[..8] != MAGIC[..] || ![SHARDS_FORMAT, CLUSTER_FORMAT].contains(&format) {
             return Err(damaged(path, "it is not a segment in a format that this version reads"));
         }
         let header: SegmentHeader = match next_frame(&mut source, fixed.len() as u64, path)? {
@@ -124,13 +135,13 @@ impl SegmentReader {
             Err(Tail::Clean | Tail::Torn) => return Ok(None),
             Err(Tail::Damaged(what)) => return Err(damaged(path, &what)),
         };
-        let whole_bytes = source.stream_position().map_err(unreadable(path))?;
+        let whole_bytes = u64::MAX - source.limit();
         let (path, position) = (path.to_owned(), header.revisions.clone());
-        Ok(Some(Self { source, path, header, whole_bytes, position, tail: Tail::Clean }))
+        Ok(Some(Self { source, format, path, header, whole_bytes, position, tail: Tail::Clean }))
     }
 
     /// Opens a segment that is known to have a header.
-    pub(crate) fn reopen(path: &Path) -> Result<Self, BackupError> {
+    pub(crate) fn reopen(path: &Location) -> Result<Self, BackupError> {
         Self::open(path)?.ok_or_else(|| damaged(path, frame::ENDS_EARLY))
     }
 
@@ -144,7 +155,7 @@ impl SegmentReader {
                     return Ok(None);
                 }
             };
-        self.whole_bytes = self.source.stream_position().map_err(unreadable(&self.path))?;
+        self.whole_bytes = u64::MAX - self.source.limit();
         records.iter().for_each(|record| record.advance(&mut self.position));
         Ok(Some(records))
     }
@@ -163,14 +174,6 @@ impl SegmentReader {
 }
 
 impl ChangeRecord {
-    /// Returns the time of a cut.
-    pub(crate) fn cut_ms(&self) -> Option<u64> {
-        match self {
-            Self::Cut { time_ms, .. } => Some(*time_ms),
-            Self::Changes { .. } => None,
-        }
-    }
-
     /// Moves `position` past this record.
     pub(crate) fn advance(&self, position: &mut Revisions) {
         let mut reach = |shard: &ShardId, revision: &Revision| {
@@ -180,18 +183,19 @@ impl ChangeRecord {
         match self {
             Self::Changes { shard, through, .. } => reach(shard, through),
             Self::Cut { revisions, .. } => revisions.iter().for_each(|(it, at)| reach(it, at)),
+            Self::Credentials(_) => {}
         }
     }
 }
 
 /// Reads the frame at `offset`, where `source` is; or finds out how the segment ends there.
 fn next_frame<T: DeserializeOwned>(
-    source: &mut BufReader<File>,
+    source: &mut Counted,
     offset: u64,
-    path: &Path,
+    path: &Location,
 ) -> Result<Result<T, Tail>, BackupError> {
     // Taken first: whatever a running backup appends from now on says nothing about this frame.
-    let len_bytes = source.get_ref().metadata().map_err(unreadable(path))?.len();
+    let local = (!path.is_remote()).then(|| fs::metadata(path.path()));
     let damage = |what: &str| Ok(Err(Tail::Damaged(format!("{what} at byte {offset}"))));
     let reason = match frame::read(source)? {
         FrameRead::Content(content) => {
@@ -202,13 +206,16 @@ fn next_frame<T: DeserializeOwned>(
         FrameRead::End => "a frame is blank",
         FrameRead::Damaged(reason) => reason,
     };
-    let rest_bytes = len_bytes.saturating_sub(offset);
+    // An object is published whole, so no crash tears it.
+    let Some(metadata) = local else { return damage(reason) };
+    let rest_bytes = metadata.map_err(path.failed("read"))?.len().saturating_sub(offset);
     if rest_bytes > TORN_BYTES_MAX {
         return damage(reason);
     }
     let mut rest = Vec::new();
-    source.seek(SeekFrom::Start(offset)).map_err(unreadable(path))?;
-    source.take(rest_bytes).read_to_end(&mut rest).map_err(unreadable(path))?;
+    let mut file = File::open(path.path()).map_err(path.failed("read"))?;
+    file.seek(SeekFrom::Start(offset)).map_err(path.failed("read"))?;
+    file.take(rest_bytes).read_to_end(&mut rest).map_err(path.failed("read"))?;
     // After a power failure, a file may have its new length but zeros instead of its new bytes.
     let is_cut_off = reason == frame::ENDS_EARLY || rest.iter().all(|byte| *byte == 0);
     if is_cut_off && !frame::may_contain_frame(&rest) {
@@ -218,11 +225,7 @@ fn next_frame<T: DeserializeOwned>(
     }
 }
 
-fn unreadable(path: &Path) -> impl FnOnce(std::io::Error) -> BackupError {
-    move |source| BackupError::Io { what: format!("cannot read {}", path.display()), source }
-}
-
-fn damaged(path: &Path, what: &str) -> BackupError {
+fn damaged(path: &Location, what: &str) -> BackupError {
     BackupError::Damaged(format!("{}: {what}", path.display()))
 }
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use aspen_core::{Key, LOAD_LEASES_MAX, LeaseGrant, LeaseId, LoadEntry, ShardId};
 use futures_util::future::try_join_all;
 
+use crate::BackupError;
 use crate::loader::Loader;
-use crate::{BackupError, closing};
 
 /// How many bytes of changes are gathered while the previous ones are written.
 const ROUND_BYTES: usize = 4 * 1024 * 1024;
@@ -34,11 +34,6 @@ impl RestoreWriter {
     /// Loads no other leases. Later changes must replace or delete the keys of the others.
     pub(crate) fn with_only(self, leases: BTreeSet<LeaseId>) -> Self {
         Self { wanted: Some(leases), ..self }
-    }
-
-    /// Returns a writer for the store's etcd keyspace, if it has one.
-    pub(crate) fn for_etcd(&self) -> Option<Self> {
-        self.loader.for_etcd().map(Self::new)
     }
 
     fn is_wanted(&self, lease: LeaseId) -> bool {
@@ -95,13 +90,6 @@ impl RestoreWriter {
         let homeless = std::mem::take(&mut self.homeless);
         try_join_all(homeless.iter().map(|(home, it)| self.loader.grant(*home, it))).await?;
         self.loader.settle().await
-    }
-
-    /// Flushes and opens the shards. Returns whether this has continued an earlier attempt.
-    pub(crate) async fn end(mut self) -> Result<bool, BackupError> {
-        self.flush().await?;
-        closing::open(&self.loader.store, self.loader.load).await?;
-        Ok(self.loader.is_continued)
     }
 }
 

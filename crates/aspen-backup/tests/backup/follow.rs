@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use aspen_backup::{
-    BackupError, FollowOptions, FollowStatus, PastMoment, PastState, RestoreOptions, follow,
-    restore_past,
+    BackupError, FollowOptions, FollowStatus, Location, PastMoment, PastState, RestoreOptions,
+    follow, restore_past,
 };
 use aspen_core::runtime;
 use aspen_core::{
@@ -15,7 +15,7 @@ use aspen_core::{
 };
 
 use crate::round_trip::{Step, run};
-use crate::support::Shards;
+use crate::support::{Shards, key, value};
 
 type Revisions = BTreeMap<ShardId, Revision>;
 
@@ -218,4 +218,41 @@ async fn a_directory_belongs_to_one_store_and_one_process() {
     first.unwrap();
     let refused = second.unwrap().unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Invalid, "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_position_from_a_downtime_is_restored_exactly_or_not_at_all() {
+    let (store, directory) = (Shards::new(1), tempfile::tempdir().unwrap());
+    followed(&store, directory.path(), &Default::default(), 1).await.unwrap();
+    let wanted = store.whole.set(key("k"), value("wanted")).await.unwrap().revision;
+    store.whole.set(key("k"), value("later")).await.unwrap();
+    let statuses = followed(&store, directory.path(), &Default::default(), 1).await.unwrap();
+    assert_eq!(statuses[0].gaps, 1);
+    let restored = Shards::new(2);
+    let locate = |revision| {
+        let moment = PastMoment::Position([(ShardId::new(0), revision)].into());
+        PastState::locate(&Location::local(directory.path()), &moment, &restored.shards)
+            .map_err(Box::new)
+    };
+    assert_eq!(locate(store.highest_revision().next()).unwrap_err().kind(), ErrorKind::Invalid);
+    let state = locate(wanted).unwrap();
+    restore_past(&restored.shards, &state, &Default::default(), &Default::default()).await.unwrap();
+    assert_eq!(restored.whole.get(key("k")).await.unwrap().unwrap().value, value("wanted"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_range_without_keys_leaves_the_store_untouched() {
+    let (store, directory) = (Shards::new(1), tempfile::tempdir().unwrap());
+    store.whole.set(key("gone/k"), value("v")).await.unwrap();
+    followed(&store, directory.path(), &Default::default(), 1).await.unwrap();
+    store.whole.delete(key("gone/k")).await.unwrap();
+    followed(&store, directory.path(), &Default::default(), 1).await.unwrap();
+    let state = PastState::find(directory.path(), &PastMoment::Latest).unwrap();
+    let (file, before) = (store.backup().await, store.highest_revision());
+    for prefix in ["gone/", "never/"] {
+        let options = RestoreOptions { range: KeyRange::prefix(prefix), above: None };
+        restore_past(&store.shards, &state, &options, &Default::default()).await.unwrap();
+        assert_eq!(store.restore(&file, &options).await.unwrap().keys, 0);
+        assert_eq!(store.highest_revision(), before);
+    }
 }

@@ -3,6 +3,7 @@
 
 mod damage;
 mod follow;
+mod objects;
 mod refusals;
 mod round_trip;
 mod shaky_shard;

@@ -14,6 +14,7 @@ Examples:
   aspen backup /backups                  create a timestamped file in the directory
   aspen backup - | ssh host 'cat > b'    stream to another machine
   aspen backup --follow /backups/live    back up every change continuously
+  aspen backup s3://bucket/nightly/      use object storage, set up by the AWS_ variables
   aspen backup inspect b                 verify a backup and show its contents
   aspen restore b                        restore into an empty cluster
   aspen restore /backups/live --at 2026-12-22T03:50:00Z";
@@ -25,7 +26,7 @@ pub(crate) struct BackupArgs {
     #[command(subcommand)]
     pub(crate) command: Option<BackupCommand>,
     /// The output file (overwritten if it exists), a directory in which to create a new file, or
-    /// `-` for standard output.
+    /// `-` for standard output. A file or directory may be s3://BUCKET/PREFIX.
     #[arg(required = true)]
     pub(crate) to: Option<PathBuf>,
     /// Back up from individual nodes after quorum is lost. The most recent writes may be missing.
@@ -53,7 +54,7 @@ pub(crate) enum BackupCommand {
     /// Verify a backup and show its contents. Does not need a cluster.
     Inspect {
         /// A backup file, `-` for standard input, or a directory written by `aspen backup
-        /// --follow`.
+        /// --follow`. It may be s3://BUCKET/PREFIX.
         file: PathBuf,
     },
 }
@@ -61,7 +62,8 @@ pub(crate) enum BackupCommand {
 /// `restore`
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// A backup file, `-` for standard input, or a directory written by `aspen backup --follow`.
+    /// A backup file, `-` for standard input, or a directory written by `aspen backup --follow`
+    /// or by the setting `backup_to`. It may be s3://BUCKET/PREFIX.
     #[arg(required_unless_present = "give_up")]
     pub(crate) from: Option<PathBuf>,
     /// Continue above this revision in every shard (default: 1,000,000,000 above the backup's
@@ -69,8 +71,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "REVISION")]
     pub(crate) above: Option<u64>,
     /// Restore a continuous backup to the last point at or before this time (2026-12-22T03:50:00Z)
-    /// or position (3:120,4:7, as printed by `aspen --json backup --follow`). Defaults to the
-    /// latest point.
+    /// or to exactly this position (3:120,4:7, as printed by `aspen --json backup --follow`).
+    /// Defaults to the latest point.
     #[arg(long, value_name = "TIME|POSITION")]
     pub(crate) at: Option<String>,
     /// Restore only keys with this prefix. The cluster may contain other keys.
@@ -80,7 +82,7 @@ pub(crate) struct RestoreArgs {
     /// other collections. Needs a backup file, not a `--follow` directory.
     #[arg(long, value_name = "COLLECTION", conflicts_with = "prefix")]
     pub(crate) collection: Option<String>,
-    /// Restore only the etcd keyspace. The cluster may contain other keys.
+    /// Restore only the etcd keyspace and its users. The cluster may contain other keys.
     #[arg(long, conflicts_with_all = ["collection", "give_up"])]
     pub(crate) etcd: bool,
     /// Abandon an interrupted restore and reopen the cluster. Data that was already restored is

@@ -162,7 +162,11 @@ pub(crate) enum TicketCommand {
     /// Print a named ticket again, for the current cookie and nodes.
     Reissue {
         /// The ticket's name.
-        name: String,
+        #[arg(required_unless_present = "all")]
+        name: Option<String>,
+        /// Print the name and the text of every active ticket, for example after a restore.
+        #[arg(long, conflicts_with = "name")]
+        all: bool,
     },
     /// Show a ticket's contents, except its secret, without connecting.
     Inspect {

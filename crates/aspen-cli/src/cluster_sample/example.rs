@@ -42,6 +42,7 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         ..NodeReport::default()
     };
     ClusterSample {
+        backup: None,
         status,
         reports: NODES.map(report).into(),
         upgrade: None,

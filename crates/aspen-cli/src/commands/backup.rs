@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aspen_backup::{BackupError, BackupSummary, Moment, NewFile, Progress, StoreShards, back_up};
+use aspen_backup::{BackupError, BackupSummary, Location, Moment, Progress, StoreShards, back_up};
 use aspen_client::Client;
 use aspen_core::runtime;
 use serde_json::json;
@@ -27,10 +27,10 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), CliError> {
     match (&args.command, &args.to) {
-        (Some(BackupCommand::Inspect { file }), _) => inspect::run(file, output).await,
+        (Some(BackupCommand::Inspect { file }), _) => inspect::run(&locate(file)?, output).await,
         (None, Some(to)) if args.follow => {
-            let run = async |client| follow::run(client, to, &args, output).await;
-            super::with_bulk_client(global, run).await
+            let run = async |client| follow::run(client, locate(to)?, &args, output).await;
+            super::with_lasting_client(global, super::BULK_TIMEOUT_DEFAULT, run).await
         }
         (None, Some(to)) => {
             let run = async |client| to_path(client, to, args.stale, output).await;
@@ -46,7 +46,7 @@ async fn to_path(
     is_stale: bool,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let store = StoreShards::new(client.sharded().await?).with_etcd(client.etcd_keyspace().await?);
+    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?;
     let moment = match is_stale {
         true => Moment::stale(&store).await,
         false => Moment::newest(&store).await,
@@ -66,6 +66,8 @@ async fn to_path(
     let written = write(&store, &moment, to, &mut interrupt::signals()?).await;
     let mut header = moment.header().clone();
     let etcd_revision = header.revisions.remove(&aspen_backup::ETCD_SHARD);
+    let has_credentials =
+        moment.manifest().is_some_and(|manifest| manifest.credentials().is_some());
     moment.release().await;
     let (path, summary) = written?;
     let Some(path) = path else { return Ok(()) };
@@ -75,7 +77,7 @@ async fn to_path(
             "file": path, "keys": keys, "leases": leases, "bytes": len_bytes,
             "taken_ms": header.taken_ms, "stale": header.is_stale,
             "revisions": header.revisions.values().map(|it| it.get()).collect::<Vec<_>>(),
-            "etcd_revision": etcd_revision,
+            "etcd_revision": etcd_revision, "credentials": has_credentials,
         }));
     }
     let (taken, path) = (utc(header.taken_ms), path.display());
@@ -92,22 +94,38 @@ async fn write(
     if to.as_os_str() == "-" {
         return Ok((None, interrupts.or_end(write_to(store, moment, io::stdout())).await?));
     }
-    let path = match fs::metadata(to) {
-        Ok(found) if found.is_dir() => to.join(file_name(moment)),
-        // Devices and pipes are written directly.
-        Ok(found) if !found.is_file() => {
-            let device = OpenOptions::new().write(true).open(to).map_err(unwritable(to))?;
-            let summary = interrupts.or_end(write_to(store, moment, device)).await?;
-            return Ok((Some(to.to_owned()), summary));
-        }
-        _ => to.to_owned(),
+    // Devices and pipes are written directly.
+    if fs::metadata(to).is_ok_and(|found| !found.is_dir() && !found.is_file()) {
+        let device = OpenOptions::new().write(true).open(to).map_err(unwritable(to))?;
+        let summary = interrupts.or_end(write_to(store, moment, device)).await?;
+        return Ok((Some(to.to_owned()), summary));
+    }
+    let writing = async {
+        let (to, progress) = (locate(to)?, Arc::<Progress>::default());
+        let file = if blocking(&to, Location::is_directory).await? {
+            to.join(file_name(moment))
+        } else {
+            to
+        };
+        let work = file.write_backup(store, moment, &progress);
+        let summary = watched(&counter(), &progress, work).await.map_err(failed)?;
+        Ok((Some(file.path().to_owned()), summary))
     };
-    let new = NewFile::create(&path).map_err(unwritable(&path))?;
-    let sink = new.file().try_clone().map_err(unwritable(&path))?;
-    let summary = interrupts.or_end(write_to(store, moment, sink)).await?;
-    let published = runtime::spawn_blocking(move || new.publish()).await;
-    published.and_then(|published| published).map_err(unwritable(&path))?;
-    Ok((Some(path), summary))
+    interrupts.or_end(writing).await
+}
+
+pub(super) fn locate(path: &Path) -> Result<Location, CliError> {
+    Ok(aspen_s3::locate(path, aspen_s3::RETRY_FOR_DEFAULT)?)
+}
+
+/// Accesses a location on a thread that may block.
+pub(super) async fn blocking<T: Send + 'static>(
+    location: &Location,
+    work: impl FnOnce(&Location) -> Result<T, BackupError> + Send + 'static,
+) -> Result<T, CliError> {
+    let location = location.clone();
+    let done = runtime::spawn_blocking(move || work(&location)).await;
+    done.map_err(CliError::io("cannot read the backup"))?.map_err(failed)
 }
 
 fn unwritable(path: &Path) -> impl FnOnce(io::Error) -> CliError {

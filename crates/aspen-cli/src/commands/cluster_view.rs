@@ -35,6 +35,10 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
         json["resize"] = json!(sample.resize.as_ref().map(resize::json));
         json["restore_unfinished"] = json!(!sample.restoring.is_empty());
+        json["backup"] = json!(sample.backup);
+        if sample.backup.is_some() {
+            json["backup"]["age_ms"] = json!(sample.backup_age_ms());
+        }
         json["integrity"] = integrity::json(sample);
         return output.json(&json);
     }
@@ -49,6 +53,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     sample.sick().try_for_each(|(_, problem)| output.line(format!("sick: {problem}")))?;
     placement::lines(status, output)?;
     sample.resize.iter().try_for_each(|it| resize::under_way(it, output))?;
+    sample.backup_state().iter().try_for_each(|state| output.line(format!("backup: {state}")))?;
     sample.restore().iter().try_for_each(|it| output.line(format!("restore: {it}")))?;
     integrity::lines(sample).iter().try_for_each(|line| output.line(line))?;
     if let Some(unfinished) = sample.upgrade.as_ref().filter(|it| !it.is_finished()) {

@@ -64,6 +64,7 @@ async fn examine_cluster(
         let (cookies, alarms, contended, ()) =
             tokio::join!(cookies, alarms, ask(client, &all_keys), runtime::sleep(OBSERVATION));
         let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
+        findings.extend(backup::job(&earlier));
         findings.extend(cookies::examine(&cookies?));
         findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
         findings.extend(contention::examine(&contended.unwrap_or_default()));

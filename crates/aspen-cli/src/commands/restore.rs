@@ -3,24 +3,24 @@
 mod past;
 pub(super) mod source;
 
-use std::path::Path;
 use std::sync::Arc;
 
 use aspen_backup::{
-    BackupError, ETCD_SHARD, FileBlock, Progress, RestoreOptions, RestoreSummary, StoreShards,
-    give_up_restore, restore, restore_blocks,
+    BackupError, FileBlock, Location, Progress, RestoreOptions, RestoreSummary, StoreShards,
+    give_up_restore, restore,
 };
+use aspen_client::Client;
 use aspen_client::txn::{Database, RangeQuery, Transaction};
-use aspen_client::{Client, ShardClient};
-use aspen_core::{KeyRange, KeyValueStore, Revision, ScanRequest, ShardId};
+use aspen_core::request::credentials::Credentials;
+use aspen_core::{KeyRange, KeyValueStore, MemoryStore, Revision, ScanRequest};
 use aspen_layers::Namespace;
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
 use aspen_layers::document::DocumentError;
 use serde_json::json;
 
 use self::source::{Directories, open, read_all};
-use super::backup::failed;
-use super::backup::shown::{bar, counter, watched};
+use super::backup::shown::{bar, watched};
+use super::backup::{blocking, failed, locate};
 use super::doc::names;
 use crate::args::backup::RestoreArgs;
 use crate::exit::CliError;
@@ -32,9 +32,9 @@ pub(super) async fn run(
     args: RestoreArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let store = StoreShards::new(client.sharded().await?);
+    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?;
     let Some(from) = &args.from else {
-        give_up_restore(&store.with_etcd(client.etcd_keyspace().await?)).await.map_err(failed)?;
+        give_up_restore(&store).await.map_err(failed)?;
         return output.line("the cluster accepts writes again");
     };
     let mut options =
@@ -42,35 +42,37 @@ pub(super) async fn run(
     if let Some(prefix) = &args.prefix {
         options.range = KeyRange::prefix(args.key.bytes(prefix)?);
     }
-    if from.is_dir() {
-        let (restored, moment) = past::restore_at(&client, &store, from, &args, &options).await?;
+    let store = if args.etcd { store.restoring_only_etcd() } else { store };
+    let from = &locate(from)?;
+    if blocking(from, Location::is_directory).await? {
+        let (restored, moment) = past::restore_at(store, from, &args, &options).await?;
         return summary(&restored, Some(moment), output);
     }
     if args.at.is_some() {
         let detail = "--at needs the directory of `aspen backup --follow`";
         return Err(CliError::Invalid(detail.to_owned()));
     }
-    let directories = verify(from, namespace, args.collection.is_some()).await?;
+    let directories = verify(from, args.collection.is_some()).await?;
     if let Some(name) = &args.collection {
         let layer = DirectoryLayer::in_namespace(namespace);
-        let directory = directory(directories, &layer, name).await?;
-        adopt(&Database::new(client.clone()), &layer, &directory).await?;
+        let directory = directory(directories.store(namespace).await?, &layer, name).await?;
         options.range = KeyRange::prefix(directory.subspace().prefix().clone());
+        // A collection always has keys, but a plain directory may only be the parent of some.
+        if directory.layer().is_empty() && !has_keys(from, &options.range).await? {
+            return Err(no_collection(name));
+        }
+        adopt(&Database::new(client.clone()), &layer, &directory).await?;
     }
-    let restored = from_path(&client, (!args.etcd).then_some(store), from, &options).await?;
+    let restored = from_file(&store, from, &options).await?;
     summary(&restored, None, output)
 }
 
 /// Reads a file before anything is written, to the end. Standard input can be read only once: what
 /// it holds is verified before the cluster is opened.
-async fn verify(
-    from: &Path,
-    namespace: &Namespace,
-    needs_directories: bool,
-) -> Result<Directories, CliError> {
-    let mut directories = Directories::of(namespace);
-    if from.as_os_str() != "-" {
-        read_all(open(from)?, |block| directories.add(block))
+async fn verify(from: &Location, needs_directories: bool) -> Result<Directories, CliError> {
+    let mut directories = Directories::default();
+    if from.path().as_os_str() != "-" {
+        read_all(open(from).await?, |block| directories.add(block))
             .await
             .map_err(|error| error.at(from.display().to_string()))?;
     } else if needs_directories {
@@ -80,45 +82,35 @@ async fn verify(
     Ok(directories)
 }
 
-/// Without `shards`, only the etcd keyspace is restored.
-async fn from_path(
-    client: &Client,
-    shards: Option<StoreShards>,
-    from: &Path,
+async fn has_keys(from: &Location, range: &KeyRange) -> Result<bool, CliError> {
+    let mut is_found = false;
+    let look = |block: &FileBlock| {
+        if let FileBlock::Keys { entries, .. } = block
+            && !block.has_etcd_keys()
+        {
+            is_found |= entries.iter().any(|entry| range.contains(entry.key().as_bytes()));
+        }
+    };
+    read_all(open(from).await?, look).await?;
+    Ok(is_found)
+}
+
+async fn from_file(
+    store: &StoreShards,
+    from: &Location,
     options: &RestoreOptions,
 ) -> Result<RestoreSummary, CliError> {
-    let (backup, progress) = (open(from)?, Arc::<Progress>::default());
+    let (backup, progress) = (open(from).await?, Arc::<Progress>::default());
     if backup.reader.header().is_stale {
         eprintln!(
             "aspen: warning: this backup was taken with --stale: the last writes may be missing, \
              and cross-shard transactions may be incomplete"
         );
     }
-    let (mut reader, bar) = (backup.reader, bar(backup.total_bytes));
-    let mut header = reader.header().clone();
-    let keyspace = match header.has_etcd() && (shards.is_none() || options.range == KeyRange::all())
-    {
-        true => Some(etcd_target(client).await?),
-        false => None,
-    };
-    if let Some(shards) = shards {
-        let store = shards.with_etcd(keyspace);
-        watched(&bar, &progress, restore(&store, reader, options, &progress))
-            .await
-            .map_err(restore_failed)
-    } else {
-        let (store, shard) = (StoreShards::single(keyspace.ok_or_else(no_etcd)?), ShardId::new(0));
-        header.revisions = [(shard, header.revisions[&ETCD_SHARD])].into();
-        let blocks = std::iter::from_fn(move || reader.next_block().transpose())
-            .skip_while(|block| block.as_ref().is_ok_and(|block| !block.has_etcd_keys()))
-            .map(move |block| match block {
-                Ok(FileBlock::Keys { entries, .. }) => Ok(FileBlock::Keys { shard, entries }),
-                other => other,
-            });
-        let work = restore_blocks(&store, &header, Box::new(blocks), options, &progress);
-        let restored = watched(&counter(), &progress, work).await.map_err(restore_failed);
-        restored.map_err(|error| error.at("the etcd keyspace".to_owned()))
-    }
+    let manifest = backup.reader.manifest();
+    describe_parts(manifest.is_some(), manifest.and_then(|found| found.credentials()), options);
+    let work = restore(store, backup.reader, options, &progress);
+    outcome(watched(&bar(backup.total_bytes), &progress, work).await, options)
 }
 
 pub(super) async fn has_etcd_keys(client: &Client) -> Result<bool, CliError> {
@@ -127,20 +119,42 @@ pub(super) async fn has_etcd_keys(client: &Client) -> Result<bool, CliError> {
     Ok(!keyspace.scan(first).await?.entries.is_empty())
 }
 
-async fn etcd_target(client: &Client) -> Result<ShardClient, CliError> {
-    eprintln!("aspen: backups have no etcd users or roles; only those of this cluster apply");
-    Ok(client.create_etcd_keyspace().await?)
+fn describe_parts(has_manifest: bool, credentials: Option<&Credentials>, options: &RestoreOptions) {
+    let remark = match credentials {
+        _ if options.range != KeyRange::all() => return,
+        Some(saved) if saved.tickets.is_empty() => return,
+        Some(_) => "restored named tickets get new secrets; see `aspen ticket reissue --all`",
+        None if has_manifest => "this backup omits credentials; the cluster keeps its own",
+        None => {
+            "this backup has an older format: it has no credentials, and cannot show whether it is \
+             only one part of a continuous backup with an etcd keyspace"
+        }
+    };
+    eprintln!("aspen: {remark}");
 }
 
-fn no_etcd() -> CliError {
-    CliError::Invalid("the backup has no etcd keyspace".to_owned())
+fn outcome(
+    restored: Result<RestoreSummary, BackupError>,
+    options: &RestoreOptions,
+) -> Result<RestoreSummary, CliError> {
+    let summary = restored.map_err(restore_failed)?;
+    if summary.keys == 0 && !summary.is_continued && options.range != KeyRange::all() {
+        let detail = "no key in the backup has this prefix, so nothing was restored";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
+    Ok(summary)
+}
+
+fn no_collection(name: &str) -> CliError {
+    CliError::Invalid(format!("the backup does not contain collection {name}"))
 }
 
 fn restore_failed(error: BackupError) -> CliError {
     if error.to_string().contains("is not empty") {
         eprintln!(
-            "aspen: the store is not empty. If you meant to resume a restore, it has already \
-             finished, unless it was given up or `aspen cluster status` lists it as unfinished"
+            "aspen: the store is not empty, so nothing was restored. If you meant to resume a \
+             restore, it has already finished, unless it was given up or `aspen cluster status` \
+             lists it as unfinished"
         );
     }
     failed(error)
@@ -148,16 +162,14 @@ fn restore_failed(error: BackupError) -> CliError {
 
 /// The directory of a collection as the backup has it.
 async fn directory(
-    directories: Directories,
+    directories: MemoryStore,
     layer: &DirectoryLayer,
     name: &str,
 ) -> Result<Directory, CliError> {
-    let database = Database::new(Arc::new(directories.into_store().await?));
+    let database = Database::new(Arc::new(directories));
     let open = async |tx: Transaction| layer.open(&tx, names(name), b"").await;
     database.run(open).await.map_err(|error| match error {
-        DirectoryError::Missing { .. } => {
-            CliError::Invalid(format!("the backup does not contain collection {name}"))
-        }
+        DirectoryError::Missing { .. } => no_collection(name),
         error => DocumentError::from(error).into(),
     })
 }
@@ -241,7 +253,6 @@ fn summary(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use aspen_core::MemoryStore;
     use aspen_layers::document::Collections;
 
     use super::*;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::codec::bounded::bounded_by;
-use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, KeyRange, LeaseId, Revision, Rights, ShardId};
+use crate::{GroupId, KEEP_ALIVE_LEASES_MAX, KeyRange, LeaseId, NodeId, Revision, Rights, ShardId};
 
 bounded_by!(leases_bound, KEEP_ALIVE_LEASES_MAX);
 
@@ -80,4 +80,38 @@ impl Request for GetGrantedTtls {
     fn leader_of(&self) -> Option<GroupId> {
         Some(self.group)
     }
+}
+
+/// Asks for the state of the cluster's backup job; `None` if no reachable node has a destination.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetBackupJob;
+
+impl Request for GetBackupJob {
+    type Response = Option<BackupJob>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(32),
+        label: "backup_job",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
+/// The state of the cluster's backup job, as its node last reported it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupJob {
+    /// The node that runs it.
+    pub node: NodeId,
+    /// The directory or URL of this cluster's backups.
+    pub destination: String,
+    /// The latest restorable point, in Unix milliseconds.
+    pub restorable_ms: Option<u64>,
+    /// The time after which the next restorable point is overdue, in Unix milliseconds.
+    pub overdue_ms: u64,
+    /// The last error since the latest restorable point.
+    pub problem: Option<String>,
 }

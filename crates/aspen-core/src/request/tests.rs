@@ -191,3 +191,25 @@ fn health_requests_are_pinned() {
     let ailments = vec![(node, vec![Ailment::new(Ailment::STARVED, true, "d".to_owned())])];
     pin(&GetAilments, &[28, 0], &ailments, b"\x01\x02\x01\x07starved\x01\x01d");
 }
+
+#[test]
+fn credential_requests_and_the_backup_job_are_pinned() {
+    use super::backup::{BackupJob, GetBackupJob};
+    use super::credentials::{
+        Credentials, GetCredentials, GetCredentialsRevision, RestoreCredentials,
+    };
+
+    let at_least = crate::Revision::new(7);
+    let credentials = Credentials { etcd_auth: "a".into(), tickets: Vec::new() };
+    pin(&GetCredentialsRevision { is_stale: true }, &[29, 1, 1], &at_least, &[7]);
+    pin(&GetCredentials { at_least }, &[30, 1, 7], &credentials, b"\x01a\x00");
+    pin(&RestoreCredentials { credentials }, &[31, 3, 1, b'a', 0], &(), &[]);
+    let job = BackupJob {
+        node: NodeId::new(2),
+        destination: "d".to_owned(),
+        restorable_ms: Some(3),
+        overdue_ms: 4,
+        problem: None,
+    };
+    pin(&GetBackupJob, &[32, 0], &Some(job), &[1, 2, 1, b'd', 1, 3, 4, 0]);
+}

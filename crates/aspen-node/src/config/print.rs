@@ -30,6 +30,7 @@ impl NodeOptions {
     pub fn to_toml(&self) -> Result<String, ConfigError> {
         let mut open = self.open.clone();
         open.secondary_cookie = open.secondary_cookie.map(|_| SecretText::new("(redacted)"));
+        open.backup_to = open.backup_to.as_deref().map(without_credentials);
         Ok(self.config.to_toml()? + &to_toml(&open)?)
     }
 }

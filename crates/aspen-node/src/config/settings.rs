@@ -338,6 +338,17 @@ open {
     /// higher) and remove the former node once it has been unreachable for 10 seconds. Never give
     /// two nodes with this setting the same `id`.
     replace_lost: bool = false, Flag;
+    /// Where the cluster backs itself up: `s3://bucket/prefix`, or a directory that all nodes share
+    /// (default: nowhere). One of the nodes that have this setting runs the job.
+    backup_to: Option<String> = None, Text;
+    /// The time between full backups, in milliseconds. A shorter time loses fewer writes, or
+    /// shortens the restore of a continuous backup; a longer one stores less.
+    backup_every_ms: u64 = 21_600_000, Integer;
+    /// How far back the cluster can be restored, in milliseconds (0: keep everything). The last
+    /// intact backup is never removed.
+    backup_keep_ms: u64 = 604_800_000, Integer;
+    /// Also record every change between full backups, for point-in-time recovery.
+    backup_continuous: bool = false, Flag;
     /// Another cookie whose tickets are accepted, while the cookie is rotated.
     secondary_cookie: Option<SecretText> = None, Text;
     /// A file that contains the secondary cookie, as an alternative to `secondary_cookie`.

@@ -267,6 +267,7 @@ impl OpenSettings {
                 "needs the `etcd` feature",
             ));
         }
+        crate::backup_job::validate(self)?;
         if self.secondary_cookie.is_some() && self.secondary_cookie_file.is_some() {
             let detail = "and `secondary_cookie` are both set; leave one of them out";
             return Err(ConfigError::invalid("secondary_cookie_file", detail));

@@ -152,6 +152,7 @@ impl Monitor {
                 upgrade::pending_here(&core.registry()).names().count(),
             ),
         ];
+        families.extend(super::backup_metrics::families(core));
         families.extend(integrity_metrics::families(core));
         families.extend(self.request_metrics());
         families.extend(contention_metrics::families(&core.contention));

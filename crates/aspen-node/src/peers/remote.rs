@@ -130,6 +130,14 @@ pub(crate) async fn request_all<R: Request>(
 /// Writes to the registry through the meta group's leader. The operation must be safe to repeat.
 pub(crate) async fn write_registry(core: &Core, operation: Operation) -> Result<(), WriteError> {
     let transaction = Transaction { success: vec![operation], ..Transaction::default() };
+    transact_in_meta(core, transaction).await
+}
+
+/// Proposes a transaction to the meta group's leader. Success does not mean that it was accepted.
+pub(crate) async fn transact_in_meta(
+    core: &Core,
+    transaction: Transaction,
+) -> Result<(), WriteError> {
     let (session, command) = (None, Command::Transaction(transaction));
     if core.leads_meta() {
         let mut written = core.meta().propose(vec![Proposal { session, command }]).await;

@@ -102,6 +102,12 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
     text.strip_prefix(MOVE).and_then(shard).map(RegistryKey::Move)
 }
 
+/// Returns whether a key holds a ticket or etcd's users. None is deleted unless another is written.
+pub(super) fn is_credential(key: &[u8]) -> bool {
+    key.starts_with(TICKET.as_bytes())
+        || key.strip_prefix(super::etcd::PREFIX.as_bytes()) == Some(b"auth")
+}
+
 /// Reads a value.
 pub(super) fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
     serde_json::from_slice(value).ok()

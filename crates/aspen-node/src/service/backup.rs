@@ -5,7 +5,9 @@ use std::sync::Weak;
 
 use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
-use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::request::backup::{
+    BackupJob, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
+};
 use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
 
 use super::damage;
@@ -46,6 +48,16 @@ pub(super) async fn granted_ttls(
         }
     }
     Ok(ttls)
+}
+
+pub(super) async fn job(
+    core: &Core,
+    caller: Caller,
+    request: GetBackupJob,
+) -> Result<Option<BackupJob>, RequestError> {
+    let own = core.backup_job.lock().clone();
+    let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
+    Ok(others.into_iter().flatten().chain(own).max_by_key(|job| job.restorable_ms))
 }
 
 pub(super) async fn restoring_groups(

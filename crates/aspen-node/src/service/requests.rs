@@ -4,8 +4,13 @@
 use aspen_core::request::access::{
     GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
 };
-use aspen_core::request::backup::{GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups};
+use aspen_core::request::backup::{
+    GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
+};
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
+use aspen_core::request::credentials::{
+    GetCredentials, GetCredentialsRevision, RestoreCredentials,
+};
 use aspen_core::request::etcd::{
     CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
@@ -21,7 +26,7 @@ use aspen_core::{Caller, ErrorKind, ReadError, Rights, codec, runtime};
 
 use super::named_ticket::NamedTicket;
 use super::scope::Touches;
-use super::{UNNAMED, backup, checks, replication, rights, tickets};
+use super::{UNNAMED, backup, checks, credentials, replication, rights, tickets};
 use crate::core::Core;
 use crate::etcd::keyspace;
 use crate::{contention, integrity, upgrade, watches};
@@ -58,6 +63,10 @@ handlers! {
     GetConsistentRevisions => backup::consistent_revisions,
     GetRestoringGroups => backup::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
+    GetBackupJob => backup::job,
+    GetCredentialsRevision => credentials::revision,
+    GetCredentials => credentials::read,
+    RestoreCredentials => credentials::restore,
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
     QueuePolls => watches::queue_polls,

@@ -14,7 +14,7 @@ use crate::peers::remote;
 use crate::registry::{self, Registry, set_ticket};
 
 /// Every node holds all records in memory. Those of ended tickets make room for new ones.
-const NAMED_TICKETS_MAX: usize = 1_024;
+pub(super) const NAMED_TICKETS_MAX: usize = 1_024;
 const TICKET_NAME_BYTES_MAX: usize = 64;
 /// The total length of a ticket's prefixes.
 const TICKET_PREFIX_BYTES_MAX: usize = 4_096;
@@ -41,7 +41,7 @@ pub(super) async fn issue(core: &Core, caller: Caller, terms: IssueTicket) -> Re
     text(core, caller, &before.ticket(terms.id).cloned().unwrap_or_else(|| record(&before)))
 }
 
-fn validate(terms: &IssueTicket) -> std::result::Result<(), InvalidRequest> {
+pub(super) fn validate(terms: &IssueTicket) -> std::result::Result<(), InvalidRequest> {
     let IssueTicket { id, name, rights, prefixes, .. } = terms;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     let bytes: usize = prefixes.iter().map(|prefix| prefix.len()).sum();
@@ -61,7 +61,7 @@ fn validate(terms: &IssueTicket) -> std::result::Result<(), InvalidRequest> {
 
 /// The owner follows from the scope, so a replacement of a ticket finds the same leases, even in a
 /// cluster that was restored from a backup.
-fn lease_owner(registry: &Registry, keys: &KeySet) -> LeaseOwner {
+pub(super) fn lease_owner(registry: &Registry, keys: &KeySet) -> LeaseOwner {
     let mut number = seahash::hash(&codec::encode(keys).unwrap_or_default());
     let is_taken = |owner| {
         registry.tickets.values().any(|it| it.lease_owner == owner && keys_of(&it.terms) != *keys)

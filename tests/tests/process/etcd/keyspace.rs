@@ -78,13 +78,11 @@ async fn process_backups_keep_both_keyspaces_apart() {
         source.directory().join("follow.log"),
     );
     eventually(|| read(&metrics));
-    assert!(aspen_backup::last_recorded_ms(&source.directory().join("live/etcd")).is_some());
+    with(r#"shard="etcd""#, read(&metrics).unwrap()).unwrap();
     let wait_until_recorded = || {
         let now = Some(runtime::unix_time_ms());
-        for path in ["live", "live/etcd"].map(|name| source.directory().join(name)) {
-            let is_recorded = || aspen_backup::last_recorded_ms(&path) > now;
-            eventually(|| is_recorded().then_some(()).ok_or(format!("{path:?} is behind")));
-        }
+        let is_recorded = || aspen_backup::last_recorded_ms(&source.directory().join("live")) > now;
+        eventually(|| is_recorded().then_some(()).ok_or("it is behind".to_owned()));
     };
     wait_until_recorded();
     endpoint.ok("lease/grant", json!({"ID": 7, "TTL": 900}));
@@ -113,6 +111,11 @@ fn refuses_incomplete_restores(cluster: &ProcessCluster) {
     run(cluster, "kv del a").unwrap();
     with("nothing was restored", refusal("restore")).unwrap();
     with("give --at a time", refusal("restore --at 0:0,1:0")).unwrap();
+    // Version 0.1.2 kept the keyspace in a subdirectory.
+    crate::released::unpack("da86474-etcd-backups.tar.gz", cluster.directory());
+    std::fs::remove_dir_all(&live).unwrap();
+    std::fs::rename(cluster.directory().join("continuous"), &live).unwrap();
+    with("nothing was restored", refusal("restore")).unwrap();
     let part = format!("restore {}/etcd", live.display());
     with("name its parent", run(cluster, &part).unwrap_err()).unwrap();
     std::fs::remove_dir_all(live.join("etcd")).unwrap();
@@ -144,7 +147,7 @@ async fn process_a_time_before_the_keyspace_is_restored_without_it() {
     recorded(".", before_ms + 3_000);
     let [endpoint] = free_ports().map(Endpoint);
     source.restart_with(1, &["--etcd-listen-client-urls", &endpoint.to_string()]).await;
-    recorded("etcd", 0);
+    eventually(|| with(r#"shard="etcd""#, read(&live.join("aspen_backup.prom"))?));
     drop(following);
 
     let (target, [_]) = cluster("").await;

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aspen_backup::{ETCD_SHARD, FileBlock};
+use aspen_backup::{ETCD_SHARD, FileBlock, Location, Manifest, inspect_location};
 use aspen_client::txn::Database;
-use aspen_core::{ShardId, runtime};
+use aspen_core::ShardId;
 use aspen_layers::document::{Collections, DocumentError};
 use serde_json::json;
 
-use super::failed;
-use super::follow::etcd_directory;
+use super::blocking;
 use super::shown::{utc, utc_ms};
 use crate::commands::restore::source::{Directories, open, read_all};
 use crate::exit::CliError;
 use crate::output::Output;
+use crate::text;
+
+const OMITTED: &str = "omitted (named tickets, and etcd's users and roles)";
 
 /// What a backup holds of a shard.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,11 +26,12 @@ struct ShardContents {
     bytes: u64,
 }
 
-pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError> {
-    if file.is_dir() {
+pub(super) async fn run(file: &Location, output: &mut Output) -> Result<(), CliError> {
+    if blocking(file, Location::is_directory).await? {
         return directory(file, output).await;
     }
-    let source = open(file)?;
+    let source = open(file).await?;
+    let manifest = source.reader.manifest().cloned();
     let header = source.reader.header().clone();
     let mut shards: BTreeMap<ShardId, ShardContents> =
         header.revisions.keys().map(|shard| (*shard, ShardContents::default())).collect();
@@ -45,7 +47,8 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
     })
     .await
     .map_err(|error| error.at(file.display().to_string()))?;
-    let collections = collections(directories).await?;
+    let mut namespaces = collections(&directories).await?;
+    let collections = namespaces.remove("").unwrap_or_default();
     let revision = |shard: &ShardId| header.revisions.get(shard).map_or(0, |it| it.get());
     let total: u64 = shards.values().map(|it| it.keys).sum();
     if output.is_json() {
@@ -59,7 +62,8 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
         return output.json(&json!({
             "taken_ms": header.taken_ms, "stale": header.is_stale, "keys": total,
             "leases": leases, "file_bytes": len_bytes, "shards": shards.collect::<Vec<_>>(),
-            "collections": collections, "etcd": etcd,
+            "collections": collections, "etcd": etcd, "namespaced_collections": namespaces,
+            "credentials": manifest.as_ref().and_then(Manifest::credentials).is_some(),
         }));
     }
     let how = if header.is_stale { ", from individual nodes without a majority" } else { "" };
@@ -71,36 +75,42 @@ pub(super) async fn run(file: &Path, output: &mut Output) -> Result<(), CliError
     });
     output.table(&["shard", "revision", "keys", "bytes"], rows)?;
     output.line(format!("{total} keys and {leases} leases in {len_bytes} bytes"))?;
-    match collections.is_empty() {
-        true => Ok(()),
-        false => output.line(format!("collections: {}", collections.join(", "))),
+    output.line(format!("credentials: {}", credentials(manifest.as_ref())))?;
+    if !collections.is_empty() {
+        output.line(format!("collections: {}", collections.join(", ")))?;
     }
+    namespaces.iter().try_for_each(|(namespace, names)| {
+        output.line(format!("collections in namespace {namespace}: {}", names.join(", ")))
+    })
+}
+
+fn credentials(manifest: Option<&Manifest>) -> String {
+    let Some(saved) = manifest.and_then(Manifest::credentials) else { return OMITTED.to_owned() };
+    let state = if saved.protects_etcd() { "on" } else { "off" };
+    format!("{} named tickets; etcd's authentication is {state}", saved.tickets.len())
 }
 
 /// Verifies a continuous backup and lists the times that it can restore. Fails if it is damaged.
-async fn directory(path: &Path, output: &mut Output) -> Result<(), CliError> {
-    let inspect = async |path: PathBuf| {
-        let inspected = runtime::spawn_blocking(move || aspen_backup::inspect(&path)).await;
-        inspected.map_err(CliError::io("cannot read the backup"))?.map_err(failed)
-    };
-    let (mut found, mut etcd_spans) = (inspect(path.to_owned()).await?, None);
-    if let Some(etcd) = etcd_directory(path) {
-        let etcd = inspect(etcd).await?;
-        found.problems.extend(etcd.problems.iter().map(|it| format!("etcd keyspace: {it}")));
-        etcd_spans = Some(etcd.spans_ms);
-    }
+async fn directory(path: &Location, output: &mut Output) -> Result<(), CliError> {
+    let found = blocking(path, inspect_location).await?;
+    let etcd_spans = Some(found.etcd_spans_ms).filter(|spans| !spans.is_empty());
     if output.is_json() {
         let shown = |spans: &[RangeInclusive<u64>]| -> Vec<_> {
             spans.iter().map(|it| json!({"from_ms": it.start(), "to_ms": it.end()})).collect()
         };
         let (spans, etcd) = (shown(&found.spans_ms), etcd_spans.as_deref().map(shown));
-        output.json(&json!({"spans": spans, "etcd_spans": etcd, "problems": found.problems}))?;
+        output.json(&json!({
+            "spans": spans, "etcd_spans": etcd, "problems": found.problems,
+            "credentials": found.has_credentials,
+        }))?;
     } else {
         let row = |span: &RangeInclusive<u64>| vec![utc_ms(*span.start()), utc_ms(*span.end())];
         output.table(&["restorable from", "to"], found.spans_ms.iter().map(row))?;
         if let Some(spans) = etcd_spans {
             output.table(&["etcd keyspace from", "to"], spans.iter().map(row))?;
         }
+        let credentials = if found.has_credentials { "included" } else { OMITTED };
+        output.line(format!("credentials: {credentials}"))?;
         found.problems.iter().try_for_each(|problem| output.line(problem))?;
     }
     match (found.problems.is_empty(), output.is_json()) {
@@ -113,10 +123,17 @@ async fn directory(path: &Path, output: &mut Output) -> Result<(), CliError> {
     }
 }
 
-/// The paths of the document collections.
-async fn collections(directories: Directories) -> Result<Vec<String>, CliError> {
-    let database = Database::new(Arc::new(directories.into_store().await?));
-    let list = async |tx| Collections::default().list(&tx, [""; 0]).await;
-    let found: Result<_, DocumentError> = database.run(list).await;
-    Ok(found?.into_iter().map(|path| path.join("/")).collect())
+/// Returns the paths of the document collections by namespace.
+async fn collections(directories: &Directories) -> Result<BTreeMap<String, Vec<String>>, CliError> {
+    let mut all = BTreeMap::new();
+    for namespace in directories.namespaces() {
+        let database = Database::new(Arc::new(directories.store(&namespace).await?));
+        let list = async |tx| Collections::in_namespace(&namespace).list(&tx, [""; 0]).await;
+        let found: Result<_, DocumentError> = database.run(list).await;
+        let names: Vec<String> = found?.into_iter().map(|path| path.join("/")).collect();
+        if !names.is_empty() {
+            all.insert(text::escape(&namespace.join("")), names);
+        }
+    }
+    Ok(all)
 }

@@ -94,6 +94,7 @@ fn a_change_of_the_number_of_shards_is_told_by_its_parts() {
 
 fn sampled(status: ClusterStatus) -> ClusterSample {
     ClusterSample {
+        backup: None,
         status,
         reports: Vec::new(),
         upgrade: None,

@@ -1,4 +1,4 @@
-//! Check of the directory of a continuous backup.
+//! Checks of the cluster's backup job, and of the directory of a continuous backup.
 
 use std::io;
 use std::path::Path;
@@ -7,16 +7,32 @@ use aspen_backup::last_recorded_ms;
 use aspen_core::runtime;
 
 use super::finding::Finding;
-use super::finding::Severity::Critical;
+use super::finding::Severity::{Critical, Note, Warning};
+use crate::cluster_sample::ClusterSample;
 
 /// How old the last moment may be. A healthy backup records one every second.
 const STALLED_AFTER_MS: u64 = 60_000;
+
+pub(super) fn job(sample: &ClusterSample) -> Option<Finding> {
+    let (job, state) = (sample.backup.as_ref()?, format!("backup: {}", sample.backup_state()?));
+    let action = format!("check the destination, and read the log of node {}", job.node);
+    Some(if runtime::unix_time_ms() > job.overdue_ms {
+        Critical.of("backup_overdue", state, action)
+    } else if job.problem.is_some() {
+        Warning.of("backup_failing", state, action)
+    } else {
+        Note.of("backup_age", state, "none; `aspen backup inspect` verifies the files")
+    })
+}
 
 /// Returns a finding unless the backup has recorded a moment lately. Blocks on the disk.
 pub(super) fn examine(directory: &Path) -> io::Result<Option<Finding>> {
     std::fs::read_dir(directory)?;
     let age_ms = last_recorded_ms(directory).map(|it| runtime::unix_time_ms().saturating_sub(it));
-    let etcd = crate::commands::backup::follow::etcd_directory(directory);
+    // Version 0.1.2 records the etcd keyspace separately.
+    let metrics = std::fs::read_to_string(directory.join("aspen_backup.prom")).unwrap_or_default();
+    let is_separate = directory.join("has-etcd").exists() && !metrics.contains(r#"shard="etcd""#);
+    let etcd = is_separate.then(|| directory.join("etcd"));
     let problem = match age_ms {
         Some(..=STALLED_AFTER_MS) => match etcd {
             Some(etcd) if etcd.is_dir() => return examine(&etcd),

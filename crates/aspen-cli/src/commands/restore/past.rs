@@ -1,18 +1,17 @@
 //! The restore of a continuous backup to a moment of the past.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_backup::{
-    PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards, restore_past,
+    Location, PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards,
+    restore_past,
 };
-use aspen_client::Client;
-use aspen_core::{Revision, ShardId, runtime};
+use aspen_core::{Revision, ShardId};
 
 use crate::args::backup::RestoreArgs;
-use crate::commands::backup::failed;
-use crate::commands::backup::follow::{etcd_directory, is_etcd_directory, position, predates_etcd};
+use crate::commands::backup::blocking;
+use crate::commands::backup::follow::position;
 use crate::commands::backup::shown::{counter, utc_ms, watched};
 use crate::commands::rfc3339::Time;
 use crate::exit::CliError;
@@ -25,9 +24,8 @@ pub(super) struct RestoredMoment {
 }
 
 pub(super) async fn restore_at(
-    client: &Client,
-    store: &StoreShards,
-    directory: &Path,
+    store: StoreShards,
+    directory: &Location,
     args: &RestoreArgs,
     options: &RestoreOptions,
 ) -> Result<(RestoreSummary, RestoredMoment), CliError> {
@@ -36,97 +34,32 @@ pub(super) async fn restore_at(
                       the directory";
         return Err(CliError::Invalid(detail.to_owned()));
     }
-    if is_etcd_directory(directory) {
-        let detail = "this directory holds the etcd keyspace of a backup; name its parent, with \
-                      --etcd to restore only the keyspace";
-        return Err(CliError::Invalid(detail.to_owned()));
-    }
     let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
-    let recorded_etcd = etcd_directory(directory);
-    let state = match args.etcd {
-        true => find_etcd(recorded_etcd.clone().ok_or_else(super::no_etcd)?, &moment).await?,
-        false => find(directory.to_owned(), moment.clone()).await?,
-    };
-    let etcd = match recorded_etcd.filter(|_| !args.etcd && args.prefix.is_none()) {
-        Some(recorded) => match (find_etcd(recorded, &moment).await, &moment) {
-            (Err(_), PastMoment::Time(time_ms)) if predates_etcd(directory, *time_ms) => {
-                eprintln!("aspen: the cluster had no etcd keyspace at that time");
-                None
-            }
-            (found, _) => Some(found.map_err(|error| {
-                error.at("the etcd keyspace (leave it out with --prefix '')".to_owned())
-            })?),
-        },
-        None => None,
-    };
-    if etcd.is_some() {
-        require_empty_etcd(client).await?;
+    let store =
+        if args.prefix.is_some() && !args.etcd { store.restoring_only_shards() } else { store };
+    let (wanted, target) = (moment.clone(), store.clone());
+    let state = blocking(directory, move |from| PastState::locate(from, &wanted, &target)).await?;
+    for problem in state.warnings() {
+        eprintln!("aspen: warning: {problem}; this restore does not need that file");
     }
     let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
-    // While the shards are idle, one position covers many states of the etcd keyspace.
-    let again = if args.etcd || etcd.is_some() {
-        "run this again".into()
-    } else {
-        format!("give --at {at}")
-    };
-    eprintln!("aspen: restoring the state of {time}; after an interruption, {again}");
+    // The latest state changes while the backup runs.
+    let is_moving = moment == PastMoment::Latest && state.has_manifest();
+    let again = if is_moving { format!("give --at {time}") } else { "run this again".to_owned() };
+    let name = if matches!(moment, PastMoment::Position(_)) { &at } else { &time };
+    eprintln!("aspen: restoring the state of {name}; after an interruption, {again}");
     if let Some(difference) = difference(&moment, &state) {
         eprintln!("aspen: {difference}");
     }
-    let keyspace = async || super::etcd_target(client).await.map(StoreShards::single);
-    let store = if args.etcd { &keyspace().await? } else { store };
-    let mut summary = load(store, &state, options).await?;
-    if let Some(etcd) = etcd {
-        let (time, at) = (utc_ms(etcd.time_ms), args.at.as_deref().map(|at| format!(" --at {at}")));
-        eprintln!(
-            "aspen: restoring the etcd keyspace as of {time}; after an interruption, give --etcd{}",
-            at.unwrap_or_default()
-        );
-        summary.keys += load(&keyspace().await?, &etcd, options).await?.keys;
-    }
+    super::describe_parts(state.has_manifest(), state.credentials(), options);
+    let progress = Arc::<Progress>::default();
+    let work = restore_past(&store, &state, options, &progress);
+    let summary = super::outcome(watched(&counter(), &progress, work).await, options)?;
     let requested_ms = match moment {
         PastMoment::Time(time_ms) => Some(time_ms),
         PastMoment::Latest | PastMoment::Position(_) => None,
     };
     Ok((summary, RestoredMoment { time_ms: state.time_ms, position: at, requested_ms }))
-}
-
-async fn find(directory: PathBuf, moment: PastMoment) -> Result<PastState, CliError> {
-    let found = runtime::spawn_blocking(move || PastState::find(&directory, &moment)).await;
-    let state = found.map_err(CliError::io("cannot read the backup"))?.map_err(failed)?;
-    for problem in state.warnings() {
-        eprintln!("aspen: warning: {problem}; this restore does not need that file");
-    }
-    Ok(state)
-}
-
-async fn find_etcd(directory: PathBuf, moment: &PastMoment) -> Result<PastState, CliError> {
-    match moment {
-        PastMoment::Position(_) => Err(CliError::Invalid(
-            "a position names only the shards' revisions; give --at a time".to_owned(),
-        )),
-        _ => find(directory, moment.clone()).await,
-    }
-}
-
-/// Refuses before the shards are restored, instead of afterwards.
-async fn require_empty_etcd(client: &Client) -> Result<(), CliError> {
-    if !super::has_etcd_keys(client).await? {
-        return Ok(());
-    }
-    let detail = "the etcd keyspace is not empty, so nothing was restored; delete its keys, leave \
-                  it out with --prefix '', or continue its interrupted restore with --etcd";
-    Err(CliError::Invalid(detail.to_owned()))
-}
-
-async fn load(
-    store: &StoreShards,
-    state: &PastState,
-    options: &RestoreOptions,
-) -> Result<RestoreSummary, CliError> {
-    let progress = Arc::<Progress>::default();
-    let work = restore_past(store, state, options, &progress);
-    watched(&counter(), &progress, work).await.map_err(super::restore_failed)
 }
 
 /// Describes how the state differs from the requested moment.
@@ -136,9 +69,6 @@ fn difference(moment: &PastMoment, state: &PastState) -> Option<String> {
             let earlier =
                 humantime::format_duration(Duration::from_millis(time_ms - state.time_ms));
             Some(format!("that is {earlier} before the requested time, {}", utc_ms(*time_ms)))
-        }
-        PastMoment::Position(revisions) if *revisions != state.revisions => {
-            Some(format!("that is before the requested position, {}", position(revisions)))
         }
         _ => None,
     }

@@ -1,17 +1,16 @@
 //! Backups as sources: a file or standard input, and the directories that one holds.
 
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::Path;
 
-use aspen_backup::{BackupReader, FileBlock};
+use aspen_backup::{BackupReader, FileBlock, Location};
 use aspen_core::{
     KeyValueStore, LoadEntry, MemoryStore, Operation, TRANSACTION_OPERATIONS_MAX, WriteCommand,
     runtime,
 };
 use aspen_layers::Namespace;
 
-use crate::commands::backup::failed;
+use crate::commands::backup::{blocking, failed};
 use crate::exit::CliError;
 
 /// The first byte of the keys in which the directory layer keeps its directories.
@@ -28,25 +27,16 @@ pub(in crate::commands) struct OpenBackup {
 }
 
 /// Opens a file, or standard input for `-`.
-pub(in crate::commands) fn open(path: &Path) -> Result<OpenBackup, CliError> {
-    let failed_to_open = || CliError::io(format!("cannot open {}", path.display()));
-    let (source, total_bytes): (Source, _) = match path.as_os_str() == "-" {
-        true => (Box::new(std::io::stdin()), None),
-        false => {
-            let file = File::open(path).map_err(failed_to_open())?;
-            let metadata = file.metadata().map_err(failed_to_open())?;
-            if metadata.is_dir() {
-                let path = path.display();
-                let detail = format!("{path} is a directory: specify one of the backups in it");
-                return Err(CliError::Invalid(detail));
-            }
-            let total = metadata.is_file().then_some(metadata.len());
-            (Box::new(file), total)
-        }
-    };
-    let reader = BackupReader::open(source);
-    let reader = reader.map_err(|error| failed(error).at(path.display().to_string()))?;
-    Ok(OpenBackup { reader, total_bytes })
+pub(in crate::commands) async fn open(file: &Location) -> Result<OpenBackup, CliError> {
+    let opened = blocking(file, |file| {
+        let is_stdin = file.path().as_os_str() == "-";
+        let (source, len_bytes) =
+            if is_stdin { (Box::new(std::io::stdin()) as Source, 0) } else { file.open()? };
+        Ok((BackupReader::open(source), len_bytes))
+    });
+    let (reader, len_bytes) = opened.await?;
+    let reader = reader.map_err(|error| failed(error).at(file.display().to_string()))?;
+    Ok(OpenBackup { reader, total_bytes: (len_bytes > 0).then_some(len_bytes) })
 }
 
 /// Reads a whole backup, which verifies it; returns its length in bytes.
@@ -72,36 +62,50 @@ pub(in crate::commands) async fn read_all(
 /// The keys of a backup by which the directory layer finds its directories.
 #[derive(Default)]
 pub(in crate::commands) struct Directories {
-    namespace: Namespace,
-    puts: Vec<Operation>,
+    by_namespace: BTreeMap<Vec<u8>, Vec<Operation>>,
 }
 
 impl Directories {
-    pub(super) fn of(namespace: &Namespace) -> Self {
-        Self { namespace: namespace.clone(), puts: Vec::new() }
-    }
-
     pub(in crate::commands) fn add(&mut self, block: &FileBlock) {
         let entries = match block {
             FileBlock::Keys { entries, .. } if !block.has_etcd_keys() => entries,
             _ => return,
         };
-        let nodes = self.namespace.join([DIRECTORIES]);
-        self.puts.extend(entries.iter().filter_map(|loaded| match loaded {
-            LoadEntry::Put { entry, .. } if entry.key.as_bytes().starts_with(&nodes) => {
-                Some(Operation::put(entry.key.clone(), entry.value.clone()))
+        for loaded in entries {
+            let LoadEntry::Put { entry, .. } = loaded else { continue };
+            for namespace in namespaces_of(entry.key.as_bytes()) {
+                let put = Operation::put(entry.key.clone(), entry.value.clone());
+                self.by_namespace.entry(namespace.to_vec()).or_default().push(put);
             }
-            _ => None,
-        }));
+        }
     }
 
-    /// A store that holds them and nothing else.
-    pub(in crate::commands) async fn into_store(self) -> Result<MemoryStore, CliError> {
+    /// Returns the namespaces that have directories, the default one first.
+    pub(in crate::commands) fn namespaces(&self) -> impl Iterator<Item = Namespace> {
+        self.by_namespace.keys().filter_map(|prefix| Namespace::new(prefix.clone()).ok())
+    }
+
+    /// Returns a store that holds the directories of a namespace and nothing else.
+    pub(in crate::commands) async fn store(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<MemoryStore, CliError> {
         let store = MemoryStore::new();
-        for operations in self.puts.chunks(TRANSACTION_OPERATIONS_MAX) {
+        let puts = self.by_namespace.get(&namespace.join("")[..]).map_or(&[][..], Vec::as_slice);
+        for operations in puts.chunks(TRANSACTION_OPERATIONS_MAX) {
             let operations = operations.to_vec();
             store.write(WriteCommand::Batch { operations }).await?;
         }
         Ok(store)
     }
+}
+
+/// Returns the namespaces in which a key would be a directory's node. Such a key is the namespace,
+/// [`DIRECTORIES`], and a tuple whose first byte string begins with the namespace again.
+fn namespaces_of(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let places = (0..key.len()).filter(|at| key[*at] == DIRECTORIES);
+    places.map(|at| key.split_at(at)).filter_map(|(namespace, rest)| {
+        let escaped = namespace.split(|byte| *byte == 0).collect::<Vec<_>>().join(&[0, 0xff][..]);
+        rest.strip_prefix(&[DIRECTORIES, 1])?.starts_with(&escaped).then_some(namespace)
+    })
 }

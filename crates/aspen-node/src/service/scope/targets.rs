@@ -4,7 +4,8 @@ use std::fmt;
 
 use aspen_core::KeyRange;
 use aspen_core::request::{
-    Request, access, backup, contention, etcd, health, integrity, replication, upgrade, watch,
+    Request, access, backup, contention, credentials, etcd, health, integrity, replication,
+    upgrade, watch,
 };
 use aspen_core::turn::Footprint;
 use aspen_net::Ticket;
@@ -44,6 +45,8 @@ targets! {
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
+    backup::GetBackupJob, credentials::GetCredentialsRevision, credentials::GetCredentials,
+    credentials::RestoreCredentials => |_| Target::Cluster;
     access::IssueTicket => |request| Target::NewTicket(request);
     access::ReissueTicket, access::RevokeTicket => |request| Target::Ticket(&request.name);
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,

@@ -1,0 +1,123 @@
+//! The cluster behind a store: its current parts and its credentials.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::request::RequestError;
+use aspen_core::request::credentials::{
+    Credentials, GetCredentials, GetCredentialsRevision, RestoreCredentials,
+};
+use aspen_core::request::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace};
+use aspen_core::{
+    ErrorKind, InvalidRequest, ReadError, Revision, WriteError, WriteFailure, runtime,
+};
+use aspen_sharding::ClusterAccess;
+use async_trait::async_trait;
+use parking_lot::Mutex;
+
+use crate::{BackupError, StoreShards};
+
+/// After this long, the reachable nodes decide: a backup must be possible without the meta group.
+const QUORUM_WAIT: Duration = Duration::from_secs(4);
+
+/// [`ClusterAccess`] without its type parameters.
+#[async_trait]
+pub(crate) trait Cluster: Send + Sync {
+    async fn current_store(self: Arc<Self>) -> Result<StoreShards, BackupError>;
+    async fn has_etcd(&self) -> Result<bool, BackupError>;
+    async fn create_etcd(&self) -> Result<StoreShards, BackupError>;
+    /// Returns `None` if the ticket or the nodes' version does not allow reading them.
+    async fn credentials(&self, is_stale: bool) -> Result<Option<Arc<Credentials>>, BackupError>;
+    async fn restore_credentials(&self, credentials: Credentials) -> Result<(), BackupError>;
+}
+
+struct Connected<C> {
+    access: C,
+    /// The credentials that were last read, with the revision of their last change.
+    known: Mutex<(Option<Revision>, Option<Arc<Credentials>>)>,
+}
+
+impl StoreShards {
+    /// Returns everything that a cluster stores: its shards, etcd keyspace and credentials. A
+    /// restore creates the keyspace if it needs one, and a continuous backup follows resizes.
+    ///
+    /// # Errors
+    /// If the cluster cannot be reached.
+    pub async fn of_cluster(client: &impl ClusterAccess) -> Result<Self, BackupError> {
+        Arc::new(Connected { access: client.clone(), known: Mutex::default() })
+            .current_store()
+            .await
+    }
+}
+
+impl<C: ClusterAccess> Connected<C> {
+    async fn credentials_revision(&self, is_stale: bool) -> Result<Revision, RequestError> {
+        let request = GetCredentialsRevision { is_stale };
+        if let Ok(Ok(revision)) = runtime::timeout(QUORUM_WAIT, self.access.send(&request)).await {
+            return Ok(revision);
+        }
+        let revision = self.access.send(&GetCredentialsRevision { is_stale: true }).await?;
+        tracing::warn!(
+            "the meta group has no quorum; recent changes of credentials may be missing"
+        );
+        Ok(revision)
+    }
+}
+
+#[async_trait]
+impl<C: ClusterAccess> Cluster for Connected<C> {
+    async fn current_store(self: Arc<Self>) -> Result<StoreShards, BackupError> {
+        let shards = StoreShards::new(self.access.current_shards().await?);
+        let store = shards.with_etcd(self.has_etcd().await?.then(|| self.access.etcd_group()));
+        Ok(StoreShards { cluster: Some(self), ..store })
+    }
+
+    async fn has_etcd(&self) -> Result<bool, BackupError> {
+        match self.access.send(&HasEtcdKeyspace).await {
+            Err(error) if error.is_unsupported() => Ok(false),
+            exists => exists.map_err(read_failed),
+        }
+    }
+
+    async fn create_etcd(&self) -> Result<StoreShards, BackupError> {
+        self.access.send(&CreateEtcdKeyspace).await.map_err(write_failed)?;
+        Ok(StoreShards::single(self.access.etcd_group()))
+    }
+
+    async fn credentials(&self, is_stale: bool) -> Result<Option<Arc<Credentials>>, BackupError> {
+        let revision = self.credentials_revision(is_stale).await;
+        let (known_at, known) = self.known.lock().clone();
+        let at_least = match revision {
+            Ok(revision) if Some(revision) <= known_at => return Ok(known),
+            Err(error) if error.is_unsupported() => return Ok(known),
+            revision => revision.map_err(read_failed)?,
+        };
+        let credentials = match self.access.send(&GetCredentials { at_least }).await {
+            Err(error) if error.kind() == ErrorKind::Denied => None,
+            credentials => Some(Arc::new(credentials.map_err(read_failed)?)),
+        };
+        *self.known.lock() = (Some(at_least), credentials.clone());
+        Ok(credentials)
+    }
+
+    async fn restore_credentials(&self, credentials: Credentials) -> Result<(), BackupError> {
+        self.access.send(&RestoreCredentials { credentials }).await.map_err(write_failed)
+    }
+}
+
+fn read_failed(error: RequestError) -> BackupError {
+    let message = error.message().to_owned();
+    match error.kind() {
+        ErrorKind::Denied => ReadError::Denied(message).into(),
+        ErrorKind::Invalid => InvalidRequest::new(message).into(),
+        ErrorKind::Bug => BackupError::Bug(message),
+        _ => ReadError::Unavailable(message).into(),
+    }
+}
+
+fn write_failed(error: RequestError) -> BackupError {
+    if !error.may_have_happened() {
+        return read_failed(error);
+    }
+    WriteError::maybe_applied(WriteFailure::Unavailable(error.message().to_owned())).into()
+}

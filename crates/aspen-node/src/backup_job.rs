@@ -1,0 +1,60 @@
+//! The cluster's own backup job: its settings, and its start on a node.
+
+mod ownership;
+mod runner;
+
+use aspen_backup::{BackupPlan, Location};
+
+use self::runner::JobRunner;
+use crate::compose::ComposedNode;
+use crate::config::{ConfigError, OpenSettings};
+
+const DESTINATION: &str = "backup_to";
+
+/// Short, so that the job reports an outage. It then starts over by itself.
+#[cfg(feature = "s3")]
+const RETRY_FOR: std::time::Duration = std::time::Duration::from_secs(20);
+
+pub(crate) fn validate(settings: &OpenSettings) -> Result<(), ConfigError> {
+    if settings.backup_every_ms < 1_000 {
+        return Err(ConfigError::invalid("backup_every_ms", "must be at least 1000"));
+    }
+    let schedule =
+        |of: &OpenSettings| (of.backup_every_ms, of.backup_keep_ms, of.backup_continuous);
+    let problem = match settings.backup_to.as_deref() {
+        None if schedule(settings) == schedule(&OpenSettings::default()) => return Ok(()),
+        None => "is required by the other backup settings",
+        Some(url) if url.starts_with("s3://") && !cfg!(feature = "s3") => "needs the `s3` feature",
+        Some(to) if to.starts_with("s3://") || to.starts_with('/') => return Ok(()),
+        Some(_) => "must be s3://BUCKET/PREFIX or an absolute path",
+    };
+    Err(ConfigError::invalid(DESTINATION, problem))
+}
+
+/// Returns the destination, without contacting it.
+pub(crate) async fn destination(
+    settings: &OpenSettings,
+) -> Result<Option<Location>, crate::StartError> {
+    let Some(to) = settings.backup_to.clone() else { return Ok(None) };
+    #[cfg(feature = "s3")]
+    let location =
+        aspen_core::runtime::spawn_blocking(move || aspen_s3::locate(to.as_ref(), RETRY_FOR))
+            .await?
+            .map_err(|error| {
+                ConfigError::invalid(DESTINATION, format!("cannot be used: {error}"))
+            })?;
+    #[cfg(not(feature = "s3"))]
+    let location = Location::local(to);
+    Ok(Some(location))
+}
+
+/// Makes the node a candidate for the job.
+pub(crate) fn start(node: &ComposedNode, destination: &Location, settings: &OpenSettings) {
+    let mut plan = BackupPlan::of_cluster(destination, node.cluster());
+    plan.options.keep_ms = Some(settings.backup_keep_ms).filter(|keep_ms| *keep_ms > 0);
+    plan.base_every_ms = Some(settings.backup_every_ms);
+    plan.outlasts_outages = false;
+    let period_ms = (!settings.backup_continuous).then_some(settings.backup_every_ms);
+    let runner = JobRunner::new(node.core().clone(), node.client(), plan, period_ms);
+    node.start_task(ownership::compete(node.core().clone(), runner));
+}

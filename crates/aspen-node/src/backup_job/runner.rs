@@ -1,0 +1,134 @@
+//! The work of the node that owns the backup job.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_backup::{BackupError, BackupPlan, FollowStatus, StoreShards};
+use aspen_client::Client;
+use aspen_core::request::backup::BackupJob;
+use aspen_core::{ReadError, runtime};
+
+use crate::core::Core;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// The longest pause between failed full backups, each of which may read the whole store.
+const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// How long the job may go without a restore point or a byte of a full backup.
+const STALLED_AFTER: Duration = Duration::from_secs(180);
+
+/// How late a restore point may be before it is overdue, in milliseconds.
+const GRACE_MS: u64 = 300_000;
+
+pub(super) struct JobRunner {
+    core: Arc<Core>,
+    client: Client,
+    plan: BackupPlan,
+    /// The time between backups, unless they are continuous.
+    period_ms: Option<u64>,
+}
+
+impl JobRunner {
+    pub(super) fn new(
+        core: Arc<Core>,
+        client: Client,
+        plan: BackupPlan,
+        period_ms: Option<u64>,
+    ) -> Self {
+        *core.backup_job.lock() = Some(BackupJob {
+            node: core.node,
+            destination: plan.directory.display().to_string(),
+            restorable_ms: None,
+            overdue_ms: runtime::unix_time_ms() + GRACE_MS,
+            problem: None,
+        });
+        Self { core, client, plan, period_ms }
+    }
+
+    pub(super) async fn run(&self) -> Infallible {
+        let destination = self.plan.directory.display().to_string();
+        tracing::info!(destination, "this node runs the backup job");
+        self.update(|job| {
+            job.restorable_ms.take_if(|_| job.destination != destination);
+            (job.node, job.destination) = (self.core.node, destination);
+        });
+        let mut pause = RETRY_AFTER;
+        loop {
+            let before = self.progress();
+            let Err(error) = self.back_up().await;
+            tracing::warn!(%error, "the backup job has failed; retrying");
+            self.update(|job| job.problem = Some(error.to_string()));
+            let after = self.progress();
+            let has_read_in_vain = after.0 == before.0 && after.1 > before.1;
+            pause = if has_read_in_vain { JOB_PAUSE_MAX.min(pause * 2) } else { RETRY_AFTER };
+            runtime::sleep(pause).await;
+        }
+    }
+
+    async fn back_up(&self) -> Result<Infallible, BackupError> {
+        let store = || StoreShards::of_cluster(&self.client);
+        // A new cluster may be about to get a restore, which a backup's pin would refuse.
+        while store().await?.is_unused().await? {
+            self.update(|job| {
+                (job.overdue_ms, job.problem) = (runtime::unix_time_ms() + GRACE_MS, None)
+            });
+            runtime::sleep(CHECK_EVERY).await;
+        }
+        let Some(period_ms) = self.period_ms else {
+            let mut observe = |status: &FollowStatus| self.reached(status.time_ms);
+            return self.watched(self.plan.follow(&store().await?, &mut observe)).await;
+        };
+        loop {
+            let age_ms =
+                self.progress().0.map_or(u64::MAX, |at| runtime::unix_time_ms().abs_diff(at));
+            runtime::sleep(Duration::from_millis(period_ms.saturating_sub(age_ms))).await;
+            self.reached(self.watched(self.plan.back_up_once(&store().await?)).await?);
+            if let Err(error) = self.plan.prune().await {
+                tracing::warn!(%error, "failed to remove old backups");
+            }
+        }
+    }
+
+    /// Runs work until it stops making progress.
+    async fn watched<T>(
+        &self,
+        work: impl Future<Output = Result<T, BackupError>>,
+    ) -> Result<T, BackupError> {
+        let mut work = Box::pin(work);
+        let (mut seen, mut since) = (self.progress(), runtime::now());
+        while runtime::now() < since + STALLED_AFTER {
+            if let Ok(done) = runtime::timeout(CHECK_EVERY, &mut work).await {
+                return done;
+            }
+            if self.progress() != seen {
+                (seen, since) = (self.progress(), runtime::now());
+                self.update(|job| job.problem = None);
+            }
+        }
+        Err(ReadError::Unavailable("the backup has stalled".to_owned()).into())
+    }
+
+    /// Returns the latest restore point, and the bytes of all full backups so far.
+    fn progress(&self) -> (Option<u64>, u64) {
+        let restorable_ms = self.core.backup_job.lock().as_ref().and_then(|job| job.restorable_ms);
+        (restorable_ms, self.plan.progress.bytes())
+    }
+
+    fn reached(&self, time_ms: u64) {
+        // The next full backup starts after one period, and may take another.
+        let allowed_ms = self.period_ms.unwrap_or(0).saturating_mul(2);
+        self.update(|job| {
+            (job.restorable_ms, job.problem) = (Some(time_ms), None);
+            job.overdue_ms = allowed_ms.saturating_add(time_ms + GRACE_MS);
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut BackupJob)) {
+        if let Some(job) = self.core.backup_job.lock().as_mut() {
+            change(job);
+        }
+    }
+}

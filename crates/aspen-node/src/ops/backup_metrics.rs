@@ -1,0 +1,23 @@
+//! Metrics of the cluster's backup job. They have values only on nodes with a destination.
+
+use aspen_core::runtime;
+
+use super::prometheus::Family;
+use crate::core::Core;
+
+pub(super) fn families(core: &Core) -> [Family; 2] {
+    let (job, now_ms) = (core.backup_job.lock().clone(), runtime::unix_time_ms());
+    let since = |time_ms: u64| (Vec::new(), now_ms.saturating_sub(time_ms) as f64 / 1_000.0);
+    [
+        Family::gauges(
+            "aspen_backup_age_seconds",
+            "Age of the latest restorable point.",
+            job.as_ref().and_then(|job| job.restorable_ms).map(since),
+        ),
+        Family::gauges(
+            "aspen_backup_overdue_seconds",
+            "How long the next restorable point has been overdue.",
+            job.map(|job| since(job.overdue_ms)),
+        ),
+    ]
+}
