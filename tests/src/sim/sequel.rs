@@ -49,7 +49,8 @@ pub(super) async fn play_lifecycle(
             (cluster, lifecycle.recovered(survivor.fork.clone(), outcome.is_being_restored))
         }
         None => {
-            let sequel = lifecycle.restored(seed.is_multiple_of(2)).await?;
+            // The lowest bit decides whether there is an etcd keyspace.
+            let sequel = lifecycle.restored((seed / 2).is_multiple_of(2)).await?;
             (SimCluster::start(setup, &directory), sequel)
         }
     };

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_backup::{
-    BackupError, FollowOptions, FollowStatus, PastMoment, PastState, RestoreOptions, StoreShards,
-    follow, restore_past,
+    BackupError, ETCD_SHARD, FollowOptions, FollowStatus, PastMoment, PastState, RestoreOptions,
+    StoreShards, follow, restore_past,
 };
 use aspen_client::ShardClient;
 use aspen_core::{
@@ -52,6 +52,7 @@ type Contents = Vec<KeyValue>;
 /// Keys that change, and the moments that were recorded of them.
 pub(super) struct BackupWorkload {
     before: String,
+    is_of_cluster: bool,
     directory: BackupPlace,
     moments: Mutex<Vec<(Revisions, Contents)>>,
 }
@@ -77,7 +78,12 @@ impl Drop for BackupPlace {
 impl BackupWorkload {
     pub(super) fn new(before: &str) -> Self {
         let (directory, moments) = (BackupPlace::new(), Mutex::default());
-        Self { before: before.to_owned(), directory, moments }
+        Self { before: before.to_owned(), is_of_cluster: false, directory, moments }
+    }
+
+    /// Also records the etcd keyspace and the credentials.
+    pub(super) fn of_cluster(self) -> Self {
+        Self { is_of_cluster: true, ..self }
     }
 
     pub(super) fn directory(&self) -> &Path {
@@ -113,7 +119,13 @@ impl BackupWorkload {
         ends: impl Fn() -> bool + Send + Sync,
     ) -> Result<(), Violation> {
         let Ok(sharded) = context.connection.sharded().await else { return Ok(()) };
-        let store = StoreShards::new(sharded);
+        let mut store = StoreShards::new(sharded);
+        if self.is_of_cluster {
+            store = match StoreShards::of_cluster(&context.connection).await {
+                Ok(store) => store,
+                Err(error) => return explained(error),
+            };
+        }
         let options = FollowOptions {
             base_after_bytes: Some(3_000),
             segment_bytes: Some(2_000),
@@ -126,7 +138,9 @@ impl BackupWorkload {
             while !ends() {
                 runtime::sleep(LOOK_EVERY).await;
                 let status = latest.lock().take();
-                self.remember(status, sharded).await;
+                if let Ok(sharded) = context.connection.sharded().await {
+                    self.remember(status, sharded).await;
+                }
             }
         };
         tokio::select! {
@@ -150,7 +164,7 @@ impl BackupWorkload {
         revisions: &Revisions,
     ) -> Option<Contents> {
         let mut contents = Vec::new();
-        for (shard, revision) in revisions {
+        for (shard, revision) in revisions.range(..ETCD_SHARD) {
             let consistency = Consistency::AtRevision(*revision);
             let request = ScanRequest { consistency, ..ScanRequest::new(self.range()) };
             contents.extend(sharded.shard(*shard)?.scan(request).await.ok()?.entries);

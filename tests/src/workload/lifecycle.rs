@@ -6,6 +6,7 @@
 //! simulator restores a backup into a new cluster, or recovers a node, and runs a [`Sequel`] there.
 
 mod backups;
+mod credentials;
 mod model;
 mod restores;
 mod sequel;
@@ -50,7 +51,7 @@ pub(crate) struct Lifecycle {
 
 impl Lifecycle {
     pub(crate) fn new() -> Self {
-        let continuous = Arc::new(BackupWorkload::new(BEFORE));
+        let continuous = Arc::new(BackupWorkload::new(BEFORE).of_cluster());
         let parts: Vec<Arc<dyn Workload>> = vec![
             continuous.clone(),
             Arc::new(LeaseWorkload::new(BEFORE)),
@@ -88,16 +89,16 @@ impl Lifecycle {
         state.map(|state| Source::Past(state.into())).map_err(broken)
     }
 
-    /// Takes a backup; returns whether that succeeded.
-    async fn back_up(&self, context: &Context) -> Result<bool, Violation> {
+    /// Takes a backup; returns it if that succeeded.
+    async fn back_up(&self, context: &Context) -> Result<Option<Bytes>, Violation> {
         let Some(file) = backups::take_checked(context, &self.model).await? else {
-            return Ok(false);
+            return Ok(None);
         };
         let mut kept = self.backup.lock();
         if kept.is_none() || context.random.one_in(2) {
-            *kept = Some(file);
+            *kept = Some(file.clone());
         }
-        Ok(true)
+        Ok(Some(file))
     }
 
     /// The first client takes backups. In half of the runs, the second restores.
@@ -127,17 +128,29 @@ impl Workload for Lifecycle {
 
     async fn run(&self, context: Context) -> Result<(), Violation> {
         let (writing, operating) = (part_of(&context), part_of(&context));
+        let changing = credentials::change(part_of(&context));
         let others = self.others.run(context);
-        futures_util::try_join!(others, self.model.write(writing), self.operate(operating))?;
+        futures_util::try_join!(
+            others,
+            changing,
+            self.model.write(writing),
+            self.operate(operating)
+        )?;
         Ok(())
     }
 
     async fn check(&self, context: &Context) -> Result<(), Violation> {
         self.others.check(context).await?;
         let deadline = ServeDeadline::new();
-        while !self.back_up(context).await? {
+        let file = loop {
+            if let Some(file) = self.back_up(context).await? {
+                break file;
+            }
             deadline.check("backup")?;
             context.think().await;
+        };
+        for source in [Source::File(file), self.latest_state()?] {
+            credentials::check_saved(context, &source.credentials()?).await?;
         }
         let Source::Past(state) = self.latest_state()? else { return Ok(()) };
         let contents = Source::Past(state.clone()).contents().await?;

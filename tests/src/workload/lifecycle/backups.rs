@@ -5,7 +5,7 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use aspen_backup::{BackupError, BackupReader, FileBlock, Moment, StoreShards, back_up};
-use aspen_core::{ErrorKind, Key, LoadEntry, ReadError};
+use aspen_core::{ErrorKind, Key, LoadEntry};
 use bytes::Bytes;
 
 use super::model::Model;
@@ -24,20 +24,9 @@ pub(super) async fn take(store: &StoreShards) -> Result<Bytes, BackupError> {
     Ok(written?.0.into())
 }
 
-/// Returns the shards, with the etcd keyspace if there are gateways.
-pub(super) async fn whole_store(context: &Context) -> Result<StoreShards, BackupError> {
-    let store = StoreShards::new(context.connection.sharded().await?);
-    if context.etcd.is_none() {
-        return Ok(store);
-    }
-    let unavailable = |error| ReadError::Unavailable(format!("{error}"));
-    let keyspace = context.connection.etcd_keyspace().await.map_err(unavailable)?;
-    Ok(store.with_etcd(Some(keyspace.expect("the gateways have created the keyspace"))))
-}
-
 /// Takes a backup of the cluster; `None` if a fault prevents that.
 async fn try_take(context: &Context) -> Result<Option<Bytes>, Violation> {
-    let Ok(store) = whole_store(context).await else { return Ok(None) };
+    let Ok(store) = StoreShards::of_cluster(&context.connection).await else { return Ok(None) };
     match take(&store).await {
         Ok(file) => Ok(Some(file)),
         Err(error) if is_explained(&error) => Ok(None),

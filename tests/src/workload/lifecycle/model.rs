@@ -107,7 +107,6 @@ impl Model {
         let shards = revisions.range(..ETCD_SHARD).count();
         let router = Router::new(ShardCount::new(shards as u16).expect("a shard count"));
         self.judge("a backup holds what the store held", contents, |key| {
-            // The continuous backup follows only the shards.
             let revision = revisions.get(&owner(router, key)).copied().unwrap_or_default();
             (revision, revision)
         })

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_backup::{BackupError, PastState, RestoreOptions, StoreShards, restore, restore_past};
+use aspen_core::request::credentials::Credentials;
 use aspen_core::{
     Key, KeyRange, KeyValue, KeyValueStore, LEASE_TTL_MS_MIN, LeaseId, Leases, LoadEntry,
     MemoryStore, Operation, Revision, WriteCommand, runtime,
@@ -12,6 +13,7 @@ use aspen_sharding::ShardedStore;
 use bytes::Bytes;
 
 use super::backups::{self, Contents, cluster_contents, is_explained, unreadable};
+use super::credentials;
 use super::model::LONG_TTL_MS;
 use crate::check::Violation;
 use crate::workload::Context;
@@ -39,12 +41,25 @@ pub(crate) enum Source {
 impl Source {
     /// Returns what a restore must produce.
     pub(super) async fn contents(&self) -> Result<Contents, Violation> {
-        let Self::File(file) = self else {
-            let store = in_memory(Arc::default());
-            self.restore(&store, &RestoreOptions::default()).await?.map_err(unreadable)?;
-            return backups::contents(&backups::take(&store).await.map_err(unreadable)?);
+        let state = match self {
+            Self::File(file) => return backups::contents(file),
+            Self::Past(state) => PastState::clone(state).without_credentials(),
         };
-        backups::contents(file)
+        let store = in_memory(Arc::default()).with_etcd(Some(MemoryStore::new()));
+        restore_past(&store, &state, &Default::default(), &Arc::default())
+            .await
+            .map_err(unreadable)?;
+        backups::contents(&backups::take(&store).await.map_err(unreadable)?)
+    }
+
+    pub(super) fn credentials(&self) -> Result<Credentials, Violation> {
+        let saved = match self {
+            Self::File(file) => {
+                backups::open(file)?.manifest().and_then(|manifest| manifest.credentials().cloned())
+            }
+            Self::Past(state) => state.credentials().cloned(),
+        };
+        saved.ok_or_else(|| Violation::new("a backup has the credentials", "omitted".to_owned()))
     }
 
     async fn restore(
@@ -66,12 +81,14 @@ impl Source {
         context: &Context,
         options: &RestoreOptions,
     ) -> Result<(), Violation> {
+        // A run has many partial restores, but only one whole one.
+        let odds = if options.range == KeyRange::all() { 2 } else { 3 };
         let deadline = ServeDeadline::new();
         loop {
-            let is_killed = !context.stop.is_set() && context.random.one_in(3);
+            let is_killed = !context.stop.is_set() && context.random.one_in(odds);
             let life_ms = if is_killed { context.random.below(KILLED_WITHIN_MS) } else { 60_000 };
             let attempt = async {
-                match backups::whole_store(context).await {
+                match StoreShards::of_cluster(&context.connection).await {
                     Ok(store) => self.restore(&store, options).await,
                     Err(error) => Ok(Err(error)),
                 }
@@ -87,6 +104,9 @@ impl Source {
                 Err(_) => "killed".to_owned(),
             };
             crate::sim::trace::note("restore", failure.clone());
+            if options.range == KeyRange::all() {
+                credentials::check_interrupted(context, &self.credentials()?).await?;
+            }
             deadline.check(&format!("restore ({failure})"))?;
             runtime::sleep(AGAIN_AFTER).await;
         }

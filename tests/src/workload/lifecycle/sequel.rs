@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::backups::{Contents, cluster_contents};
+use super::credentials::check_restored;
 use super::model::{Fork, Model};
 use super::restores::{Source, compare};
 use crate::check::Violation;
@@ -80,7 +81,10 @@ impl Workload for Sequel {
     async fn check(&self, context: &Context) -> Result<(), Violation> {
         let contents = cluster_contents(context).await?;
         match self {
-            Self::Restored { expected, .. } => compare(expected, &contents, &KeyRange::all()),
+            Self::Restored { expected, source } => {
+                check_restored(context, &source.credentials()?).await?;
+                compare(expected, &contents, &KeyRange::all())
+            }
             Self::Recovered { found, .. } => compare(&found.lock(), &contents, &Model::range()),
         }
     }
