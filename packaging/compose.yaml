@@ -11,6 +11,12 @@ x-node: &node
     ASPEN_REPLACE_LOST: "true"
     ASPEN_OPS_LISTEN: 0.0.0.0:9800
     ASPEN_OPS_PUBLIC: "true"
+    # Automatic backups; see docs/recovery.md.
+    # ASPEN_BACKUP_TO: s3://bucket/aspen
+    # ASPEN_BACKUP_CONTINUOUS: "true"
+    # AWS_REGION: us-east-1
+    # AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID}
+    # AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY}
   healthcheck:
     test: [CMD, aspen, --ticket-file, /data/node/ticket, node, list]
     interval: 15s

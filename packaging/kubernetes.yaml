@@ -64,6 +64,11 @@ spec:
             - {name: ASPEN_JOIN_TIMEOUT_MS, value: "3600000"}
             - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
             - {name: ASPEN_OPS_PUBLIC, value: "true"}
+            # Automatic backups; see docs/recovery.md. The secret holds the AWS_ variables.
+            # - {name: ASPEN_BACKUP_TO, value: "s3://bucket/aspen"}
+            # - {name: ASPEN_BACKUP_CONTINUOUS, value: "true"}
+          # envFrom:
+          #   - secretRef: {name: aspen-s3}
           ports:
             - {name: quic, containerPort: 7400, protocol: UDP}
             - {name: ops, containerPort: 9800}
