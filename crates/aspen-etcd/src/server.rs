@@ -25,7 +25,7 @@ use crate::Gateway;
 use crate::budget::Budget;
 pub use metrics::{CallMetrics, MethodMetrics};
 use outbox::{Outbox, Probation, Unsent};
-pub use tls::Tls;
+pub use tls::{Expiry, Tls};
 
 type Request = hyper::Request<Incoming>;
 type Response = hyper::Response<Body>;

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::health::Ailment;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
@@ -75,6 +76,8 @@ pub(crate) struct Core {
     pub(crate) integrity: IntegrityState,
     /// This node's etcd gateway, if it has one.
     pub(crate) gateway: OnceLock<GatewayRecord>,
+    /// What is wrong with that gateway's certificates.
+    pub(crate) certificate_problem: Mutex<Option<String>>,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
@@ -83,6 +86,14 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// Returns what is wrong with this node. A certificate is only a warning: those of all nodes
+    /// often expire together, and native clients need none.
+    pub(crate) fn ailments(&self) -> Vec<Ailment> {
+        let problem = self.certificate_problem.lock().clone();
+        let certificate = problem.map(|detail| Ailment::new(Ailment::CERTIFICATE, false, detail));
+        self.host.ailments().into_iter().chain(certificate).collect()
+    }
+
     pub(crate) async fn close_group(&self, group: GroupId) {
         self.host.close_group(group).await;
         self.watches.close_group(group);

@@ -53,7 +53,7 @@ impl Request for GetAilments {
 pub struct Ailment {
     /// One of the constants of this type. Later versions may add others.
     pub cause: String,
-    /// Whether the node cannot serve. Otherwise it is only slow.
+    /// Whether the node cannot serve. Otherwise this is a warning.
     pub is_severe: bool,
     /// A description for operators.
     pub detail: String,
@@ -72,6 +72,8 @@ impl Ailment {
     pub const STARVED: &str = "starved";
     /// The disk is too full for puts.
     pub const DISK_FULL: &str = "disk_full";
+    /// A certificate of the etcd gateway is not valid, or expires soon.
+    pub const CERTIFICATE: &str = "certificate";
 
     /// Creates an ailment.
     pub fn new(cause: &str, is_severe: bool, detail: String) -> Self {

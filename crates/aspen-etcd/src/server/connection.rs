@@ -114,7 +114,10 @@ impl Server {
             && error.kind() == io::ErrorKind::InvalidData
             && let Some(suppressed) = self.tls_failures.admit()
         {
-            tracing::warn!(%client, %error, suppressed, "an etcd client's TLS handshake failed");
+            tracing::warn!(
+                %client, %error, suppressed, supported = super::tls::SUPPORTED,
+                "an etcd client's TLS handshake failed"
+            );
         }
         let (stream, first_bytes, common_name) = opened.map_err(io::Error::other)??;
         let peer = Peer { common_name, ..peer };

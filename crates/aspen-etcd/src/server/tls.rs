@@ -1,48 +1,87 @@
 //! TLS with optional client certificates. Renewed files take effect without a restart.
 
+mod certificate;
+#[cfg(test)]
+mod tests;
+mod trust;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use der::{AnyRef, Decode, SliceReader};
+use aspen_core::trace::LogLimit;
 use parking_lot::Mutex;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, crypto};
+use tokio_rustls::rustls::server::NoClientAuth;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ServerConfig, crypto};
+
+use certificate::{Certificate, Validity};
+use trust::Trust;
 
 /// A new connection reads the files again if they were last read this long ago.
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
 
-/// The object identifier 2.5.4.3.
-const COMMON_NAME: &[u8] = &[0x55, 4, 3];
+/// Expiry is announced this early, but only in the last tenth of a certificate's life.
+const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
+
+/// What ring and webpki accept.
+pub(super) const SUPPORTED: &str = "X.509 version 3 without critical policies, with RSA of 2048 \
+    bits or more, Ed25519, or ECDSA on P-256 or P-384 with SHA-256 or SHA-384";
 
 /// The TLS settings of a listener.
 pub struct Tls {
-    files: Files,
+    files: Arc<Files>,
     names_users: bool,
-    loaded: Mutex<(Instant, TlsAcceptor)>,
+    loaded: Mutex<(Instant, Loaded)>,
 }
 
-#[derive(Clone)]
+/// When a listener's certificates stop working.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Expiry {
+    /// The Unix time at which the server's certificate or the last trusted one expires.
+    pub unix_time_s: u64,
+    /// Describes a certificate that is not valid, or expires soon.
+    pub problem: Option<String>,
+}
+
 struct Files {
     cert: PathBuf,
     key: PathBuf,
     client_ca: Option<PathBuf>,
+    reload_failures: LogLimit,
+}
+
+#[derive(Clone)]
+struct Identity {
+    key: Arc<CertifiedKey>,
+    validity: Validity,
+}
+
+#[derive(Clone)]
+struct Loaded {
+    identity: Identity,
+    trust: Option<Arc<Trust>>,
+    acceptor: TlsAcceptor,
 }
 
 impl Tls {
-    /// Reads PEM files. With `client_ca`, every client needs a certificate that it has issued.
+    /// Reads PEM files. With `client_ca`, every client needs a certificate that is in that file, or
+    /// that an authority in it has issued.
     ///
     /// # Errors
     /// If a file cannot be used; the error names it.
     pub async fn load(cert: PathBuf, key: PathBuf, client_ca: Option<PathBuf>) -> io::Result<Self> {
-        let files = Files { cert, key, client_ca };
-        let acceptor = files.load().await?;
-        Ok(Self { files, names_users: false, loaded: Mutex::new((runtime::now(), acceptor)) })
+        let files = Arc::new(Files { cert, key, client_ca, reload_failures: LogLimit::default() });
+        let read = files.clone();
+        let loaded = runtime::spawn_blocking(move || Loaded::new(read.identity()?, read.trust()?));
+        Ok(Self { files, names_users: false, loaded: Mutex::new((runtime::now(), loaded.await??)) })
     }
 
     /// Sets whether the common name of a client's certificate is its user.
@@ -51,70 +90,119 @@ impl Tls {
         Self { names_users, ..self }
     }
 
+    /// Returns the expiry of the certificates that a new connection would use.
+    pub async fn expiry(&self) -> Expiry {
+        let Loaded { identity, trust, .. } = self.current().await;
+        let trusted = trust.and_then(|trust| Some(trust.longest_lived()?.validity));
+        let trusted_problem = || problem(self.files.client_ca.as_ref()?, trusted?);
+        let trusted_until_s = trusted.map_or(u64::MAX, |validity| validity.until_s);
+        Expiry {
+            unix_time_s: identity.validity.until_s.min(trusted_until_s),
+            problem: problem(&self.files.cert, identity.validity).or_else(trusted_problem),
+        }
+    }
+
     pub(super) fn user(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Arc<str>> {
-        let own =
-            webpki::EndEntityCert::try_from(chain.filter(|_| self.names_users)?.first()?).ok()?;
-        let attributes = elements(own.subject()).flat_map(elements).map(elements);
-        // Like etcd, take the last of several.
-        let name =
-            attributes.filter_map(|mut it| (it.next()? == COMMON_NAME).then(|| it.next())?).last();
-        std::str::from_utf8(name?).ok().map(Arc::from)
+        Certificate::parse(chain.filter(|_| self.names_users)?.first()?)?.common_name.map(Arc::from)
     }
 
     pub(super) async fn acceptor(&self) -> TlsAcceptor {
-        {
-            let (read, acceptor) = &mut *self.loaded.lock();
+        self.current().await.acceptor
+    }
+
+    async fn current(&self) -> Loaded {
+        let (files, previous) = {
+            let (read, loaded) = &mut *self.loaded.lock();
             if read.elapsed() < RELOAD_AFTER {
-                return acceptor.clone();
+                return loaded.clone();
             }
             *read = runtime::now();
-        }
-        match self.files.load().await {
-            Ok(acceptor) => self.loaded.lock().1 = acceptor,
-            Err(error) => tracing::warn!(%error, "the etcd gateway keeps its previous certificate"),
+            (self.files.clone(), loaded.clone())
+        };
+        match runtime::spawn_blocking(move || files.reload(previous)).await.flatten() {
+            Ok(loaded) => self.loaded.lock().1 = loaded,
+            Err(error) => self.files.log_kept(&error),
         }
         self.loaded.lock().1.clone()
     }
 }
 
 impl Files {
-    async fn load(&self) -> io::Result<TlsAcceptor> {
-        let files = self.clone();
-        Ok(Arc::new(runtime::spawn_blocking(move || files.config()).await??).into())
+    /// A bad server certificate must not keep former clients trusted, so each part falls back alone.
+    fn reload(&self, previous: Loaded) -> io::Result<Loaded> {
+        let identity = self.identity().and_then(|new| {
+            if previous.identity.validity.contains(now_s()) && !new.validity.contains(now_s()) {
+                return Err(unusable(&self.cert)(
+                    "the certificate has expired or is not valid yet",
+                ));
+            }
+            Ok(new)
+        });
+        Loaded::new(
+            identity.inspect_err(|error| self.log_kept(error)).unwrap_or(previous.identity),
+            self.trust().inspect_err(|error| self.log_kept(error)).unwrap_or(previous.trust),
+        )
     }
 
-    fn config(&self) -> io::Result<ServerConfig> {
-        let provider = Arc::new(crypto::ring::default_provider());
-        let verifier = match &self.client_ca {
-            None => WebPkiClientVerifier::no_client_auth(),
-            Some(path) => {
-                let mut roots = RootCertStore::empty();
-                for certificate in certificates(path)? {
-                    roots.add(certificate).map_err(unusable(path))?;
-                }
-                let verifier =
-                    WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
-                verifier.build().map_err(unusable(path))?
-            }
-        };
+    fn log_kept(&self, error: &io::Error) {
+        if let Some(suppressed) = self.reload_failures.admit() {
+            tracing::warn!(%error, suppressed, "the etcd gateway keeps its previous certificate");
+        }
+    }
+
+    fn identity(&self) -> io::Result<Identity> {
         let key =
             PrivateKeyDer::from_pem_file(&self.key).map_err(not_pem(&self.key, "private key"))?;
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(certificates(&self.cert)?, key)
-            .map_err(|it| format!("not a valid certificate for {} ({it})", self.key.display()))
+        let chain = certificates(&self.cert)?;
+        let own = chain.first().and_then(|own| Certificate::parse(own));
+        let key = CertifiedKey::from_der(chain, key, &crypto::ring::default_provider())
+            .map_err(|error| {
+                let key = self.key.display();
+                format!("not a valid certificate for {key} ({error}); supported: {SUPPORTED}")
+            })
             .map_err(unusable(&self.cert))?;
-        config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
-        Ok(config)
+        let own = own.ok_or("the certificate is malformed").map_err(unusable(&self.cert))?;
+        Ok(Identity { key: key.into(), validity: own.validity })
+    }
+
+    fn trust(&self) -> io::Result<Option<Arc<Trust>>> {
+        let Some(path) = &self.client_ca else { return Ok(None) };
+        Ok(Some(Trust::new(certificates(path)?).map_err(unusable(path))?.into()))
     }
 }
 
-/// Returns the contents of consecutive DER values.
-fn elements(encoded: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut reader = SliceReader::new(encoded).ok();
-    std::iter::from_fn(move || Some(AnyRef::decode(reader.as_mut()?).ok()?.value()))
+impl Loaded {
+    /// Starts without sessions, so a client that is no longer trusted cannot resume one.
+    fn new(identity: Identity, trust: Option<Arc<Trust>>) -> io::Result<Self> {
+        let verifier: Arc<dyn ClientCertVerifier> = match &trust {
+            Some(trust) => trust.clone(),
+            None => Arc::new(NoClientAuth),
+        };
+        let mut config =
+            ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
+                .with_safe_default_protocol_versions()
+                .map_err(io::Error::other)?
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.key.clone())));
+        config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];
+        Ok(Self { identity, trust, acceptor: Arc::new(config).into() })
+    }
+}
+
+fn now_s() -> u64 {
+    runtime::unix_time_ms() / 1_000
+}
+
+fn problem(path: &Path, Validity { from_s, until_s }: Validity) -> Option<String> {
+    let notice_s = EXPIRY_NOTICE.as_secs().min(until_s.saturating_sub(from_s) / 10);
+    let (event, time_s) = match now_s() {
+        now_s if now_s > until_s => ("expired at", until_s),
+        now_s if now_s < from_s => ("is not valid before", from_s),
+        now_s if now_s + notice_s > until_s => ("expires at", until_s),
+        _ => return None,
+    };
+    let time = der::DateTime::from_unix_duration(Duration::from_secs(time_s)).ok()?;
+    Some(format!("the etcd gateway's certificate {} {event} {time}", path.display()))
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {

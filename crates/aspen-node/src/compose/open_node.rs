@@ -167,6 +167,7 @@ impl OpenNode {
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),
             gateway: std::sync::OnceLock::new(),
+            certificate_problem: Mutex::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
         };

@@ -63,3 +63,8 @@ pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 3] {
         Family::histograms("grpc_server_handling_seconds", "Their durations.", durations),
     ]
 }
+
+pub(super) fn expiry(unix_time_s: u64) -> Family {
+    let help = "When the gateway's certificate or the last trusted one expires, as Unix time.";
+    Family::gauge("aspen_etcd_certificate_expiry_seconds", help, unix_time_s)
+}

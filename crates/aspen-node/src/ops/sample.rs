@@ -40,6 +40,8 @@ pub(crate) struct Monitor {
     is_new: AtomicBool,
     #[cfg(feature = "etcd")]
     pub(crate) etcd_calls: Arc<aspen_etcd::server::CallMetrics>,
+    #[cfg(feature = "etcd")]
+    pub(crate) etcd_certificate_expiry_s: parking_lot::Mutex<Option<u64>>,
 }
 
 impl Monitor {
@@ -53,6 +55,8 @@ impl Monitor {
             is_new: is_new.into(),
             #[cfg(feature = "etcd")]
             etcd_calls: Arc::default(),
+            #[cfg(feature = "etcd")]
+            etcd_certificate_expiry_s: None.into(),
         }
     }
 
@@ -96,7 +100,7 @@ impl Monitor {
             disk_used_percent: core.guard.used_percent(),
             disk_level: core.guard.level(),
             write_problem,
-            ailments: core.host.ailments(),
+            ailments: core.ailments(),
             refusal: core.rejection(),
             joining: self.joining(),
             quarantined: core.host.quarantined().iter().map(ToString::to_string).collect(),
@@ -162,6 +166,7 @@ impl Monitor {
         if core.gateway.get().is_some() {
             families.extend(super::etcd_metrics::of_node(core, &self.log, usage.as_ref()));
             families.extend(super::etcd_metrics::of_calls(&self.etcd_calls));
+            families.extend(self.etcd_certificate_expiry_s.lock().map(super::etcd_metrics::expiry));
         }
         families.extend(disk_metrics(usage));
         families.extend(net_metrics(core.links.metrics()));

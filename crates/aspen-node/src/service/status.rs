@@ -69,7 +69,7 @@ pub(super) async fn ailments(
     request: GetAilments,
 ) -> Result<Vec<(NodeId, Vec<Ailment>)>, RequestError> {
     let mut all = remote::request_all(core, core.nodes_to_ask(caller), &request).await.concat();
-    all.push((core.node, core.host.ailments()));
+    all.push((core.node, core.ailments()));
     all.sort_by_key(|(node, _)| *node);
     Ok(all)
 }

@@ -15,6 +15,7 @@ use crate::core::Core;
 use crate::ops::Monitor;
 
 const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Bound listeners. They are opened first, so that a node with a bad setting joins no cluster.
 pub(super) struct EtcdListeners {
@@ -60,6 +61,9 @@ impl EtcdListeners {
 
     pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) {
         let gateway = node.start_etcd_gateway(self.name, self.urls, self.options);
+        if let Some(tls) = self.listeners.iter().find_map(|(_, tls, _)| tls.clone()) {
+            node.start_task(report_expiry(node.core().clone(), monitor.clone(), tls));
+        }
         let (calls, monitor) = (monitor.etcd_calls.clone(), monitor.clone());
         let page: MetricsPage = Box::new(move || {
             let monitor = monitor.clone();
@@ -78,6 +82,19 @@ impl EtcdListeners {
                 is_exposed,
             ));
         }
+    }
+}
+
+async fn report_expiry(core: Arc<Core>, monitor: Arc<Monitor>, tls: Arc<Tls>) {
+    loop {
+        let expiry = tls.expiry().await;
+        *monitor.etcd_certificate_expiry_s.lock() = Some(expiry.unix_time_s);
+        let known =
+            std::mem::replace(&mut *core.certificate_problem.lock(), expiry.problem.clone());
+        if let Some(problem) = expiry.problem.filter(|problem| Some(problem) != known.as_ref()) {
+            tracing::warn!("{problem}");
+        }
+        runtime::sleep(CERTIFICATE_CHECK_INTERVAL).await;
     }
 }
 

@@ -68,6 +68,7 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         }
         Ailment::STARVED => ("starved", "check that node's CPU limit, its load and swapping"),
         Ailment::DISK_FULL => ("disk_full", "free up space or enlarge the disk"),
+        Ailment::CERTIFICATE => ("certificate", "renew the file; no restart is needed"),
         _ => ("ailing", "read that node's log"),
     };
     let severity = if ailment.is_severe { Critical } else { Warning };
