@@ -22,15 +22,16 @@ use crate::{Gateway, Messages};
 const DEFAULT_TTL: i64 = 60;
 
 /// Withdraws a candidate when dropped, so that a client that gave up does not block the others.
-struct Candidacy(Option<(Arc<Gateway>, LeaderKey)>);
+struct Candidacy(Option<(Arc<Gateway>, LeaderKey, runtime::watch::Receiver<()>)>);
 
 impl Drop for Candidacy {
     fn drop(&mut self) {
-        if let Some((gateway, own)) = self.0.take() {
+        if let Some((gateway, own, pending)) = self.0.take() {
             // If this fails, the key expires with its lease.
-            runtime::spawn(
-                async move { gateway.resign(ResignRequest { leader: Some(own) }).await },
-            );
+            runtime::spawn(async move {
+                let _ = gateway.resign(ResignRequest { leader: Some(own) }).await;
+                drop(pending);
+            });
         }
     }
 }
@@ -66,6 +67,7 @@ impl Gateway {
     }
 
     async fn enter(self: Arc<Self>, request: CampaignRequest) -> Result<(LeaderKey, Candidacy)> {
+        let pending = self.candidacies.subscribe();
         let CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
             lease = self.lease_grant(LeaseGrantRequest { ttl: DEFAULT_TTL, id: 0 }).await?.id;
@@ -77,7 +79,7 @@ impl Gateway {
         let revision = created.header.unwrap_or_default().revision;
         own.rev = existing.as_ref().map_or(revision, |entry| entry.create_revision);
         // An existing key belongs to an earlier call, which may hold the lock.
-        let candidacy = Candidacy(existing.is_none().then(|| (self.clone(), own.clone())));
+        let candidacy = Candidacy(existing.is_none().then(|| (self.clone(), own.clone(), pending)));
         if existing.is_some_and(|entry| entry.value != value) {
             self.proclaim(ProclaimRequest { leader: Some(own.clone()), value }).await?;
         }

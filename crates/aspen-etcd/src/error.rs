@@ -65,6 +65,8 @@ errors! {
     NO_SPACE = ResourceExhausted, "mvcc: database space exceeded";
     TOO_MANY_REQUESTS = ResourceExhausted, "too many requests";
     NO_LEADER = Unavailable, "no leader";
+    NOT_LEADER = FailedPrecondition, "not leader";
+    STOPPED = Unavailable, "server stopped";
     TIMED_OUT = Unavailable, "request timed out";
     CORRUPT = DataLoss, "corrupt cluster";
     PERMISSION_DENIED = PermissionDenied, "permission denied";

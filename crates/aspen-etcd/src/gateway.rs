@@ -79,6 +79,8 @@ pub struct Gateway {
     /// A restarted or rebuilt replica must not show an earlier one.
     floor: AtomicU64,
     is_leader_lost: watch::Sender<bool>,
+    /// Has a receiver for each candidate whose key may still have to be withdrawn.
+    pub(crate) candidacies: watch::Sender<()>,
 }
 
 impl Gateway {
@@ -86,8 +88,18 @@ impl Gateway {
     #[doc(hidden)]
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
         let memory = Budget::new(MEMORY_BYTES_MAX, SMALL_MESSAGE_BYTES);
-        let (auth, hub, counts, floor, is_leader_lost) = Default::default();
-        Arc::new(Self { backend, options, auth, hub, counts, memory, floor, is_leader_lost })
+        let (auth, hub, counts, floor, is_leader_lost, candidacies) = Default::default();
+        Arc::new(Self {
+            backend,
+            options,
+            auth,
+            hub,
+            counts,
+            memory,
+            floor,
+            is_leader_lost,
+            candidacies,
+        })
     }
 
     /// Runs the background work until the future is dropped.

@@ -1,5 +1,6 @@
 //! The listener: gRPC, JSON and etcd's HTTP endpoints on one port.
 
+mod authority;
 mod call;
 mod connection;
 mod format;
@@ -9,10 +10,12 @@ mod json;
 mod methods;
 mod metrics;
 mod outbox;
+mod shutdown;
 mod tls;
 
 use std::sync::Arc;
 
+use aspen_core::runtime::watch;
 use aspen_core::trace::LogLimit;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
@@ -23,6 +26,9 @@ use tonic::body::Body;
 
 use crate::Gateway;
 use crate::budget::Budget;
+#[doc(hidden)]
+pub use authority::AuthorityFilter;
+pub use connection::bind;
 pub use metrics::{CallMetrics, MethodMetrics};
 use outbox::{Outbox, Probation, Unsent};
 pub use tls::{Expiry, Tls};
@@ -57,6 +63,8 @@ pub struct Server {
     unary_calls: Budget,
     streams: Budget,
     probation: Arc<Probation>,
+    /// Every connection and call has a receiver.
+    is_stopping: watch::Sender<bool>,
     tls_failures: LogLimit,
     disconnections: LogLimit,
 }
@@ -75,6 +83,7 @@ impl Server {
             unary_calls,
             streams,
             probation: Arc::default(),
+            is_stopping: watch::Sender::new(false),
             tls_failures: LogLimit::default(),
             disconnections: LogLimit::default(),
         })

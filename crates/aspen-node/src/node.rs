@@ -116,9 +116,13 @@ impl Node {
     /// Stops in order: new requests are refused, what is under way may finish within `drain_ms`,
     /// then the files are flushed and closed. Acknowledged writes are durable without
     /// it.
-    pub async fn shutdown(self) {
+    #[cfg_attr(not(feature = "etcd"), allow(unused_mut, reason = "only the gateway needs it"))]
+    pub async fn shutdown(mut self) {
         tracing::info!(node = %self.id(), "node is stopping");
         let node = self.id();
+        // The gateway writes through the node's client.
+        #[cfg(feature = "etcd")]
+        self.started.drain_gateway().await;
         self.composed.client().close().await;
         self.composed.core().watches.close();
         self.started.stop().await;

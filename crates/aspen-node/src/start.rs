@@ -64,6 +64,8 @@ pub(crate) struct Started {
     net: Option<Arc<NodeNet>>,
     filtered: Option<Arc<RestrictedNet>>,
     running: Option<Arc<Running>>,
+    #[cfg(feature = "etcd")]
+    etcd: Option<Arc<aspen_etcd::server::Server>>,
 }
 
 impl Started {
@@ -100,6 +102,8 @@ impl Started {
             net: None,
             filtered: None,
             running: None,
+            #[cfg(feature = "etcd")]
+            etcd: None,
         })
     }
 
@@ -154,7 +158,9 @@ impl Started {
         }
         let monitor = Arc::new(ops::Monitor::new(node.core().clone(), log, !is_back));
         #[cfg(feature = "etcd")]
-        etcd.into_iter().for_each(|listeners| listeners.serve(&node, &monitor));
+        if let Some(listeners) = etcd {
+            self.etcd = Some(listeners.serve(&node, &monitor));
+        }
         node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
@@ -271,6 +277,17 @@ impl Started {
             Some(running) => running.host.failed().await,
             None => std::future::pending().await,
         }
+    }
+
+    /// Lets the calls of etcd's clients finish, within a third of the time for the whole stop.
+    #[cfg(feature = "etcd")]
+    pub(crate) async fn drain_gateway(&mut self) {
+        let Some(server) = self.etcd.take() else { return };
+        let (began, limit) = (runtime::now(), Duration::from_millis(self.config.drain_ms / 3));
+        if runtime::timeout(limit, server.drain()).await.is_err() {
+            tracing::warn!(?limit, "closing the connections of etcd clients that have not left");
+        }
+        self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
     }
 
     /// Stops everything that was started, in the opposite order, within the configured time.

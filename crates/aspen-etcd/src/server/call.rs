@@ -1,12 +1,13 @@
 //! One call in either format: its limits, its need for a leader, and its metrics.
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use aspen_core::runtime;
 use bytes::Bytes;
-use futures_util::future::{self, FutureExt};
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::future::FutureExt;
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use http_body_util::BodyExt;
 use hyper::HeaderMap;
 use hyper::body::Incoming;
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 use super::format::Format;
 use super::methods::{Handler, Method};
 use super::metrics::CallTimer;
+use super::shutdown::Shutdown;
 use super::{Outbox, Peer, Server};
 use crate::Messages;
 use crate::auth::Principal;
@@ -22,11 +24,14 @@ use crate::budget::Charge;
 use crate::error::{Code, Error, Result, require};
 use crate::gateway::SMALL_MESSAGE_BYTES;
 
-/// How long a client may take to send a request, except on a bidirectional stream.
+/// How long a client may be silent within a request, except on a bidirectional stream.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// As in etcd, a message may exceed `max_request_bytes` by this much before the transport refuses.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
+
+const TOKEN_HEADERS: [&str; 4] =
+    ["token", "grpc-metadata-token", "authorization", "grpc-metadata-authorization"];
 
 pub(super) enum Responses {
     One(Bytes),
@@ -41,6 +46,7 @@ pub(super) struct Call {
     /// The memory of the request, which is in use until the call ends.
     memory: Arc<Mutex<Charge>>,
     outbox: Arc<Outbox>,
+    shutdown: Shutdown,
     _slot: Charge,
 }
 
@@ -60,7 +66,7 @@ impl Call {
         let is_set = |name| headers.get(name).is_some_and(|value| value == "true");
         let requires_leader = is_set("hasleader") || is_set("grpc-metadata-hasleader");
         let memory = Arc::new(Mutex::new(server.gateway.memory.open()));
-        let token = ["token", "authorization"].into_iter().find_map(|name| headers.get(name));
+        let token = TOKEN_HEADERS.into_iter().find_map(|name| headers.get(name));
         let token = token
             .map(|it| it.to_str().unwrap_or_default().trim_start_matches("Bearer ").to_owned());
         let principal = Arc::new(Principal {
@@ -71,7 +77,16 @@ impl Call {
             is_exposed: peer.is_exposed,
             was_accepted: false.into(),
         });
-        Ok(Self { principal, method, requires_leader, timer, memory, outbox: peer.outbox, _slot })
+        Ok(Self {
+            principal,
+            method,
+            requires_leader,
+            timer,
+            memory,
+            outbox: peer.outbox,
+            shutdown: server.shutdown(),
+            _slot,
+        })
     }
 
     pub(super) fn has_many_requests(&self) -> bool {
@@ -87,13 +102,19 @@ impl Call {
 
     /// Returns the chunks of the body, which count against the memory limit as they arrive.
     pub(super) fn receive(&self, body: Incoming) -> Messages<Bytes> {
-        let memory = (!self.has_many_requests()).then(|| self.memory.clone());
-        let chunks = body.into_data_stream().map(move |chunk| {
-            let chunk = chunk.map_err(|error| Error::new(Code::Canceled, error))?;
-            memory.iter().try_for_each(|memory| memory.lock().add(chunk.len()))?;
-            Ok(chunk)
-        });
-        chunks.boxed()
+        let chunks = body.into_data_stream().map_err(|error| Error::new(Code::Canceled, error));
+        if self.has_many_requests() { chunks.boxed() } else { self.charge(limit_silence(chunks)) }
+    }
+
+    /// Counts the parts of a single request against the memory limit.
+    pub(super) fn charge(
+        &self,
+        parts: impl Stream<Item = Result<Bytes>> + Send + 'static,
+    ) -> Messages<Bytes> {
+        let memory = self.memory.clone();
+        parts
+            .map(move |part| part.and_then(|part| memory.lock().add(part.len()).map(|()| part)))
+            .boxed()
     }
 
     pub(super) async fn run(
@@ -108,6 +129,7 @@ impl Call {
                 Err(Error::NO_LEADER)
             }
             started = self.start(format, requests) => started,
+            () = self.shutdown.grace_ended(), if self.method.is_endless() => Err(Error::STOPPED),
         };
         match started {
             Ok(Responses::Many(responses)) => Ok(Responses::Many(self.follow(responses))),
@@ -139,7 +161,21 @@ impl Call {
         })
     }
 
-    /// Keeps the call open until its responses end or fail, or the required leader is lost.
+    /// Returns once the client should resume its stream on another member.
+    fn interrupted(&self) -> impl Future<Output = Error> + use<> {
+        let (gateway, shutdown) = (self.principal.gateway.clone(), self.shutdown.clone());
+        let (requires_leader, is_endless) = (self.requires_leader, self.method.is_endless());
+        async move {
+            tokio::select! {
+                biased;
+                () = gateway.leader_lost(), if requires_leader => Error::NO_LEADER,
+                () = shutdown.begun(), if is_endless => Error::STOPPED,
+                else => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Keeps the call open until its responses end or fail, or it is interrupted.
     fn follow(mut self, responses: Messages<Bytes>) -> Messages<Bytes> {
         let is_urgent = self.method.is_urgent();
         let next = move |(mut responses, outbox): (Messages<Bytes>, Arc<Outbox>)| async move {
@@ -149,11 +185,7 @@ impl Call {
             Some((responses.next().await?, (responses, outbox)))
         };
         let mut responses = stream::unfold((responses, self.outbox.clone()), next).boxed();
-        let gateway = self.principal.gateway.clone();
-        let mut lost = match self.requires_leader {
-            true => async move { gateway.leader_lost().await }.boxed(),
-            false => future::pending().boxed(),
-        };
+        let mut interrupted = self.interrupted().boxed();
         let mut has_ended = false;
         let followed = stream::poll_fn(move |context| {
             // Captures the whole call, with its slot.
@@ -161,9 +193,9 @@ impl Call {
             if has_ended {
                 return None.into();
             }
-            let next = match lost.poll_unpin(context).is_ready() {
-                true => Some(Err(Error::NO_LEADER)),
-                false => std::task::ready!(responses.poll_next_unpin(context)),
+            let next = match interrupted.poll_unpin(context) {
+                Poll::Ready(error) => Some(Err(error)),
+                Poll::Pending => std::task::ready!(responses.poll_next_unpin(context)),
             };
             if !matches!(next, Some(Ok(_))) {
                 has_ended = true;
@@ -177,18 +209,40 @@ impl Call {
 
 /// Receives the only request. Responding before its stream has ended would reset that stream.
 async fn one(mut requests: Messages<Bytes>) -> Result<Bytes> {
-    let receiving = async {
-        let not_one = || Error::invalid("the call takes exactly one request");
-        let request = requests.try_next().await?.ok_or_else(not_one)?;
-        requests.try_next().await?.map_or(Ok(request), |_| Err(not_one()))
-    };
-    runtime::timeout(RECEIVE_TIMEOUT, receiving).await.map_err(|_| {
-        let detail = format!("the request did not arrive within {RECEIVE_TIMEOUT:?}");
-        Error::new(Code::DeadlineExceeded, detail)
-    })?
+    let not_one = || Error::invalid("the call takes exactly one request");
+    let request = requests.try_next().await?.ok_or_else(not_one)?;
+    requests.try_next().await?.map_or(Ok(request), |_| Err(not_one()))
+}
+
+/// A limit on the whole request would fail large ones on slow links.
+fn limit_silence(
+    chunks: impl Stream<Item = Result<Bytes>> + Unpin,
+) -> impl Stream<Item = Result<Bytes>> {
+    stream::try_unfold(chunks, |mut chunks| async move {
+        let chunk =
+            runtime::timeout(RECEIVE_TIMEOUT, chunks.try_next()).await.map_err(|_| {
+                let detail =
+                    format!("the rest of the request did not arrive within {RECEIVE_TIMEOUT:?}");
+                Error::new(Code::DeadlineExceeded, detail)
+            })??;
+        Ok(chunk.map(|chunk| (chunk, chunks)))
+    })
 }
 
 pub(super) fn message_too_large(bytes_max: usize) -> Error {
     let detail = format!("grpc: received message larger than max ({bytes_max} bytes)");
     Error::new(Code::ResourceExhausted, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_request_fails_only_when_its_client_is_silent() {
+        let pauses = [RECEIVE_TIMEOUT / 2; 5].into_iter().chain([RECEIVE_TIMEOUT * 2]);
+        let chunks = stream::iter(pauses).then(runtime::sleep).map(|()| Ok(Bytes::from("x")));
+        let received: Vec<_> = limit_silence(chunks.boxed()).collect().await;
+        assert_eq!(received.iter().position(Result::is_err), Some(5));
+    }
 }

@@ -11,12 +11,19 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use super::authority::{Filtered, HTTP2_PREFACE};
+use super::shutdown::Shutdown;
 use super::{ETCD_CONNECTIONS_MAX, ETCD_STREAMS_MAX, Outbox, Peer, Server, Tls, UNARY_CALLS_MAX};
 
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// All clients of a stopped member arrive at once. The kernel may lower this.
+const LISTEN_BACKLOG: u32 = 4_096;
+
+/// As in etcd. Keeps NATs from forgetting an idle watch over HTTP/1.1, and finds lost clients.
+const TCP_KEEP_ALIVE: Duration = Duration::from_secs(30);
 
 /// How long a client may take for TLS and for its first bytes.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,6 +61,17 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner
     }
 }
 
+/// Opens a listener for [`Server::serve`].
+///
+/// # Errors
+/// If the address is in use, or is not local.
+pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(LISTEN_BACKLOG)
+}
+
 impl Server {
     /// Serves a listener. Dropping the future closes its connections. If it `is_exposed`, it
     /// refuses calls while authentication is disabled.
@@ -63,9 +81,14 @@ impl Server {
         tls: Option<Arc<Tls>>,
         is_exposed: bool,
     ) {
-        let running = watch::Sender::new(());
+        let (running, shutdown) = (watch::Sender::new(()), self.shutdown());
         loop {
-            let (socket, client) = match listener.accept().await {
+            let accepted = tokio::select! {
+                biased;
+                () = shutdown.begun() => break,
+                accepted = listener.accept() => accepted,
+            };
+            let (socket, client) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     tracing::warn!(%error, "the etcd gateway cannot accept a connection");
@@ -80,7 +103,8 @@ impl Server {
             let (server, memory) = (self.clone(), self.gateway.memory.clone());
             let outbox = Outbox::new(memory, self.probation.clone(), client.ip());
             let peer = Peer { common_name: None, is_exposed, outbox: outbox.clone() };
-            let serving = self.clone().serve_connection(socket, client, tls.clone(), peer);
+            let serving =
+                self.clone().serve_connection(socket, client, tls.clone(), peer, shutdown.clone());
             let mut stopped = running.subscribe();
             runtime::spawn(async move {
                 tokio::select! {
@@ -94,6 +118,9 @@ impl Server {
                 drop(slot);
             });
         }
+        drop((listener, shutdown));
+        // Returning would cut the connections that are draining.
+        std::future::pending().await
     }
 
     fn log_closed(&self, client: SocketAddr, reason: &str) {
@@ -108,8 +135,13 @@ impl Server {
         client: SocketAddr,
         tls: Option<Arc<Tls>>,
         peer: Peer,
+        shutdown: Shutdown,
     ) -> io::Result<()> {
-        let opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)).await;
+        let opened = tokio::select! {
+            biased;
+            opened = runtime::timeout(HANDSHAKE_TIMEOUT, handshake(socket, tls)) => opened,
+            () = shutdown.grace_ended() => return Ok(()),
+        };
         if let Ok(Err(error)) = &opened
             && error.kind() == io::ErrorKind::InvalidData
             && let Some(suppressed) = self.tls_failures.admit()
@@ -123,7 +155,7 @@ impl Server {
         let peer = Peer { common_name, ..peer };
         let is_http2 = first_bytes.starts_with(HTTP2_PREFACE);
         let (reader, writer) = tokio::io::split(stream);
-        let stream = TokioIo::new(tokio::io::join(Cursor::new(first_bytes).chain(reader), writer));
+        let reader = Cursor::new(first_bytes).chain(reader);
         let respond =
             |request| self.clone().respond(peer.clone(), request).map(Ok::<_, Infallible>).boxed();
         let service = hyper::service::service_fn(respond);
@@ -137,12 +169,19 @@ impl Server {
             http.timer(TokioTimer::new())
                 .keep_alive_interval(PING_INTERVAL)
                 .auto_date_header(false);
-            after_other_tasks(http.serve_connection(stream, service).boxed()).await
+            let stream = TokioIo::new(tokio::io::join(Filtered::new(reader), writer));
+            let connection = http.serve_connection(stream, service);
+            after_other_tasks(
+                shutdown.run(connection, http2::Connection::graceful_shutdown).boxed(),
+            )
+            .await
         } else {
             let mut http = http1::Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
             http.max_buf_size(HEAD_BYTES_MAX).title_case_headers(true);
-            http.serve_connection(stream, service).await
+            let connection =
+                http.serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service);
+            shutdown.run(connection, http1::Connection::graceful_shutdown).await
         };
         served.map_err(io::Error::other)
     }
@@ -169,6 +208,8 @@ async fn handshake(
     tls: Option<Arc<Tls>>,
 ) -> io::Result<(Box<dyn Stream>, Vec<u8>, Option<Arc<str>>)> {
     socket.set_nodelay(true)?;
+    let keep_alive = TcpKeepalive::new().with_time(TCP_KEEP_ALIVE).with_interval(TCP_KEEP_ALIVE);
+    SockRef::from(&socket).set_tcp_keepalive(&keep_alive)?;
     let (user, mut stream): (_, Box<dyn Stream>) = match tls {
         Some(tls) => {
             let stream = tls.acceptor().await.accept(socket).await?;

@@ -8,6 +8,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
 use tonic::{Status, Streaming};
 
 use super::call::{Call, Responses, message_too_large};
@@ -37,14 +38,19 @@ async fn run(server: &Server, peer: Peer, request: Request) -> Result<Responses,
     let path = request.uri().path();
     let unknown = || Error::new(Code::Unimplemented, format!("unknown method {path}"));
     let method = methods::by_grpc_path(path).ok_or_else(unknown)?;
-    if request.headers().get("grpc-encoding").is_some_and(|it| it != "identity") {
-        return Err(Error::new(Code::Unimplemented, "compressed requests are not supported"));
-    }
+    let encoding = match request.headers().get("grpc-encoding").map(HeaderValue::as_bytes) {
+        None | Some(b"identity") => None,
+        Some(b"gzip") => Some(CompressionEncoding::Gzip),
+        _ => return Err(Error::new(Code::Unimplemented, "only gzip compression is supported")),
+    };
     let call = Call::admit(server, method, peer, request.headers())?;
     let bytes_max = call.message_bytes_max();
     let chunks = call.receive(request.into_body()).map_ok(Frame::data).map_err(status);
-    let requests = Streaming::new_request(RawCodec, StreamBody::new(chunks), None, Some(bytes_max));
-    let requests = requests.map_err(move |it| not_received(&it, bytes_max)).boxed();
+    let requests =
+        Streaming::new_request(RawCodec, StreamBody::new(chunks), encoding, Some(bytes_max));
+    let requests = requests.map_err(move |it| not_received(&it, bytes_max));
+    let is_inflated = encoding.is_some() && !call.has_many_requests();
+    let requests = if is_inflated { call.charge(requests) } else { requests.boxed() };
     call.run(Format::Protobuf, requests).await
 }
 
@@ -97,6 +103,7 @@ fn not_received(status: &Status, bytes_max: usize) -> Error {
     match status.code() {
         tonic::Code::OutOfRange => message_too_large(bytes_max),
         tonic::Code::ResourceExhausted => Error::new(Code::ResourceExhausted, status.message()),
+        tonic::Code::DeadlineExceeded => Error::new(Code::DeadlineExceeded, status.message()),
         tonic::Code::Cancelled => Error::new(Code::Canceled, status.message()),
         _ => Error::invalid(status.message()),
     }

@@ -118,7 +118,7 @@ static METHODS: &[Method] = methods! {
     }
     "etcdserverpb.Maintenance" {
         Alarm "maintenance/alarm" => unary(alarm, needs::alarm),
-        Status "maintenance/status" => unary(status, needs::inspect),
+        Status "maintenance/status" => unary(status, needs::members),
         Defragment "maintenance/defragment" => unary(defragment, needs::inspect),
         Hash "maintenance/hash" => unary(hash, needs::inspect),
         HashKV "maintenance/hashkv" => unary(hash, needs::inspect),
@@ -167,6 +167,11 @@ impl Method {
     /// Returns whether a call may stay open for as long as its client likes.
     pub(super) fn is_lasting(&self) -> bool {
         !matches!(self.handler, Handler::Unary(_)) || matches!(self.name, "Lock" | "Campaign")
+    }
+
+    /// Returns whether a call may never end by itself.
+    pub(super) fn is_endless(&self) -> bool {
+        self.is_lasting() && !matches!(self.name, "RangeStream" | "Snapshot")
     }
 
     /// Returns whether a call goes on while its connection has too many unread responses.

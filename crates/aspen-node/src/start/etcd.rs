@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use aspen_core::runtime;
 use aspen_etcd::GatewayOptions;
-use aspen_etcd::server::{MetricsPage, Server, Tls};
+use aspen_etcd::server::{self, MetricsPage, Server, Tls};
 use tokio::net::TcpListener;
 
 use crate::compose::ComposedNode;
@@ -40,7 +40,7 @@ impl EtcdListeners {
             let unusable = |error| ConfigError::invalid(LISTEN, format!("cannot use TLS: {error}"));
             tls = Some(Arc::new(loaded.map_err(unusable)?.names_users(open.etcd_client_cert_auth)));
         }
-        let (mut listeners, mut bound) = (Vec::new(), Vec::new());
+        let (mut listeners, mut bound, mut public) = (Vec::new(), Vec::new(), Vec::new());
         for url in listen {
             let (is_exposed, ListenUrl { address, is_tls }) = (url.is_exposed(open), url);
             if is_exposed && founds {
@@ -49,17 +49,22 @@ impl EtcdListeners {
                 tracing::info!(%address, "this etcd URL serves only while authentication is enabled");
             }
             let failed = |it| ConfigError::invalid(LISTEN, format!("cannot bind {address}: {it}"));
-            let listener = TcpListener::bind(address).await.map_err(failed)?;
+            let listener = server::bind(address).map_err(failed)?;
             let scheme = if is_tls { "https" } else { "http" };
             bound.push(format!("{scheme}://{}", listener.local_addr().map_err(failed)?));
+            public.extend(bound.last().filter(|_| !address.ip().is_loopback()).cloned());
             listeners.push((listener, tls.clone().filter(|_| is_tls), is_exposed));
         }
         tracing::info!(urls = bound.join(","), "listening for etcd clients");
+        // On another host, a loopback URL would lead to the wrong member.
+        if !public.is_empty() {
+            bound = public;
+        }
         let urls = if advertise.is_empty() { bound } else { advertise };
         Ok(Some(Self { listeners, name: open.etcd_name.clone(), urls, options }))
     }
 
-    pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) {
+    pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) -> Arc<Server> {
         let gateway = node.start_etcd_gateway(self.name, self.urls, self.options);
         if let Some(tls) = self.listeners.iter().find_map(|(_, tls, _)| tls.clone()) {
             node.start_task(report_expiry(node.core().clone(), monitor.clone(), tls));
@@ -82,6 +87,7 @@ impl EtcdListeners {
                 is_exposed,
             ));
         }
+        server
     }
 }
 
@@ -121,7 +127,7 @@ async fn serve_while_member(
         listener = loop {
             runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
             if core.is_member()
-                && let Ok(listener) = TcpListener::bind(address).await
+                && let Ok(listener) = server::bind(address)
             {
                 break listener;
             }
