@@ -81,7 +81,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the keyspace's leases.
     fn leases(&self) -> &dyn Leases;
 
-    /// Returns the voters and the gateways. Only gateways that are online have client URLs.
+    /// Returns the voters and the gateways. A gateway keeps its client URLs while it is down.
     fn members(&self) -> Vec<Member>;
 
     /// Returns the sizes, the leader and the log positions.

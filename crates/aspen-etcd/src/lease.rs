@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::access::KeySet;
 use aspen_core::etcd::EtcdCommand;
-use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyRange, LEASE_TTL_MS_MAX, LeaseId, Reply};
+use aspen_core::{KEEP_ALIVE_LEASES_MAX, KeyRange, LEASE_TTL_MS_MAX, LeaseId, Reply, runtime};
+use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::auth::{Principal, needs};
@@ -19,6 +20,10 @@ use crate::{Gateway, Messages};
 /// etcd raises shorter TTLs to this, and refuses longer ones, in seconds.
 const TTL_MIN: i64 = 2;
 const TTL_MAX: i64 = 9_000_000_000;
+
+/// Only the leader knows when a lease expires, and each lease takes a request.
+const SORTED_LEASES_MAX: usize = 1_000;
+const LEASE_LOOKUPS_MAX: usize = 64;
 
 /// Returns the TTL that a lease gets, in milliseconds.
 pub(crate) fn ttl_ms(ttl: i64) -> u64 {
@@ -130,11 +135,28 @@ impl Gateway {
         Ok(LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys })
     }
 
-    /// Lists the leases.
+    /// Lists the leases in the order in which they expire, or by id if there are very many.
     pub async fn lease_leases(&self, _: Empty) -> Result<LeaseLeasesResponse> {
         let header = self.header(self.local_state().await?.revision);
         let ids = in_time(self.backend.leases().list()).await?;
+        let ids =
+            if ids.len() <= SORTED_LEASES_MAX { in_time(self.by_expiry(ids)).await? } else { ids };
         let lease = |id: LeaseId| LeaseRef { id: id.get().cast_signed() };
         Ok(LeaseLeasesResponse { header, leases: ids.into_iter().map(lease).collect() })
+    }
+
+    async fn by_expiry(&self, ids: Vec<LeaseId>) -> Result<Vec<LeaseId>> {
+        let (began, mut deadlines) = (runtime::now(), Vec::new());
+        for batch in ids.chunks(LEASE_LOOKUPS_MAX) {
+            let lookups = batch.iter().map(|id| self.backend.leases().time_to_live(*id, false));
+            let (statuses, now_ms) =
+                (try_join_all(lookups).await?, began.elapsed().as_millis() as u64);
+            let found = statuses.into_iter().zip(batch);
+            deadlines.extend(
+                found.filter_map(|(status, id)| Some((now_ms + status?.remaining_ms, *id))),
+            );
+        }
+        deadlines.sort_unstable();
+        Ok(deadlines.into_iter().map(|(_, id)| id).collect())
     }
 }

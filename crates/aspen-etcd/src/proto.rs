@@ -100,7 +100,7 @@ messages! {
 messages! {
     Member {
         1 id as "ID": uint64, 2 name: string, 3 peer_urls as "peerURLs": [string],
-        4 client_urls as "clientURLs": [string],
+        4 client_urls as "clientURLs": [string], 5 is_learner as "isLearner": bool,
     }
     MemberListRequest { 1 linearizable: bool }
     MemberListResponse { 1 header: ResponseHeader, 2 members: [Member] }
@@ -108,7 +108,8 @@ messages! {
         1 header: ResponseHeader, 2 version: string, 3 db_size as "dbSize": int64,
         4 leader: uint64, 5 raft_index as "raftIndex": uint64, 6 raft_term as "raftTerm": uint64,
         7 raft_applied_index as "raftAppliedIndex": uint64, 8 errors: [string],
-        9 db_size_in_use as "dbSizeInUse": int64, 12 db_size_quota as "dbSizeQuota": int64,
+        9 db_size_in_use as "dbSizeInUse": int64, 10 is_learner as "isLearner": bool,
+        12 db_size_quota as "dbSizeQuota": int64,
     }
     AlarmRequest {
         1 action: (enum AlarmAction), 2 member_id as "memberID": uint64, 3 alarm: (enum AlarmType),

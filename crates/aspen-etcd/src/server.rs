@@ -5,6 +5,7 @@ mod call;
 mod connection;
 mod format;
 mod grpc;
+mod health;
 mod http;
 mod json;
 mod methods;

@@ -253,6 +253,16 @@ impl Group {
         self.replica.with_metrics(joint_membership).is_some()
     }
 
+    /// Returns the voters that are neither being promoted nor being demoted.
+    pub fn settled_voters(&self) -> BTreeSet<NodeId> {
+        self.replica.with_metrics(|metrics| {
+            let memberships = [&metrics.membership_config, &metrics.committed_membership_config];
+            let sets = memberships.iter().flat_map(|stored| stored.membership().get_joint_config());
+            let voters = metrics.membership_config.membership().voter_ids();
+            voters.filter(|id| sets.clone().all(|set| set.contains(id))).map(NodeId::new).collect()
+        })
+    }
+
     /// The members' records, by id.
     pub fn members(&self) -> Vec<NodeRecord> {
         self.replica.members(|_| true)

@@ -7,15 +7,16 @@ use hyper::{Method, StatusCode};
 use serde_json::json;
 use tonic::body::Body;
 
-use super::{Peer, Request, Response, Server};
-use crate::{ETCD_VERSION, Gateway};
+use super::{Peer, Request, Response, Server, health};
+use crate::ETCD_VERSION;
 
 pub(super) const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Response {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-    if !matches!(path, "/version" | "/metrics" | "/health" | "/livez" | "/readyz") {
+    let checks = health::checks(path);
+    if checks.is_none() && !matches!(path, "/version" | "/metrics" | "/health") {
         return response(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
     }
     if request.method() != Method::GET && request.method() != Method::HEAD {
@@ -24,7 +25,7 @@ pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Re
     if peer.outbox.is_blocked() {
         return response(StatusCode::TOO_MANY_REQUESTS, TEXT, "Too Many Requests\n");
     }
-    let is_guarded = peer.is_exposed && !matches!(path, "/version" | "/livez");
+    let is_guarded = peer.is_exposed && path != "/version" && !path.starts_with("/livez");
     if is_guarded && !server.gateway.policy(true).await.is_ok_and(|policy| policy.is_enabled()) {
         let reason = "this URL serves only while authentication is known to be enabled\n";
         return response(StatusCode::SERVICE_UNAVAILABLE, TEXT, reason);
@@ -40,36 +41,16 @@ pub(super) async fn respond(server: &Server, peer: Peer, request: Request) -> Re
             response(StatusCode::OK, content_type, text)
         }
         "/health" => {
-            let reason = problem(&server.gateway, query).await.unwrap_or_default();
+            let reason = health::problem(&server.gateway, query).await.unwrap_or_default();
             let health = json!({"health": reason.is_empty().to_string(), "reason": reason});
             response(status(reason.is_empty()), JSON, health.to_string())
         }
-        "/readyz" => {
-            let reason = problem(&server.gateway, "exclude=NOSPACE").await;
-            response(status(reason.is_none()), TEXT, reason.unwrap_or("ok".to_owned()) + "\n")
+        _ => {
+            let (is_well, text) =
+                health::run(&server.gateway, checks.unwrap_or_default(), query).await;
+            response(status(is_well), TEXT, text)
         }
-        // A restart would not help a node that is catching up, being restored or stalled.
-        _ => response(StatusCode::OK, TEXT, "ok\n"),
     }
-}
-
-async fn problem(gateway: &Gateway, query: &str) -> Option<String> {
-    let has = |name, value| query.split('&').any(|it| it.split_once('=') == Some((name, value)));
-    if let Some(alarm) = gateway.alarms().iter().find(|alarm| !has("exclude", alarm.name())) {
-        return Some(format!("ALARM {}", alarm.name()));
-    }
-    if let Some(stall) = gateway.backend.stall() {
-        return Some(stall);
-    }
-    let is_serializable = has("serializable", "true");
-    let state = match gateway.state_now() {
-        Ok(_) if !is_serializable && !gateway.backend.has_leader() => {
-            return Some("RAFT NO LEADER".to_owned());
-        }
-        Ok(_) => gateway.read_state(is_serializable).await,
-        failed => failed,
-    };
-    state.err().map(|error| format!("RANGE ERROR:{error}"))
 }
 
 pub(super) fn response(

@@ -68,6 +68,15 @@ impl NodeBackend {
         }
     }
 
+    /// Returns the members of which any minority may fail. Gateways need the meta group too, so a
+    /// new node does not count while that group is still smaller.
+    fn voters(&self) -> BTreeSet<NodeId> {
+        let [keyspace, meta] = [GroupId::ETCD, GroupId::META].map(|id| {
+            self.core.host.group(id).map(|group| group.settled_voters()).unwrap_or_default()
+        });
+        if meta.len() < keyspace.len().min(3) { &keyspace & &meta } else { keyspace }
+    }
+
     fn replica(&self) -> Result<Arc<Group>, ReadError> {
         checks::etcd_replica(&self.core)
     }
@@ -141,7 +150,7 @@ impl Backend for NodeBackend {
     }
 
     fn members(&self) -> Vec<Member> {
-        let registry = self.core.registry();
+        let (registry, voters) = (self.core.registry(), self.voters());
         let mut nodes: BTreeSet<NodeId> = registry.etcd.gateways.keys().copied().collect();
         nodes.insert(self.core.node);
         nodes.extend(self.replica().map(|group| group.metrics().voters).unwrap_or_default());
@@ -149,12 +158,12 @@ impl Backend for NodeBackend {
             let addresses = registry.nodes.get(&node)?.addresses.iter().take(1);
             let own = self.core.gateway.get().filter(|_| node == self.core.node);
             let gateway = own.or(registry.etcd.gateways.get(&node));
-            let online = gateway.filter(|_| self.core.links.peer_online(node));
             Some(Member {
                 id: node.get(),
                 name: gateway.map_or_else(|| default_name(node), |it| it.name.clone()),
                 peer_urls: addresses.map(|address| format!("quic://{address}")).collect(),
-                client_urls: online.map(|it| it.urls.clone()).unwrap_or_default(),
+                client_urls: gateway.map(|gateway| gateway.urls.clone()).unwrap_or_default(),
+                is_learner: !voters.contains(&node),
             })
         };
         nodes.into_iter().filter_map(member).collect()
@@ -172,6 +181,7 @@ impl Backend for NodeBackend {
             let metrics = group.metrics();
             status.leader =
                 metrics.leader.filter(|_| group.hears_majority()).map_or(0, NodeId::get);
+            status.is_learner = !self.voters().contains(&self.core.node);
             status.raft_term = metrics.term.get();
             status.raft_index = metrics.committed.map_or(0, LogIndex::get);
             status.raft_applied_index = metrics.applied.map_or(0, LogIndex::get);
@@ -239,6 +249,9 @@ impl Backend for NodeBackend {
 
     async fn move_leader(&self, member: u64) -> Result<(), Error> {
         let (group, to) = (GroupId::ETCD, NodeId::new(member));
+        if self.replica()?.leader() != Some(self.core.node) {
+            return Err(Error::NOT_LEADER);
+        }
         if !self.replica()?.metrics().voters.contains(&to) {
             return Err(Error::BAD_TRANSFEREE);
         }
