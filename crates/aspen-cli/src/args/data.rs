@@ -87,6 +87,10 @@ pub(crate) struct ImportArgs {
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
+    /// Accept the file member/snap/db of a stopped etcd, which has no checksum (etcd-snapshot).
+    /// After a crash, it may lack the last writes.
+    #[arg(long)]
+    pub(crate) skip_hash_check: bool,
     /// The certificate authority of the etcd at an https URL (etcd-snapshot).
     #[arg(long, value_name = "FILE")]
     pub(crate) etcd_cacert: Option<PathBuf>,

@@ -43,6 +43,10 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     if args.etcd_user.is_some() && url(args).is_none() {
         return Err(CliError::Invalid("--etcd-user requires an etcd URL".to_owned()));
     }
+    if args.skip_hash_check && (args.format != ImportFormat::EtcdSnapshot || url(args).is_some()) {
+        let detail = "--skip-hash-check requires a file with --format etcd-snapshot";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
     let for_records = [
         ("--prefix", args.prefix.is_some()),
         ("--separator", args.separator.is_some()),
@@ -75,7 +79,8 @@ pub(super) async fn run(
         Some(source) => download(&source.session().await?).await?,
         None => open(&args.file).await?,
     };
-    let opened = runtime::spawn_blocking(move || Snapshot::open(file)).await;
+    let read = if args.skip_hash_check { Snapshot::open_database } else { Snapshot::open };
+    let opened = runtime::spawn_blocking(move || read(file)).await;
     let snapshot = opened.map_err(SnapshotError::Io).flatten().map_err(|error| match error {
         SnapshotError::Io(error) => CliError::io("cannot read the snapshot")(error),
         other => CliError::Invalid(format!("{}: {other}", args.file.display())),

@@ -14,6 +14,8 @@ const MAGIC_AND_VERSION: u64 = 0x0000_0002_ed0c_daed;
 const BRANCH: u64 = 1;
 const LEAF: u64 = 2;
 
+pub(super) const TRUNCATED: &str = "it is truncated; copy it again";
+
 /// Bytes of the file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
@@ -49,11 +51,17 @@ impl<R: Read + Seek> Bolt<R> {
         // In a snapshot, both meta pages are intact. The later transaction counts.
         let metas = [bolt.meta(bolt.page_bytes)?, first];
         let meta = std::cmp::max_by_key(&metas[0], &metas[1], |meta| number(&meta[48..56]));
+        if bolt.page_offset(&meta[40..48]) > len_bytes {
+            return Err(damaged(TRUNCATED));
+        }
         bolt.root = Bucket(bolt.page_offset(&meta[16..24]));
         Ok(bolt)
     }
 
     fn meta(&mut self, page: u64) -> Result<Vec<u8>> {
+        if page + HEADER_BYTES + 64 > self.len_bytes {
+            return Err(damaged(TRUNCATED));
+        }
         let meta = self.read(Span { offset: page + HEADER_BYTES, len: 64 })?;
         match number(&meta[..8]) == MAGIC_AND_VERSION && fnv1a(&meta[..56]) == number(&meta[56..]) {
             true => Ok(meta),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 
-use super::bolt::{Bolt, Span};
+use super::bolt::{Bolt, Span, TRUNCATED};
 use crate::proto;
 use crate::proto::AuthStore;
 
@@ -21,6 +21,9 @@ const ROW_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// The size of what [`Snapshot::next_entries`] returns.
 const BATCH_KEYS: usize = 5_000;
 const BATCH_BYTES: usize = 1024 * 1024;
+
+/// The first bytes of gzip, zstd, xz, bzip2 and zip files.
+const COMPRESSED: [&[u8]; 5] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zX", b"BZh", b"PK"];
 
 pub(super) type Result<T> = std::result::Result<T, SnapshotError>;
 
@@ -71,8 +74,21 @@ impl<R: Read + Seek> Snapshot<R> {
     ///
     /// # Errors
     /// See [`SnapshotError`].
-    pub fn open(mut file: R) -> Result<Self> {
-        let (len_bytes, digest) = verify(&mut file)?;
+    pub fn open(file: R) -> Result<Self> {
+        Self::read(file, true)
+    }
+
+    /// Like [`Snapshot::open`], but also accepts the file `member/snap/db` of a stopped etcd. That
+    /// has no checksum, and lacks the last writes if etcd has crashed.
+    ///
+    /// # Errors
+    /// See [`SnapshotError`].
+    pub fn open_database(file: R) -> Result<Self> {
+        Self::read(file, false)
+    }
+
+    fn read(mut file: R, needs_checksum: bool) -> Result<Self> {
+        let (len_bytes, digest) = verify(&mut file, needs_checksum)?;
         let (auth, revision, ttls_ms, rows) = Default::default();
         let bolt = Bolt::open(file, len_bytes)?;
         let mut snapshot = Self { bolt, digest, auth, revision, ttls_ms, rows };
@@ -179,6 +195,8 @@ impl<R: Read + Seek> Snapshot<R> {
             let (position, entry) = (read(bolt, key)?, decode::<proto::KeyValue, R>(bolt, value)?);
             self.revision = self.revision.max(revision_of(&position)?);
             match position.get(17) {
+                // A row that only raises the revision, as `etcdutl snapshot restore` writes.
+                _ if value.len == 0 => None,
                 Some(b't') => current.remove(&entry.key[..]),
                 _ => current.insert(entry.key[..].into(), value),
             };
@@ -222,23 +240,41 @@ fn check_auth_size(bytes: u64) -> Result<()> {
         .map_err(|error| unsupported("the users and roles", error))
 }
 
-/// Returns the length of the database, and the checksum that follows it.
-fn verify(file: &mut (impl Read + Seek)) -> Result<(u64, [u8; 32])> {
-    let file_bytes = file.seek(SeekFrom::End(0))?;
-    if file_bytes % 512 != 32 {
-        return Err(damaged("it does not end with a checksum; use `etcdctl snapshot save`"));
-    }
+/// Returns the length of the database and its checksum.
+fn verify(file: &mut (impl Read + Seek), needs_checksum: bool) -> Result<(u64, [u8; 32])> {
+    let len_bytes = database_bytes(file, needs_checksum)?;
     file.rewind()?;
     let (mut computed, mut buffer) = (Context::new(&SHA256), vec![0; 256 * 1024]);
-    let mut database = file.take(file_bytes - 32);
+    let mut database = file.take(len_bytes);
     while let read @ 1.. = database.read(&mut buffer)? {
         computed.update(&buffer[..read]);
     }
-    let mut digest = [0; 32];
-    file.read_exact(&mut digest)?;
-    match computed.finish().as_ref() == digest {
-        true => Ok((file_bytes - 32, digest)),
-        false => Err(damaged("its checksum does not match")),
+    let (mut digest, mut stored) = ([0; 32], Vec::new());
+    digest.copy_from_slice(computed.finish().as_ref());
+    if file.take(32).read_to_end(&mut stored)? > 0 && stored != digest {
+        return Err(damaged("its checksum does not match"));
+    }
+    Ok((len_bytes, digest))
+}
+
+fn database_bytes(file: &mut (impl Read + Seek), needs_checksum: bool) -> Result<u64> {
+    let mut start = Vec::new();
+    file.rewind()?;
+    file.take(4).read_to_end(&mut start)?;
+    if COMPRESSED.iter().any(|magic| start.starts_with(magic)) {
+        return Err(damaged("it is compressed; decompress it first"));
+    }
+    let file_bytes = file.seek(SeekFrom::End(0))?;
+    // First, so that a truncated or foreign file is reported as such.
+    Bolt::open(file, file_bytes)?;
+    match file_bytes % 512 {
+        32 => Ok(file_bytes - 32),
+        0 if needs_checksum => Err(damaged(
+            "it does not end with a checksum; use `etcdctl snapshot save`, or pass \
+             --skip-hash-check for the file member/snap/db of a stopped etcd",
+        )),
+        0 => Ok(file_bytes),
+        _ => Err(damaged(TRUNCATED)),
     }
 }
 

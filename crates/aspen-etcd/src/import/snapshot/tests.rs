@@ -49,7 +49,8 @@ fn database(auth_enabled: u8, lease: i64) -> Vec<u8> {
     ]);
     let branch = [header(1, 2), words([0, 4, 0, 5])].concat();
     let older = leaf(&[change(2, "z", 1, 0), change(3, "gone", 1, 0), change(4, "a", 1, lease)]);
-    let newer = leaf(&[change(5, "z", 2, 0), change(6, "gone", 0, 0)]);
+    let bump = (change(1_000, "", 1, 0).0, Vec::new());
+    let newer = leaf(&[change(5, "z", 2, 0), change(6, "gone", 0, 0), bump]);
     let mut pages = [meta.clone(), meta, root, branch, older, newer];
     pages.iter_mut().for_each(|page| page.resize(PAGE_BYTES, 0));
     pages.concat()
@@ -66,7 +67,7 @@ fn open(file: Vec<u8>) -> Result<Snapshot<Cursor<Vec<u8>>>> {
 #[test]
 fn the_last_version_of_each_key_is_returned_in_key_order() {
     let mut snapshot = open(sealed(&database(0, 7))).unwrap();
-    assert_eq!(snapshot.revision(), Revision::new(6));
+    assert_eq!(snapshot.revision(), Revision::new(1_000));
     assert_eq!(snapshot.leases(), [LeaseGrant { lease: LeaseId::new(7), ttl_ms: 9_000 }]);
     let describe = |loaded| match loaded {
         LoadEntry::Put { entry, ttl_ms } => {
@@ -80,6 +81,12 @@ fn the_last_version_of_each_key_is_returned_in_key_order() {
 }
 
 #[test]
+fn a_database_without_a_checksum_equals_its_snapshot() {
+    let bare = Snapshot::open_database(Cursor::new(database(0, 7))).unwrap();
+    assert_eq!((bare.keys(), bare.digest()), (2, open(sealed(&database(0, 7))).unwrap().digest()));
+}
+
+#[test]
 fn refusals_say_why() {
     let mut flipped = sealed(&database(0, 7));
     flipped[2_100] ^= 1;
@@ -87,6 +94,9 @@ fn refusals_say_why() {
         (sealed(&database(1, 7)), "authentication"),
         (sealed(&database(0, -7)), "lease -7"),
         (database(0, 7), "etcdctl snapshot save"),
+        (database(0, 7), "--skip-hash-check"),
+        (database(0, 7)[..4 * PAGE_BYTES].to_vec(), "truncated"),
+        (b"\x1f\x8b\x08".to_vec(), "decompress"),
         (flipped, "checksum does not match"),
     ] {
         let error = open(file).err().unwrap().to_string();
