@@ -67,7 +67,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Reads a page at a revision.
     async fn scan(&self, request: ScanRequest, at: Revision) -> Result<ScanPage, ReadError>;
 
-    /// Returns a bounded batch of changes, and the position up to which they are complete.
+    /// Returns a bounded batch of changes, and the position up to which they are complete. Changes
+    /// that were compacted very recently may still be returned.
     async fn changes(
         &self,
         range: KeyRange,

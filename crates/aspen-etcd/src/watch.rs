@@ -4,6 +4,7 @@
 //! message for each watch with a backlog. Progress is reported only at the end of a round, so it is
 //! never ahead of an unsent event, nor behind a sent one.
 
+mod change_pages;
 mod events;
 mod hub;
 
@@ -21,7 +22,7 @@ use crate::auth::{Principal, needs};
 use crate::budget::STALL_INTERVAL;
 use crate::error::{Error, Result};
 use crate::proto::{self, FilterType, WatchCreateRequest, WatchRequest, WatchResponse, signed};
-use crate::{Code, Gateway, Messages};
+use crate::{Code, Gateway, Messages, ReplicaState};
 pub(crate) use hub::Hub;
 use hub::{Backlog, Inbox, Registration};
 
@@ -38,6 +39,8 @@ struct Watch {
     start: Option<Revision>,
     /// The revision in the response to its creation.
     created: Revision,
+    /// The revision of the last compaction at that time.
+    compacted: Revision,
     puts: bool,
     deletes: bool,
     prev_kv: bool,
@@ -141,14 +144,15 @@ impl WatchStream {
             () = requested, if self.requested.is_some() && !is_starved => return Ok(()),
             () = runtime::sleep_until(self.next_progress) => return Ok(()),
         };
-        let current = self.gateway.local_state().await?.revision;
+        let state = self.gateway.local_state().await?;
+        let current = state.revision;
         if let Some(create) = request.create_request {
             // Copies, so that the watch does not keep the connection's buffer alive.
             let key =
                 Bytes::copy_from_slice(if create.key.is_empty() { &[0] } else { &create.key });
             let range = Keys::new(&key, &Bytes::copy_from_slice(&create.range_end)).to_range();
             let denial = denial(&self.principal, &range).await?;
-            let response = match denial.map_or_else(|| self.create(&create, range, current), Err) {
+            let response = match denial.map_or_else(|| self.create(&create, range, state), Err) {
                 Ok(id) => self.response(id, current),
                 Err(cancel_reason) => {
                     let refusal = self.response(NO_WATCH, current);
@@ -173,7 +177,7 @@ impl WatchStream {
         &mut self,
         request: &WatchCreateRequest,
         range: KeyRange,
-        created: Revision,
+        ReplicaState { revision: created, horizon, .. }: ReplicaState,
     ) -> std::result::Result<i64, String> {
         if request.start_revision < 0 {
             return Err(Error::COMPACTED.to_string());
@@ -189,6 +193,7 @@ impl WatchStream {
             range,
             start,
             created,
+            compacted: horizon.next(),
             puts: !request.filters.contains(&FilterType::NOPUT),
             deletes: !request.filters.contains(&FilterType::NODELETE),
             prev_kv: request.prev_kv,
@@ -252,6 +257,8 @@ impl WatchStream {
         };
         watch.starved_since = None;
         self.backlog.add(id, (through.next(), span.1));
+        // As in etcd, events from the history carry the store's revision.
+        let revision = through.max(watch.created);
         watch.is_idle &= events.is_empty();
         let runs = match watch.fragment || events.is_empty() {
             true => events::fragments(events, self.gateway.options.max_request_bytes),
@@ -259,7 +266,7 @@ impl WatchStream {
         };
         for (left, events) in (0..runs.len()).rev().zip(runs) {
             let response =
-                WatchResponse { events, fragment: left > 0, ..self.response(id, through) };
+                WatchResponse { events, fragment: left > 0, ..self.response(id, revision) };
             self.responses.push_back(response);
         }
         Ok(())

@@ -213,6 +213,10 @@ impl StateMachine for ObservedState {
         self.inner.changes(request).await
     }
 
+    fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
+        self.inner.compacted_changes(request)
+    }
+
     fn revisions(&self) -> watch::Receiver<Revision> {
         self.inner.revisions()
     }

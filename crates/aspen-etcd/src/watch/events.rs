@@ -4,9 +4,9 @@ use aspen_core::{Revision, WatchChange, WatchEvent};
 use prost::Message;
 
 use super::Watch;
-use super::hub::whole_revisions;
+use super::change_pages::ChangePages;
 use crate::Gateway;
-use crate::error::Result;
+use crate::error::{Error, Result, require};
 use crate::proto::{Event, EventType, KeyValue, signed};
 
 /// A message ends with the revision in which it reaches this size.
@@ -22,29 +22,39 @@ impl Watch {
         gateway: &Gateway,
         span: (Revision, Revision),
     ) -> Result<(Vec<Event>, Revision)> {
-        let (mut changes, through) = whole_revisions(&*gateway.backend, &self.range, span).await?;
-        changes.retain(|change| if change.is_delete() { self.deletes } else { self.puts });
+        require(span.0 >= self.compacted, Error::COMPACTED)?;
+        let mut pages = ChangePages::new(&self.range, span);
         let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.open(), span.0);
-        for chunk in changes.chunks_mut(LOOKUPS_MAX) {
-            if self.prev_kv {
-                add_previous(gateway, chunk).await?;
-            }
-            for change in chunk {
-                if memory.amount() >= MESSAGE_BYTES && change.revision() > last {
-                    return Ok((events, last));
+        while let Some(mut changes) = pages.next(&*gateway.backend).await? {
+            changes.retain(|change| if change.is_delete() { self.deletes } else { self.puts });
+            for chunk in changes.chunks_mut(LOOKUPS_MAX) {
+                if self.prev_kv {
+                    add_previous(gateway, chunk, self.compacted).await?;
                 }
-                memory.add(change.len_bytes())?;
-                last = change.revision();
-                events.push(event(change.clone()));
+                for change in chunk {
+                    if memory.amount() >= MESSAGE_BYTES && change.revision() > last {
+                        return Ok((events, last));
+                    }
+                    memory.add(size_of::<Event>() + change.len_bytes())?;
+                    last = change.revision();
+                    events.push(event(change.clone()));
+                }
             }
         }
-        Ok((events, through))
+        Ok((events, pages.position.revision))
     }
 }
 
-/// Fails as compacted rather than leaving a value out, which would end a watch of Kubernetes.
-async fn add_previous(gateway: &Gateway, changes: &mut [WatchEvent]) -> Result<()> {
-    let updates: Vec<_> = changes.iter_mut().filter(|change| !change.is_create()).collect();
+/// As in etcd, the events of the revision `compacted` get none. After a later compaction, this fails
+/// rather than leaving a value out, which Kubernetes would not recognize as a compaction.
+async fn add_previous(
+    gateway: &Gateway,
+    changes: &mut [WatchEvent],
+    compacted: Revision,
+) -> Result<()> {
+    let has_previous =
+        |change: &&mut WatchEvent| !change.is_create() && change.revision() > compacted;
+    let updates: Vec<_> = changes.iter_mut().filter(has_previous).collect();
     let keys = updates.iter().map(|it| (it.key().clone(), Revision::new(it.revision().get() - 1)));
     let found = gateway.backend.read(keys.collect()).await?;
     updates.into_iter().zip(found).for_each(|(change, previous)| change.previous = previous);

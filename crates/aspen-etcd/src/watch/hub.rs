@@ -3,6 +3,7 @@
 //! No event is queued. The hub only notes the revisions in which a watch has events, and the
 //! watch's stream reads them from the replica when its client is ready for more.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use aspen_core::{KeyRange, RangeIndex, ReadError, Revision, WatchEvent, WatchPos
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::change_pages::ChangePages;
 use crate::Backend;
 use crate::budget::{Budget, Charge};
 use crate::error::Result;
@@ -45,6 +47,8 @@ struct Watcher {
     id: i64,
     start: Revision,
     inbox: Arc<Inbox>,
+    /// A revision to note once the hub has read the rest of it.
+    deferred: Cell<Revision>,
 }
 
 impl Watcher {
@@ -58,6 +62,8 @@ impl Watcher {
 struct Index {
     /// Every change up to this revision has been noted.
     through: Revision,
+    /// Whether a part of the next revision has been read.
+    is_inside_revision: bool,
     watchers: RangeIndex<Watcher>,
     next_token: u64,
 }
@@ -92,8 +98,9 @@ impl Hub {
         start: Revision,
     ) -> Result<Registration> {
         let _memory = self.memory.charge(WATCH_BYTES + range.len_bytes())?;
-        let watcher = Watcher { id, start, inbox: inbox.clone() };
         let mut index = self.index.lock();
+        let deferred = if index.is_inside_revision { index.through.next() } else { Revision::ZERO };
+        let watcher = Watcher { id, start, inbox: inbox.clone(), deferred: deferred.into() };
         watcher.note(start, index.through);
         index.next_token += 1;
         let token = index.next_token;
@@ -135,22 +142,39 @@ impl Hub {
             self.index.lock().skip_to(current);
             return Ok(());
         }
-        match whole_revisions(backend, &KeyRange::all(), (next, current)).await {
-            Ok((events, through)) => self.index.lock().note(&events, through),
-            Err(ReadError::Compacted { .. }) => self.index.lock().skip_to(current),
-            Err(error) => return Err(error),
+        let all = KeyRange::all();
+        let mut pages = ChangePages::new(&all, (next, current));
+        loop {
+            match pages.next(backend).await {
+                Ok(Some(events)) => self.index.lock().note(&events, &pages.position),
+                Err(ReadError::Compacted { .. }) => break,
+                ended => return ended.map(drop),
+            }
         }
+        self.index.lock().skip_to(current);
         Ok(())
     }
 }
 
 impl Index {
-    fn note(&mut self, events: &[WatchEvent], through: Revision) {
+    /// A stream reads whole revisions, so it would repeat one that is noted for each of its pages.
+    fn note(&mut self, events: &[WatchEvent], position: &WatchPosition) {
+        let (next, through) = (self.through.next(), position.complete());
+        if self.is_inside_revision && next <= through {
+            let concerned = self.watchers.values().filter(|watcher| watcher.deferred.get() == next);
+            concerned.for_each(|watcher| watcher.note(next, next));
+        }
         for event in events {
             let revision = event.revision();
-            self.watchers.containing(event.key()).for_each(|it| it.note(revision, revision));
+            for watcher in self.watchers.containing(event.key()) {
+                if revision <= through {
+                    watcher.note(revision, revision);
+                } else {
+                    watcher.deferred.set(revision);
+                }
+            }
         }
-        self.through = through;
+        (self.through, self.is_inside_revision) = (through, position.revision > through);
     }
 
     /// Leaves it to every watch to look at the changes up to a revision.
@@ -170,23 +194,25 @@ impl Drop for Registration {
     }
 }
 
-/// Reads the events of one or more revisions from the start of a span. Returns the last of these.
-pub(super) async fn whole_revisions(
-    backend: &dyn Backend,
-    range: &KeyRange,
-    (first, mut last): (Revision, Revision),
-) -> std::result::Result<(Vec<WatchEvent>, Revision), ReadError> {
-    let mut after = WatchPosition::through(Revision::new(first.get().saturating_sub(1)));
-    let mut events = Vec::new();
-    loop {
-        let (more, through) = backend.changes(range.clone(), after.clone(), last).await?;
-        if through == after {
-            return Err(ReadError::Unavailable("the replica is catching up".to_owned()));
-        }
-        events.extend(more);
-        if through.complete() == through.revision {
-            return Ok((events, through.revision));
-        }
-        (last, after) = (through.revision, through);
+#[cfg(test)]
+mod tests {
+    use aspen_core::{Key, WatchChange};
+
+    use super::*;
+
+    #[test]
+    fn a_revision_of_several_pages_is_noted_when_it_is_complete() {
+        let (hub, inbox, revision) = (Hub::default(), Arc::default(), Revision::new(1));
+        let watch = |id, prefix| hub.register(&inbox, id, KeyRange::prefix(prefix), revision);
+        let noted = || Vec::from_iter(inbox.backlog.lock().0.keys().copied());
+        let key = Key::try_from("a").unwrap();
+        let inside = WatchPosition::at(revision, key.clone());
+        let event = WatchEvent { change: WatchChange::Delete { key, revision }, previous: None };
+        let _early = [watch(1, "a"), watch(2, "b")];
+        hub.index.lock().note(&[event], &inside);
+        let _late = watch(3, "a");
+        assert!(noted().is_empty());
+        hub.index.lock().note(&[], &WatchPosition::through(revision));
+        assert_eq!(noted(), [1, 3]);
     }
 }

@@ -16,7 +16,7 @@ use aspen_core::{
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
 use aspen_etcd::{AuthAge, Backend, Code, Error, ReplicaState, StoredAuth};
 use aspen_raft::Group;
-use aspen_storage::ChangesRequest;
+use aspen_storage::{ChangesRequest, StateError};
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -137,7 +137,14 @@ impl Backend for NodeBackend {
     ) -> Result<(Vec<WatchEvent>, WatchPosition), ReadError> {
         let (visits_max, bytes_max) = (CHANGES_MAX, CHANGES_BYTES_MAX);
         let request = ChangesRequest { range, after, until, visits_max, bytes_max };
-        let found = self.replica()?.state().changes(request).await?;
+        let state = self.replica()?.state().clone();
+        // A replica that lags applies a compaction together with the changes before it.
+        let found = match state.changes(request.clone()).await {
+            Err(error @ StateError::Compacted { .. }) => {
+                state.compacted_changes(&request).ok_or(error)
+            }
+            found => found,
+        }?;
         Ok((found.changes.into_iter().map(Into::into).collect(), found.through))
     }
 

@@ -211,6 +211,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// [`StateError::Compacted`] when some of them are gone.
     async fn changes(&self, request: ChangesRequest) -> Result<Changes, StateError>;
 
+    /// Like [`StateMachine::changes`], for changes that a compaction has passed. Returns `None`
+    /// unless they all happen to be still in memory, which differs between replicas.
+    fn compacted_changes(&self, _request: &ChangesRequest) -> Option<Changes> {
+        None
+    }
+
     /// The state's revision, as it advances. Ends with the state machine.
     fn revisions(&self) -> watch::Receiver<Revision>;
 

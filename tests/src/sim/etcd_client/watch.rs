@@ -18,6 +18,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 #[async_trait]
 impl Watch for EtcdClient {
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream, WatchError> {
+        let previous_from = request.from.filter(|_| request.previous);
         let create_request = Some(WatchCreateRequest {
             key: request.range.start,
             range_end: request.range.end.unwrap_or("\0".into()),
@@ -49,17 +50,21 @@ impl Watch for EtcdClient {
             Ok(())
         });
         opened.await.map_err(|error| WatchError::Unavailable(error.to_string()))?;
-        Ok(WatchStream::new(Responses(receiver)))
+        Ok(WatchStream::new(Responses { receiver, previous_from }))
     }
 }
 
-struct Responses(mpsc::Receiver<WatchResponse>);
+struct Responses {
+    receiver: mpsc::Receiver<WatchResponse>,
+    /// The first revision of a watch that wants previous values.
+    previous_from: Option<Revision>,
+}
 
 #[async_trait]
 impl WatchSource for Responses {
     async fn next_batch(&mut self) -> Result<WatchBatch, WatchError> {
         let closed = || WatchError::Closed("the stream has ended".to_owned());
-        let response = self.0.recv().await.ok_or_else(closed)?;
+        let response = self.receiver.recv().await.ok_or_else(closed)?;
         if response.canceled {
             let oldest = Revision::new(response.compact_revision.cast_unsigned());
             return Err(WatchError::Compacted { requested: Revision::ZERO, oldest });
@@ -68,6 +73,14 @@ impl WatchSource for Responses {
             return Ok(WatchUpdate::Progress { revision: revision(response.header) }.into());
         }
         let events: Vec<_> = response.events.into_iter().map(event).collect();
+        // A watch from the revision of a compaction gets no previous values for that revision.
+        if let Some(requested) = self.previous_from
+            && events.iter().any(|event| {
+                event.revision() == requested && !event.is_create() && event.previous.is_none()
+            })
+        {
+            return Err(WatchError::Compacted { requested, oldest: requested.next() });
+        }
         let updates = events.chunk_by(|a, b| a.revision() == b.revision()).map(|events| {
             WatchUpdate::Events { revision: events[0].revision(), events: events.to_vec().into() }
         });

@@ -19,7 +19,6 @@ struct Session {
     endpoint: Endpoint,
     grpc: RemoteEtcd,
     requests: Requests,
-    compacted: i64,
 }
 
 /// A request and its response.
@@ -34,7 +33,7 @@ macro_rules! call {
 impl Session {
     async fn new(endpoint: Endpoint, seed: u64) -> Self {
         let requests = Requests { random: SeededRandom::new(seed), revision: 1 };
-        Self { endpoint, grpc: endpoint.grpc().await, requests, compacted: 0 }
+        Self { endpoint, grpc: endpoint.grpc().await, requests }
     }
 
     async fn step(&mut self) -> Exchange {
@@ -76,14 +75,10 @@ impl Session {
         (format!("{grpc} {text}"), response)
     }
 
-    async fn compact(&mut self) -> Exchange {
+    async fn compact(&self) -> Exchange {
         let revision = self.requests.revision().max(2);
         let request = proto::CompactionRequest { revision, physical: true };
-        let exchange = call!(self, "KV/Compact", "kv/compaction", request => HeaderOnly);
-        if exchange.1["code"].is_null() {
-            self.compacted = revision;
-        }
-        exchange
+        call!(self, "KV/Compact", "kv/compaction", request => HeaderOnly)
     }
 
     async fn lease(&self) -> Exchange {
@@ -104,8 +99,7 @@ impl Session {
 
     /// Collects a watch's messages until it ends or reports progress.
     async fn watch(&self) -> Exchange {
-        let mut create = self.requests.watch();
-        create.prev_kv &= create.start_revision != self.compacted;
+        let create = self.requests.watch();
         let (request, mut watch) = (to_json(&create), self.endpoint.watch(create, true).await);
         let (mut events, mut others) = (Vec::new(), Vec::new());
         loop {

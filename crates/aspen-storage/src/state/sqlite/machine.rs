@@ -184,6 +184,11 @@ impl StateMachine for SqliteStateMachine {
         answer.await.map_err(|_| stopped())?.map_err(|error| self.core.note_error(error))
     }
 
+    fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
+        self.core.check_sound().ok()?;
+        self.core.head.read().compacted_changes(request)
+    }
+
     fn revisions(&self) -> watch::Receiver<Revision> {
         self.core.revisions.subscribe()
     }

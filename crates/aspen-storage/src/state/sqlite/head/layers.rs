@@ -395,7 +395,7 @@ impl Head {
     }
 
     /// Newest first.
-    fn layers(&self) -> impl Iterator<Item = &Layer> {
+    pub(crate) fn layers(&self) -> impl Iterator<Item = &Layer> {
         [&self.active].into_iter().chain(self.frozen.as_ref().map(|frozen| &frozen.layer))
     }
 }

@@ -20,21 +20,36 @@ impl Head {
     pub(crate) fn changes(&self, request: &ChangesRequest) -> Result<Option<Changes>, StateError> {
         let known = request.after.complete();
         self.registers.readable().resolve_history(Some(known.min(self.registers.revision)))?;
+        Ok(self.changes_in_layers(request))
+    }
+
+    /// Ignores the horizon. A revision without changes is a load, which no watch may pass.
+    pub(crate) fn compacted_changes(&self, request: &ChangesRequest) -> Option<Changes> {
+        let has_changes = |revision: u64| {
+            self.layers()
+                .map(Layer::changes_in_order)
+                .any(|changes| changes.binary_search_by_key(&revision, |(at, _)| at.get()).is_ok())
+        };
+        let (first, found) = (request.after.complete().next(), self.changes_in_layers(request)?);
+        (first.get()..=found.through.revision.get()).all(has_changes).then_some(found)
+    }
+
+    fn changes_in_layers(&self, request: &ChangesRequest) -> Option<Changes> {
         let until = request.until.min(self.registers.revision);
         if request.after >= WatchPosition::through(until) {
-            return Ok(Some(Changes::none(request.after.clone())));
+            return Some(Changes::none(request.after.clone()));
         }
-        if known < self.body_revision {
-            return Ok(None);
+        if request.after.complete() < self.body_revision {
+            return None;
         }
         let mut builder = ChangesBuilder::new(request);
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.layer);
         for layer in frozen.into_iter().chain([&self.active]) {
             if !collect(layer, request, until, &mut builder) {
-                return Ok(Some(builder.cut()));
+                return Some(builder.cut());
             }
         }
-        Ok(Some(builder.complete(until)))
+        Some(builder.complete(until))
     }
 }
 

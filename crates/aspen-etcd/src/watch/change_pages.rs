@@ -1,0 +1,40 @@
+//! Reading changes in pages. One revision can have a million.
+
+use aspen_core::{KeyRange, ReadError, Revision, WatchEvent, WatchPosition, runtime};
+
+use crate::Backend;
+
+/// The events of one or more whole revisions from the start of a span.
+pub(super) struct ChangePages<'a> {
+    range: &'a KeyRange,
+    /// Everything up to here has been returned.
+    pub(super) position: WatchPosition,
+    last: Revision,
+}
+
+impl<'a> ChangePages<'a> {
+    pub(super) fn new(range: &'a KeyRange, (first, last): (Revision, Revision)) -> Self {
+        let position = WatchPosition::through(Revision::new(first.get().saturating_sub(1)));
+        Self { range, position, last }
+    }
+
+    pub(super) async fn next(
+        &mut self,
+        backend: &dyn Backend,
+    ) -> Result<Option<Vec<WatchEvent>>, ReadError> {
+        if self.position.complete() == self.last {
+            return Ok(None);
+        }
+        if self.position.revision == self.last {
+            // Pages from memory never wait, and heartbeats share this thread.
+            runtime::yield_now().await;
+        }
+        let (events, through) =
+            backend.changes(self.range.clone(), self.position.clone(), self.last).await?;
+        if through == self.position {
+            return Err(ReadError::Unavailable("the replica is catching up".to_owned()));
+        }
+        (self.last, self.position) = (through.revision, through);
+        Ok(Some(events))
+    }
+}
