@@ -44,7 +44,7 @@ pub(crate) struct Auth {
 /// The stored users and roles, prepared for checks.
 pub(crate) struct Policy {
     encoded: Bytes,
-    store: AuthStore,
+    pub(crate) store: AuthStore,
     token_key: [u8; 32],
     accounts: BTreeMap<String, Account>,
 }

@@ -2,8 +2,8 @@
 
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::{
-    Key, KeyRange, KeyValue, LeaseId, Leases, ReadError, Reply, Revision, ScanPage, ScanRequest,
-    Term, WatchEvent, WatchPosition, WriteError,
+    Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases, ReadError, Reply, Revision, ScanPage,
+    ScanRequest, Term, WatchEvent, WatchPosition, WriteError,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -81,6 +81,12 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the keyspace's leases.
     fn leases(&self) -> &dyn Leases;
+
+    /// Keeps the latest revision readable for as long as a lease lasts, and returns it.
+    async fn pin(&self, lease: LeaseId) -> Result<Revision, WriteError>;
+
+    /// Returns the leases in the local replica.
+    async fn granted_leases(&self) -> Result<Vec<LeaseGrant>, ReadError>;
 
     /// Returns the voters and the gateways. A gateway keeps its client URLs while it is down.
     fn members(&self) -> Vec<Member>;

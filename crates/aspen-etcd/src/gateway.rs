@@ -1,5 +1,6 @@
 //! The gateway's shared state, and the steps that all requests have in common.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -29,6 +30,9 @@ const LEADER_LOST_AFTER: Duration = Duration::from_secs(3);
 /// The memory for requests and responses of all clients.
 const MEMORY_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
+/// Each snapshot in progress takes a thread, and a copy of the keyspace on disk.
+const ETCD_SNAPSHOTS_MAX: usize = 2;
+
 /// A request or response up to this size is served even while memory is full.
 pub(crate) const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
 
@@ -51,6 +55,8 @@ pub struct GatewayOptions {
     pub token_ttl: Duration,
     /// Shorter TTLs of leases are raised to this many seconds, and to at least 2.
     pub min_lease_ttl_s: u32,
+    /// Where snapshots are sorted; the system's temporary directory by default.
+    pub temporary_dir: Option<PathBuf>,
 }
 
 impl Default for GatewayOptions {
@@ -62,6 +68,7 @@ impl Default for GatewayOptions {
             auto_compaction: None,
             token_ttl: Duration::from_secs(300),
             min_lease_ttl_s: 2,
+            temporary_dir: None,
         }
     }
 }
@@ -75,6 +82,11 @@ pub struct Gateway {
     pub(crate) hub: Hub,
     pub(crate) counts: CountCache,
     pub(crate) memory: Budget,
+    #[cfg_attr(
+        any(madsim, not(feature = "server")),
+        allow(dead_code, reason = "for the listener")
+    )]
+    pub(crate) snapshots: Budget,
     /// The highest revision that a client may have seen here; 0 until the replica has caught up.
     /// A restarted or rebuilt replica must not show an earlier one.
     floor: AtomicU64,
@@ -89,6 +101,7 @@ impl Gateway {
     pub fn new(backend: Arc<dyn Backend>, options: GatewayOptions) -> Arc<Self> {
         let memory = Budget::new(MEMORY_BYTES_MAX, SMALL_MESSAGE_BYTES);
         let (auth, hub, counts, floor, is_leader_lost, candidacies) = Default::default();
+        let snapshots = Budget::new(ETCD_SNAPSHOTS_MAX, 0);
         Arc::new(Self {
             backend,
             options,
@@ -96,6 +109,7 @@ impl Gateway {
             hub,
             counts,
             memory,
+            snapshots,
             floor,
             is_leader_lost,
             candidacies,

@@ -18,7 +18,7 @@ use crate::proto::{
 use crate::{Gateway, Messages};
 
 /// etcd raises shorter TTLs to this, and refuses longer ones, in seconds.
-const TTL_MIN: i64 = 2;
+pub(crate) const TTL_MIN: i64 = 2;
 const TTL_MAX: i64 = 9_000_000_000;
 
 /// Only the leader knows when a lease expires, and each lease takes a request.
@@ -30,7 +30,7 @@ pub(crate) fn ttl_ms(ttl: i64) -> u64 {
     (ttl.clamp(TTL_MIN, TTL_MAX).cast_unsigned() * 1_000).min(LEASE_TTL_MS_MAX)
 }
 
-fn seconds(ms: u64) -> i64 {
+pub(crate) fn seconds(ms: u64) -> i64 {
     (ms / 1_000).cast_signed()
 }
 

@@ -2,8 +2,11 @@
 //!
 //! A [`Gateway`] translates etcd's requests for a [`Backend`], which a node implements with its
 //! replica of the etcd keyspace. The translation uses no sockets, so the simulator can run it. The
-//! `server` feature adds the listener, and `import` adds a reader for etcd's snapshots.
+//! `server` feature adds the listener, and `import` adds a reader for etcd's snapshots. Either
+//! adds their writer.
 
+#[cfg(all(any(feature = "server", feature = "import"), not(madsim)))]
+pub mod export;
 // Messages gain fields when etcd's do, so they are not part of the stable API.
 #[cfg(all(feature = "import", not(madsim)))]
 pub mod import;
@@ -14,6 +17,8 @@ pub mod server;
 
 mod auth;
 mod backend;
+#[cfg(all(any(feature = "server", feature = "import"), not(madsim)))]
+mod bolt_format;
 mod budget;
 mod compactor;
 mod concurrency;

@@ -121,7 +121,10 @@ messages! {
         1 header: ResponseHeader, 2 hash: uint32, 3 compact_revision: int64, 4 hash_revision: int64,
     }
     MoveLeaderRequest { 1 target_id as "targetID": uint64 }
-    SnapshotResponse { 3 blob: bytes }
+    SnapshotResponse {
+        1 header: ResponseHeader, 2 remaining_bytes: uint64, 3 blob: bytes, 4 version: string,
+    }
+    StoredLease { 1 id: int64, 2 ttl: int64 }
     HealthCheckResponse { 1 status: (enum ServingStatus) }
 }
 

@@ -12,6 +12,7 @@ mod methods;
 mod metrics;
 mod outbox;
 mod shutdown;
+mod snapshot;
 mod tls;
 
 use std::sync::Arc;

@@ -115,6 +115,7 @@ impl Started {
         #[cfg(feature = "etcd")]
         let etcd = etcd::EtcdListeners::bind(
             &self.open,
+            self.dir.path(),
             self.config.bootstrap && self.dir.identity().cluster.is_none(),
         )
         .await?;

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::import_format::ImportFormat;
+use super::file_format::FileFormat;
 use super::kv::{KeyArgs, RangeArgs};
-use crate::format::Format;
 
 const FORMATS: &str = "\
 Formats (by default, the first column is the key):
@@ -38,7 +37,7 @@ pub(crate) struct ImportArgs {
     pub(crate) file: PathBuf,
     /// The file format.
     #[arg(long)]
-    pub(crate) format: ImportFormat,
+    pub(crate) format: FileFormat,
     /// Prepend this prefix to every key.
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
@@ -120,7 +119,7 @@ pub(crate) struct ExportArgs {
     pub(crate) file: PathBuf,
     /// The file format.
     #[arg(long)]
-    pub(crate) format: Format,
+    pub(crate) format: FileFormat,
     /// Export this collection's documents with their ids, for `import --collection` (jsonl).
     #[arg(long, conflicts_with_all = ["prefix", "from", "to", "header", "with_leased", "hex_keys"])]
     pub(crate) collection: Option<String>,

@@ -32,7 +32,7 @@ where
     let range = args.range.range(args.key)?;
     let what = match &args.collection {
         None => What::Keys(options(&args, range.clone())?),
-        Some(_) if args.format != Format::Jsonl => {
+        Some(_) if args.format.records()? != Format::Jsonl => {
             return Err(CliError::Invalid("--collection requires --format jsonl".to_owned()));
         }
         Some(path) => {
@@ -52,7 +52,7 @@ where
 
 /// The state to export. It is pinned, so that it stays readable however long the export takes. If
 /// the rights or the space for a pin are missing, it is readable for as long as history is kept.
-async fn snapshot<S>(
+pub(super) async fn snapshot<S>(
     store: &Arc<S>,
     range: &KeyRange,
     at: Option<Revision>,
@@ -110,14 +110,15 @@ impl What {
 }
 
 fn options(args: &ExportArgs, range: KeyRange) -> Result<ExportOptions, CliError> {
-    if (args.separator.is_some() || args.spreadsheet) && !args.format.is_table() {
+    let format = args.format.records()?;
+    if (args.separator.is_some() || args.spreadsheet) && !format.is_table() {
         let detail = "--separator and --spreadsheet require --format csv or tsv";
         return Err(CliError::Invalid(detail.to_owned()));
     }
     let prefix = args.range.prefix.as_ref().map(|typed| args.key.bytes(typed)).transpose()?;
-    let separator = args.separator.or(args.format.separator()).unwrap_or(b',');
+    let separator = args.separator.or(format.separator()).unwrap_or(b',');
     Ok(ExportOptions {
-        format: args.format,
+        format,
         table: TableOptions { separator, is_for_spreadsheets: args.spreadsheet },
         range,
         strip_bytes: if args.strip_prefix { prefix.unwrap_or_default().len() } else { 0 },
@@ -177,7 +178,11 @@ async fn to_file(
     Ok(exported)
 }
 
-fn summary(exported: Exported, revision: Revision, output: &mut Output) -> Result<(), CliError> {
+pub(super) fn summary(
+    exported: Exported,
+    revision: Revision,
+    output: &mut Output,
+) -> Result<(), CliError> {
     let Exported { records, leased } = exported;
     let revision = Some(revision).filter(|it| *it != Revision::OF_SEVERAL_SHARDS);
     if output.is_json() {

@@ -22,16 +22,16 @@ use super::backup::failed;
 use super::backup::shown::{counter, watched};
 use crate::args::GlobalArgs;
 use crate::args::data::{BATCH_DEFAULT, IN_FLIGHT_DEFAULT, ImportArgs};
-use crate::args::import_format::ImportFormat;
+use crate::args::file_format::FileFormat;
 use crate::exit::CliError;
 use crate::output::Output;
 
 const PEM_BYTES_MAX: usize = 1024 * 1024;
-const TEMPORARY: &str = "cannot write the snapshot to a temporary file (see TMPDIR)";
+pub(super) const TEMPORARY: &str = "cannot write the snapshot to a temporary file (see TMPDIR)";
 
 fn url(args: &ImportArgs) -> Option<&str> {
     let is_url = |text: &&str| text.starts_with("http://") || text.starts_with("https://");
-    args.file.to_str().filter(is_url).filter(|_| args.format == ImportFormat::EtcdSnapshot)
+    args.file.to_str().filter(is_url).filter(|_| args.format == FileFormat::EtcdSnapshot)
 }
 
 /// Refuses flags that the format would ignore.
@@ -43,7 +43,7 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     if args.etcd_user.is_some() && url(args).is_none() {
         return Err(CliError::Invalid("--etcd-user requires an etcd URL".to_owned()));
     }
-    if args.skip_hash_check && (args.format != ImportFormat::EtcdSnapshot || url(args).is_some()) {
+    if args.skip_hash_check && (args.format != FileFormat::EtcdSnapshot || url(args).is_some()) {
         let detail = "--skip-hash-check requires a file with --format etcd-snapshot";
         return Err(CliError::Invalid(detail.to_owned()));
     }
@@ -62,7 +62,7 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
         ("--hex-keys", args.key.hex_keys),
     ];
     match for_records.iter().find(|(_, is_set)| *is_set) {
-        Some((flag, _)) if args.format == ImportFormat::EtcdSnapshot => {
+        Some((flag, _)) if args.format == FileFormat::EtcdSnapshot => {
             Err(CliError::Invalid(format!("{flag} does not apply to --format etcd-snapshot")))
         }
         _ => Ok(()),

@@ -1,18 +1,10 @@
 //! A reader for bbolt databases, etcd's storage format. It trusts no offset in the file.
-//!
-//! A page has a 16-byte header (id, flags, element count, overflow pages) and then 16 bytes per
-//! element. Integers are little-endian.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, SeekFrom};
 
 use super::snapshot::{Result, damaged};
-
-const HEADER_BYTES: u64 = 16;
-const ELEMENT_BYTES: u64 = 16;
-const MAGIC_AND_VERSION: u64 = 0x0000_0002_ed0c_daed;
-const BRANCH: u64 = 1;
-const LEAF: u64 = 2;
+use crate::bolt_format::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC_AND_VERSION, fnv1a};
 
 pub(super) const TRUNCATED: &str = "it is truncated; copy it again";
 
@@ -36,11 +28,6 @@ pub(super) struct Bolt<R> {
 
 fn number(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
-}
-
-pub(super) fn fnv1a(bytes: &[u8]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 impl<R: Read + Seek> Bolt<R> {

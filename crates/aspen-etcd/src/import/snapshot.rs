@@ -13,7 +13,7 @@ use ring::digest::{Context, SHA256};
 
 use super::bolt::{Bolt, Span, TRUNCATED};
 use crate::proto;
-use crate::proto::AuthStore;
+use crate::proto::{AuthStore, StoredLease};
 
 /// The longest row that is read. Old versions may exceed Aspen's limits, since they are dropped.
 const ROW_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -48,14 +48,6 @@ pub(super) fn damaged(what: &'static str) -> SnapshotError {
 
 fn unsupported(what: &str, why: impl std::fmt::Display) -> SnapshotError {
     SnapshotError::Unsupported(format!("{what}: {why}"))
-}
-
-#[derive(Message)]
-struct StoredLease {
-    #[prost(int64, tag = 1)]
-    id: i64,
-    #[prost(int64, tag = 2)]
-    ttl: i64,
 }
 
 /// A verified snapshot. Keys are held in memory while it is opened; values never are.

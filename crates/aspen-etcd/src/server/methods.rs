@@ -123,7 +123,7 @@ static METHODS: &[Method] = methods! {
         Hash "maintenance/hash" => unary(hash, needs::inspect),
         HashKV "maintenance/hashkv" => unary(hash, needs::inspect),
         MoveLeader "maintenance/transfer-leadership" => unary(move_leader, needs::admin),
-        Snapshot "maintenance/snapshot" => refuse(use_instead("aspen backup")),
+        Snapshot "maintenance/snapshot" => stream(snapshot, needs::inspect),
         Downgrade "maintenance/downgrade" => refuse(use_instead("aspen cluster upgrade")),
     }
     "etcdserverpb.Auth" {

@@ -9,9 +9,9 @@ use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::request::health::Ailment;
 use aspen_core::{
-    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseId, Leases, LogIndex, NodeId,
-    ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError,
-    runtime,
+    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases,
+    LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent,
+    WatchPosition, WriteError, runtime,
 };
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
 use aspen_etcd::{AuthAge, Backend, Code, Error, ReplicaState, StoredAuth};
@@ -154,6 +154,15 @@ impl Backend for NodeBackend {
 
     fn leases(&self) -> &dyn Leases {
         &self.keyspace
+    }
+
+    async fn pin(&self, lease: LeaseId) -> Result<Revision, WriteError> {
+        self.keyspace.pin(lease, None).await
+    }
+
+    async fn granted_leases(&self) -> Result<Vec<LeaseGrant>, ReadError> {
+        let leases = self.replica()?.state().leases().await?.into_iter();
+        Ok(leases.map(|(lease, terms)| LeaseGrant { lease, ttl_ms: terms.ttl_ms }).collect())
     }
 
     fn members(&self) -> Vec<Member> {

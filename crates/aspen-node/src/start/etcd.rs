@@ -1,5 +1,6 @@
 //! Start of the etcd gateway's listeners.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,11 +30,14 @@ impl EtcdListeners {
     /// A node that `founds` its cluster has no users yet.
     pub(super) async fn bind(
         open: &OpenSettings,
+        dir: &Path,
         founds: bool,
     ) -> Result<Option<Self>, ConfigError> {
-        let Some(EtcdSettings { listen, advertise, options }) = EtcdSettings::parse(open)? else {
+        let Some(EtcdSettings { listen, advertise, mut options }) = EtcdSettings::parse(open)?
+        else {
             return Ok(None);
         };
+        options.temporary_dir = Some(dir.to_owned());
         let mut tls = None;
         if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
             let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;

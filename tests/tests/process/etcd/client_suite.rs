@@ -10,8 +10,8 @@ use super::endpoint::cluster;
 use crate::isolation::isolated;
 use crate::shell::{output, with};
 
-/// Member changes and Snapshot are not supported.
-const SKIPPED: [&str; 2] = ["--skip=test_cluster", "--skip=test_snapshot"];
+/// Member changes are not supported.
+const SKIPPED: [&str; 1] = ["--skip=test_cluster"];
 
 /// Returns the test programs. Only the first call needs the network.
 fn build() -> Vec<PathBuf> {

@@ -2,8 +2,8 @@
 
 use std::io::Cursor;
 
-use super::super::bolt::fnv1a;
 use super::*;
+use crate::bolt_format::fnv1a;
 
 const PAGE_BYTES: usize = 512;
 

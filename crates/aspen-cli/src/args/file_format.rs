@@ -1,4 +1,4 @@
-//! The values of `aspen import --format`.
+//! The values of `--format` in `aspen import` and `aspen export`.
 
 use std::sync::LazyLock;
 
@@ -9,12 +9,12 @@ use crate::exit::CliError;
 use crate::format::Format;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ImportFormat {
+pub(crate) enum FileFormat {
     Records(Format),
     EtcdSnapshot,
 }
 
-impl ImportFormat {
+impl FileFormat {
     pub(crate) fn records(self) -> Result<Format, CliError> {
         match self {
             Self::Records(format) => Ok(format),
@@ -25,18 +25,18 @@ impl ImportFormat {
     }
 }
 
-impl ValueEnum for ImportFormat {
+impl ValueEnum for FileFormat {
     fn value_variants<'a>() -> &'a [Self] {
-        static ALL: LazyLock<Vec<ImportFormat>> = LazyLock::new(|| {
-            let records = Format::value_variants().iter().copied().map(ImportFormat::Records);
-            records.chain([ImportFormat::EtcdSnapshot]).collect()
+        static ALL: LazyLock<Vec<FileFormat>> = LazyLock::new(|| {
+            let records = Format::value_variants().iter().copied().map(FileFormat::Records);
+            records.chain([FileFormat::EtcdSnapshot]).collect()
         });
         &ALL
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
-        let help = "A file from `etcdctl snapshot save`, or the URL of a running etcd. Fills the \
-                    etcd keyspace, which must be empty";
+        let help = "The etcd keyspace, as `etcdctl snapshot save` writes it. An import also takes \
+                    the URL of a running etcd, and needs an empty keyspace";
         match self {
             Self::Records(format) => format.to_possible_value(),
             Self::EtcdSnapshot => Some(PossibleValue::new("etcd-snapshot").help(help)),
