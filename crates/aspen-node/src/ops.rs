@@ -9,6 +9,8 @@ mod group_metrics;
 mod http;
 mod integrity_metrics;
 mod new_node;
+#[cfg(feature = "etcd")]
+mod process_metrics;
 mod prometheus;
 mod report;
 mod sample;

@@ -1,6 +1,7 @@
 //! One call in either format: its limits, its need for a leader, and its metrics.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -103,6 +104,10 @@ impl Call {
     /// Returns the chunks of the body, which count against the memory limit as they arrive.
     pub(super) fn receive(&self, body: Incoming) -> Messages<Bytes> {
         let chunks = body.into_data_stream().map_err(|error| Error::new(Code::Canceled, error));
+        let metrics = self.timer.metrics.clone();
+        let chunks = chunks.inspect_ok(move |chunk| {
+            metrics.received_bytes.fetch_add(chunk.len() as u64, Relaxed);
+        });
         if self.has_many_requests() { chunks.boxed() } else { self.charge(limit_silence(chunks)) }
     }
 
@@ -134,6 +139,9 @@ impl Call {
         match started {
             Ok(Responses::Many(responses)) => Ok(Responses::Many(self.follow(responses))),
             ended => {
+                if let Ok(Responses::One(response)) = &ended {
+                    self.timer.count_response(response);
+                }
                 self.timer.end_with(ended.as_ref().err());
                 ended
             }
@@ -197,7 +205,9 @@ impl Call {
                 Poll::Ready(error) => Some(Err(error)),
                 Poll::Pending => std::task::ready!(responses.poll_next_unpin(context)),
             };
-            if !matches!(next, Some(Ok(_))) {
+            if let Some(Ok(response)) = &next {
+                call.timer.count_response(response);
+            } else {
                 has_ended = true;
                 call.timer.end_with(next.as_ref().and_then(|failed| failed.as_ref().err()));
             }

@@ -90,7 +90,7 @@ macro_rules! methods {
     };
 }
 
-static METHODS: &[Method] = methods! {
+pub(super) static METHODS: &[Method] = methods! {
     "etcdserverpb.KV" {
         Range "kv/range" => unary(range, needs::range),
         Put "kv/put" => unary(put, needs::put),

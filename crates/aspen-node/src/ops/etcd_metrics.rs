@@ -1,6 +1,6 @@
-//! The metrics that etcd's alerts read, under etcd's names. Only a node with a gateway has them.
+//! The metrics that etcd's alerts and dashboards read. Only a node with a gateway has them.
 
-use aspen_core::GroupId;
+use aspen_core::{GroupId, LogIndex};
 use aspen_etcd::server::CallMetrics;
 use aspen_storage::RedbLogStore;
 
@@ -46,11 +46,33 @@ pub(super) fn of_node(core: &Core, log: &RedbLogStore, usage: Option<&DiskUsage>
     ]
 }
 
-pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 3] {
-    let (mut handled, mut durations) = (Vec::new(), Vec::new());
+pub(super) fn of_replication(core: &Core) -> [Family; 4] {
+    let group = core.host.group(GroupId::ETCD).map(|group| group.metrics());
+    let indexes = group.map(|metrics| [metrics.committed, metrics.applied]).unwrap_or_default();
+    let [committed, applied] = indexes.map(|index| index.map_or(0, LogIndex::get));
+    let traffic = core.links.metrics().traffic;
+    [
+        Family::counter("etcd_server_proposals_committed", "Committed log entries.", committed),
+        Family::counter("etcd_server_proposals_applied", "Applied log entries.", applied),
+        Family::counter(
+            "etcd_network_peer_received_bytes",
+            "As aspen_net_bytes_in.",
+            traffic.bytes_in,
+        ),
+        Family::counter(
+            "etcd_network_peer_sent_bytes",
+            "As aspen_net_bytes_out.",
+            traffic.bytes_out,
+        ),
+    ]
+}
+
+pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 7] {
+    let (mut started, mut handled, mut durations) = (Vec::new(), Vec::new(), Vec::new());
     for method in calls.by_method() {
         let with_code = |code| [vec![("grpc_code", code)], method.labels.clone()].concat();
         handled.extend(method.handled.into_iter().map(|(code, calls)| (with_code(code), calls)));
+        started.push((method.labels.clone(), method.started));
         durations.push((method.labels, method.durations));
     }
     [
@@ -59,6 +81,22 @@ pub(super) fn of_calls(calls: &CallMetrics) -> [Family; 3] {
             "Write calls that were canceled, timed out or found no leader.",
             calls.failed_writes(),
         ),
+        Family::gauge(
+            "etcd_server_proposals_pending",
+            "Write calls in progress.",
+            calls.pending_writes(),
+        ),
+        Family::counter(
+            "etcd_network_client_grpc_received_bytes",
+            "Bytes of etcd clients' requests.",
+            calls.received_bytes(),
+        ),
+        Family::counter(
+            "etcd_network_client_grpc_sent_bytes",
+            "Bytes of the responses to them.",
+            calls.sent_bytes(),
+        ),
+        Family::counters("grpc_server_started", "Calls that etcd clients have begun.", started),
         Family::counters("grpc_server_handled", "Calls of etcd clients, by status.", handled),
         Family::histograms("grpc_server_handling_seconds", "Their durations.", durations),
     ]

@@ -165,6 +165,8 @@ impl Monitor {
         #[cfg(feature = "etcd")]
         if core.gateway.get().is_some() {
             families.extend(super::etcd_metrics::of_node(core, &self.log, usage.as_ref()));
+            families.extend(super::etcd_metrics::of_replication(core));
+            families.extend(super::process_metrics::families().await);
             families.extend(super::etcd_metrics::of_calls(&self.etcd_calls));
             families.extend(self.etcd_certificate_expiry_s.lock().map(super::etcd_metrics::expiry));
         }
