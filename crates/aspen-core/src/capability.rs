@@ -34,6 +34,8 @@ capabilities! {
     ETCD_KEYSPACE = "etcd-keyspace";
     /// Named tickets, and etcd's users and roles.
     ACCESS_CONTROL = "access-control";
+    /// Deletes of more than 100,000 keys in the etcd keyspace.
+    ETCD_LARGE_DELETES = "etcd-large-deletes";
 }
 
 impl fmt::Display for Capability {

@@ -53,7 +53,7 @@ impl Gateway {
     pub async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse> {
         let steps = vec![compile::delete(&request)?];
         let (outcome, mut view) = self.write(steps, request.encoded_len()).await?;
-        let response = view.delete(&request).await.map_err(result_lost)?;
+        let response = view.delete(&request, false).await.map_err(result_lost)?;
         Ok(DeleteRangeResponse { header: self.header(outcome.after), ..response })
     }
 

@@ -16,7 +16,7 @@ pub const SNAPSHOT_LEASE_TTL_MS: u64 = 30_000;
 /// if the group cannot be reached, it ends with its lease.
 pub(crate) struct Pin {
     pub(crate) revision: Position,
-    guard: LeaseGuard,
+    pub(crate) guard: LeaseGuard,
     leases: Arc<dyn Leases>,
     /// Notified when the lease was revoked; if dropped before that, the background task revokes it.
     revoked: Mutex<Option<oneshot::Sender<()>>>,

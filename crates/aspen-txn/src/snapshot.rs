@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    Key, KeyRange, KeyValue, KeyValueStore, Pins, Position, Revision, ScanOrder, ScanPage,
+    Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Revision, ScanOrder, ScanPage,
     ScanRequest,
 };
 use futures_util::stream::{self, BoxStream};
@@ -119,6 +119,11 @@ impl Snapshot {
     /// Returns whether the revision is known to be pinned, so that it stays readable.
     pub fn is_pinned(&self) -> bool {
         self.pin.as_ref().is_some_and(|pin| pin.is_held())
+    }
+
+    /// Returns the lease that holds the pin, if there is one.
+    pub fn pinning_lease(&self) -> Option<LeaseId> {
+        self.pin.as_ref().map(|pin| pin.guard.lease())
     }
 
     /// Releases the pin, including for clones and streams, and waits until it is released. Dropping

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use aspen_core::etcd::{Condition, Keys};
-use aspen_core::{Key, KeyValue, Revision, Value};
+use aspen_core::{Key, KeyValue, Revision, Value, runtime};
 use futures_util::future::BoxFuture;
 
 use super::Pages;
@@ -85,11 +85,14 @@ impl<'a> View<'a> {
         let operations = if succeeded { &request.success } else { &request.failure };
         let has_reads = is_nested || operations.iter().any(|it| it.request_put.is_none());
         let mut responses = vec![ResponseOp::default(); operations.len()];
-        for (operation, to) in operations.iter().zip(&mut responses) {
+        for (index, (operation, to)) in operations.iter().zip(&mut responses).enumerate() {
+            let is_followed = is_nested || index + 1 < operations.len();
             match operation.operation()? {
                 Operation::Range(it) => to.response_range = Some(self.range(it).await?),
                 Operation::Put(it) => to.response_put = Some(self.put(it, has_reads).await?),
-                Operation::Delete(it) => to.response_delete_range = Some(self.delete(it).await?),
+                Operation::Delete(it) => {
+                    to.response_delete_range = Some(self.delete(it, is_followed).await?)
+                }
                 Operation::Txn(it) => to.response_txn = Some(self.txn(it).await?),
             }
         }
@@ -124,15 +127,27 @@ impl<'a> View<'a> {
         Ok(PutResponse { header: self.header(), prev_kv })
     }
 
+    /// Only counts the keys, unless the response or a later operation needs them.
     pub(super) async fn delete(
         &mut self,
         request: &DeleteRangeRequest,
+        is_read: bool,
     ) -> Result<DeleteRangeResponse> {
         let DeleteRangeRequest { key, range_end, prev_kv } = request.clone();
-        let range = RangeRequest { key, range_end, keys_only: !prev_kv, ..RangeRequest::default() };
+        let count_only = !prev_kv && !is_read && !range_end.is_empty();
+        let range = RangeRequest {
+            key,
+            range_end,
+            count_only,
+            keys_only: !prev_kv,
+            ..RangeRequest::default()
+        };
         let found = self.range(&range).await?;
         let keys = found.kvs.iter().flat_map(|entry| Key::new(entry.key.clone()));
-        self.written.extend(keys.map(|key| (key, None)));
+        for key in keys.take_while(|_| is_read) {
+            self.written.insert(key, None);
+            runtime::cooperate().await;
+        }
         self.has_changed |= found.count > 0;
         let prev_kvs = if prev_kv { found.kvs } else { Vec::new() };
         Ok(DeleteRangeResponse { header: self.header(), deleted: found.count, prev_kvs })

@@ -4,6 +4,9 @@ use aspen_core::{KeyRange, ReadError, Revision, WatchEvent, WatchPosition, runti
 
 use crate::Backend;
 
+/// How many events count as one step of the task's time slice.
+const EVENTS_PER_STEP: usize = 32;
+
 /// The events of one or more whole revisions from the start of a span.
 pub(super) struct ChangePages<'a> {
     range: &'a KeyRange,
@@ -25,14 +28,14 @@ impl<'a> ChangePages<'a> {
         if self.position.complete() == self.last {
             return Ok(None);
         }
-        if self.position.revision == self.last {
-            // Pages from memory never wait, and heartbeats share this thread.
-            runtime::yield_now().await;
-        }
         let (events, through) =
             backend.changes(self.range.clone(), self.position.clone(), self.last).await?;
         if through == self.position {
             return Err(ReadError::Unavailable("the replica is catching up".to_owned()));
+        }
+        // Pages from memory never wait, and heartbeats share this thread.
+        for _ in 0..events.len() / EVENTS_PER_STEP {
+            runtime::cooperate().await;
         }
         (self.last, self.position) = (through.revision, through);
         Ok(Some(events))

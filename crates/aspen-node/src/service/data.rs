@@ -168,8 +168,8 @@ pub(super) async fn propose_etcd(
             core.guard.require_room()?;
         }
         core.proposals.add(GroupId::ETCD, 1);
-        let (session, command) = (Some(session), ExtendedCommand::Etcd(command));
         let registry = core.registry();
+        let (session, command) = (Some(session), ExtendedCommand::etcd(command, &registry.enabled));
         group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
     };
     Ok(proposing.await.map_err(|error| locate_write(&core.directory, error)))

@@ -10,6 +10,7 @@
 
 mod commit;
 mod conflicts;
+mod delete_budget;
 mod etcd;
 mod extended;
 mod leases;

@@ -95,6 +95,15 @@ pub trait Tables {
     /// The first `limit` existing keys of a range, newest versions, in key order.
     fn scan_latest(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, StateError>;
 
+    /// Like [`Tables::scan_latest`], but the values may be left out.
+    fn scan_latest_keys(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>, StateError> {
+        self.scan_latest(range, limit)
+    }
+
     /// The first key (in key order) of the range that was created, changed or deleted after
     /// `revision`, with the revision of its newest change.
     fn changed_after(

@@ -9,6 +9,7 @@ use aspen_core::{
 };
 use bytes::Bytes;
 
+use super::delete_budget::DeleteBudget;
 use super::leases::LeaseEffects;
 use super::overlay::Overlay;
 use super::transaction::{self, Refusal};
@@ -20,11 +21,14 @@ const COMPARE_KEYS_MAX: usize = DELETE_RANGE_KEYS_MAX;
 pub(super) fn apply<T: Tables + ?Sized>(
     tables: &mut T,
     command: EtcdCommand,
+    deletes: DeleteBudget,
 ) -> Result<Reply, StateError> {
     let group = tables.group_mut();
     group.revision = group.revision.max(group.horizon.next());
     let applied = match command {
-        EtcdCommand::Txn(steps) => txn(tables, steps).map(|it| Reply::Transaction(it.into())),
+        EtcdCommand::Txn(steps) => {
+            txn(tables, steps, deletes).map(|it| Reply::Transaction(it.into()))
+        }
         EtcdCommand::Compact(revision) => compact(tables, revision),
         EtcdCommand::RevokeWithin(lease, allowed) => {
             match tables.leased(lease, usize::MAX)?.iter().all(|it| allowed.contains(it.as_bytes()))
@@ -50,10 +54,14 @@ fn compact<T: Tables + ?Sized>(tables: &mut T, revision: Revision) -> Result<Rep
     Ok(super::compact(tables, horizon)?)
 }
 
-fn txn<T: Tables + ?Sized>(tables: &mut T, steps: Vec<Step>) -> Result<TxnOutcome, Refusal> {
+fn txn<T: Tables + ?Sized>(
+    tables: &mut T,
+    steps: Vec<Step>,
+    deletes: DeleteBudget,
+) -> Result<TxnOutcome, Refusal> {
     let before = tables.group().revision;
     let (succeeded, operations) = choose_path(tables, steps)?;
-    let (_, overlay) = transaction::run_branch(tables, operations)?;
+    let (_, overlay) = transaction::run_branch(tables, operations, deletes)?;
     let effects = LeaseEffects::of(&tables.group().leases, &overlay)?;
     transaction::commit(tables, overlay, effects)?;
     Ok(TxnOutcome { before, after: tables.group().revision, succeeded })

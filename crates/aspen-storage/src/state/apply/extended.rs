@@ -3,11 +3,12 @@
 //! [`aspen_core::Command`] is frozen, so every newer command is a variant of [`ExtendedCommand`].
 //! It responds with an existing [`Reply`], which sessions store for retries like any other.
 
-use aspen_core::capability::Capability;
-use aspen_core::etcd::EtcdCommand;
+use aspen_core::capability::{Capabilities, Capability};
+use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{Reply, SessionStamp, TransactionOutcome};
 use serde::{Deserialize, Serialize};
 
+use super::delete_budget::DeleteBudget;
 use super::{etcd, load};
 use crate::state::{StateError, Tables};
 
@@ -33,6 +34,8 @@ pub enum ExtendedCommand {
     },
     /// A write to the etcd keyspace.
     Etcd(EtcdCommand),
+    /// Like `Etcd`, with a higher limit on the keys that it deletes.
+    EtcdLargeDelete(EtcdCommand),
 }
 
 /// The properties of a command. None of them has a default.
@@ -43,6 +46,17 @@ struct CommandSpec {
 }
 
 impl ExtendedCommand {
+    /// Wraps a write to the etcd keyspace, with the highest limits that all replicas know.
+    pub fn etcd(command: EtcdCommand, enabled: &Capabilities) -> Self {
+        let deletes_range =
+            command.steps().iter().any(|step| matches!(step, Step::Delete(Keys::Range(_))));
+        if deletes_range && enabled.contains(Capability::ETCD_LARGE_DELETES) {
+            Self::EtcdLargeDelete(command)
+        } else {
+            Self::Etcd(command)
+        }
+    }
+
     /// Returns the capability that must be enabled before the command is proposed. A replica that
     /// lacks it cannot decode the command, and stops.
     pub fn capability(&self) -> Capability {
@@ -56,6 +70,9 @@ impl ExtendedCommand {
             }
             Self::Digest { .. } | Self::Dispute { .. } => {
                 CommandSpec { capability: Capability::INTEGRITY, runs_while_closed: true }
+            }
+            Self::EtcdLargeDelete(_) => {
+                CommandSpec { capability: Capability::ETCD_LARGE_DELETES, runs_while_closed: false }
             }
             Self::Etcd(_) => {
                 CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
@@ -83,7 +100,10 @@ pub(super) fn apply<T: Tables + ?Sized>(
         return Ok(load::closed(mark));
     }
     match command {
-        ExtendedCommand::Etcd(command) => etcd::apply(tables, command),
+        ExtendedCommand::Etcd(command) => etcd::apply(tables, command, DeleteBudget::ORDINARY),
+        ExtendedCommand::EtcdLargeDelete(command) => {
+            etcd::apply(tables, command, DeleteBudget::LARGE)
+        }
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }
         | ExtendedCommand::Dispute { .. } => {

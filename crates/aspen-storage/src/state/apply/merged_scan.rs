@@ -31,6 +31,12 @@ impl<'a, T: Tables + ?Sized> MergedScan<'a, T> {
         Self { stored, changed: changed.peekable(), revision }
     }
 
+    /// Allows the values to be left out.
+    pub(super) fn without_values(mut self) -> Self {
+        self.stored.with_values = false;
+        self
+    }
+
     /// The next existing key.
     pub(super) fn next(&mut self) -> Result<Option<KeyValue>, StateError> {
         loop {
@@ -67,13 +73,21 @@ struct StoredScan<'a, T: ?Sized> {
     rest: KeyRange,
     chunk: VecDeque<KeyValue>,
     chunk_keys: usize,
+    with_values: bool,
     exhausted: bool,
 }
 
 impl<'a, T: Tables + ?Sized> StoredScan<'a, T> {
     fn new(tables: &'a T, rest: KeyRange, wanted: usize) -> Self {
         let chunk_keys = wanted.clamp(1, CHUNK_KEYS_MIN);
-        Self { tables, rest, chunk: VecDeque::new(), chunk_keys, exhausted: false }
+        Self {
+            tables,
+            rest,
+            chunk: VecDeque::new(),
+            chunk_keys,
+            with_values: true,
+            exhausted: false,
+        }
     }
 
     fn peek(&mut self) -> Result<Option<&KeyValue>, StateError> {
@@ -95,7 +109,8 @@ impl<'a, T: Tables + ?Sized> StoredScan<'a, T> {
     }
 
     fn fetch(&mut self) -> Result<(), StateError> {
-        self.chunk = self.tables.scan_latest(&self.rest, self.chunk_keys)?.into();
+        let scan = if self.with_values { T::scan_latest } else { T::scan_latest_keys };
+        self.chunk = scan(self.tables, &self.rest, self.chunk_keys)?.into();
         self.exhausted = self.chunk.len() < self.chunk_keys;
         if let Some(last) = self.chunk.back() {
             self.rest.start = last.key.successor();

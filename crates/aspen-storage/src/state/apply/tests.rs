@@ -1,6 +1,8 @@
 //! Tests of transactions and compaction.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+use aspen_core::capability::Capabilities;
+use aspen_core::etcd::{EtcdCommand, Keys, Step};
 use aspen_core::{
     ClientId, Compare, Conflict, DELETE_RANGE_KEYS_MAX, Key, KeyRange, Operation, OperationResult,
     ReadConflict, Rejection, SCAN_RESULTS_MAX, SessionStamp, Transaction, TransactionOutcome,
@@ -258,6 +260,18 @@ fn a_transaction_may_delete_a_bounded_range() {
     let count = DELETE_RANGE_KEYS_MAX as u64;
     assert_eq!(outcome.results[1], OperationResult::Deleted { count });
     assert_eq!(tables.scan_latest(&KeyRange::all(), 1).unwrap(), []);
+}
+
+#[test]
+fn etcd_deletes_more_only_once_every_replica_can() {
+    let mut tables = MemoryTables::new();
+    fill(&mut tables, DELETE_RANGE_KEYS_MAX, 0);
+    operations(&mut tables, vec![put("a")]);
+    for (enabled, left) in [(Capabilities::default(), 1), (Capabilities::supported(), 0)] {
+        let whole = EtcdCommand::Txn(vec![Step::Delete(Keys::Range(KeyRange::all()))]);
+        extended::apply(&mut tables, ExtendedCommand::etcd(whole, &enabled)).unwrap();
+        assert_eq!(tables.scan_latest(&KeyRange::all(), 1).unwrap().len(), left);
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use aspen_core::{
 };
 
 use super::conflicts;
+use super::delete_budget::DeleteBudget;
 use super::leases::{self, LeaseEffects};
 use super::overlay::Overlay;
 use super::results::ReadBudget;
@@ -93,15 +94,16 @@ pub(super) fn dry_run<T: Tables + ?Sized>(
     let succeeded = compares_hold(tables, &transaction.compares)?;
     let operations = if succeeded { transaction.success } else { transaction.failure };
     leases::check(tables.group(), &operations)?;
-    let (results, overlay) = run_branch(tables, operations)?;
+    let (results, overlay) = run_branch(tables, operations, DeleteBudget::ORDINARY)?;
     Ok(DryRun { succeeded, results, overlay })
 }
 
 pub(super) fn run_branch<T: Tables + ?Sized>(
     tables: &T,
     operations: Vec<Operation>,
+    deletes: DeleteBudget,
 ) -> Result<(Vec<OperationResult>, Overlay), Refusal> {
-    let mut branch = Branch::new(tables);
+    let mut branch = Branch::new(tables, deletes);
     let results = operations
         .into_iter()
         .map(|operation| branch.run(operation))
@@ -116,7 +118,7 @@ pub(super) fn apply_prepared<T: Tables + ?Sized>(
     tables: &mut T,
     operations: Vec<Operation>,
 ) -> Result<(), StateError> {
-    let overlay = match run_branch(tables, operations) {
+    let overlay = match run_branch(tables, operations, DeleteBudget::ORDINARY) {
         Ok((_, overlay)) => overlay,
         Err(Refusal::Failed(error)) => return Err(error),
         Err(Refusal::Rejected(rejection)) => {
@@ -159,7 +161,7 @@ struct Branch<'a, T: ?Sized> {
     tables: &'a T,
     overlay: Overlay,
     read: ReadBudget,
-    range_deletes: usize,
+    range_deletes: DeleteBudget,
     /// Bytes of the values that atomic operations have read.
     atomic_bytes: usize,
     /// How many operations have begun.
@@ -167,12 +169,12 @@ struct Branch<'a, T: ?Sized> {
 }
 
 impl<'a, T: Tables + ?Sized> Branch<'a, T> {
-    fn new(tables: &'a T) -> Self {
+    fn new(tables: &'a T, range_deletes: DeleteBudget) -> Self {
         Self {
             tables,
             overlay: Overlay::new(tables.group().revision.next()),
             read: ReadBudget::default(),
-            range_deletes: 0,
+            range_deletes,
             atomic_bytes: 0,
             steps: 0,
         }
@@ -258,11 +260,10 @@ impl<'a, T: Tables + ?Sized> Branch<'a, T> {
 
     fn delete_range(&mut self, range: &KeyRange) -> Result<OperationResult, Refusal> {
         let mut found = Vec::new();
-        let mut merged = self.overlay.scan(self.tables, range, DELETE_RANGE_KEYS_MAX);
+        let mut merged =
+            self.overlay.scan(self.tables, range, DELETE_RANGE_KEYS_MAX).without_values();
         while let Some(entry) = merged.next()? {
-            self.range_deletes += 1;
-            let deletes = self.range_deletes;
-            InvalidRequest::check_limit("DELETE_RANGE_KEYS_MAX", DELETE_RANGE_KEYS_MAX, deletes)?;
+            self.range_deletes.charge(&entry.key)?;
             found.push((entry.key, entry.lease));
         }
         let count = found.len() as u64;

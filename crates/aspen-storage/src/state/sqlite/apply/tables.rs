@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use aspen_core::{Key, KeyRange, KeyValue, LeaseId, Revision, ScanOrder};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use rusqlite::Connection;
 
 use super::range_conflicts;
@@ -14,6 +14,10 @@ use crate::state::{GroupState, Live, StateError, Summary, Tables, Version};
 
 /// Above every revision: changes of the entry being applied are seen too.
 const NEWEST: Revision = Revision::new(u64::MAX);
+
+/// How many changes enter the head before readers get its lock. They wait for it on async workers,
+/// which must go on sending heartbeats during a large delete.
+const COMMIT_BATCH_KEYS: usize = 1_024;
 
 /// The tables for one call of apply. Changes go to the head at once; readers do not see them before
 /// the registers are published.
@@ -49,6 +53,30 @@ impl<'a> HeadTables<'a> {
         }
         let mut view = self.view.borrow_mut();
         view.covering(body_revision)?.newest_summary(key.as_bytes())
+    }
+
+    fn newest(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        with_values: bool,
+    ) -> Result<Vec<KeyValue>, StateError> {
+        let mut entries = Vec::new();
+        if limit == 0 {
+            return Ok(entries);
+        }
+        let spec = ScanSpec {
+            range: range.clone(),
+            order: ScanOrder::Forward,
+            at: NEWEST,
+            with_values,
+            keys: limit,
+        };
+        scan(self.head, &mut self.view.borrow_mut(), spec, &mut |entry| {
+            entries.push(entry);
+            entries.len() < limit
+        })?;
+        Ok(entries)
     }
 
     /// The newest version of a key in the head, or the revision that a view of the body must cover
@@ -97,22 +125,15 @@ impl Tables for HeadTables<'_> {
     }
 
     fn scan_latest(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, StateError> {
-        let mut entries = Vec::new();
-        if limit == 0 {
-            return Ok(entries);
-        }
-        let spec = ScanSpec {
-            range: range.clone(),
-            order: ScanOrder::Forward,
-            at: NEWEST,
-            with_values: true,
-            keys: limit,
-        };
-        scan(self.head, &mut self.view.borrow_mut(), spec, &mut |entry| {
-            entries.push(entry);
-            entries.len() < limit
-        })?;
-        Ok(entries)
+        self.newest(range, limit, true)
+    }
+
+    fn scan_latest_keys(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>, StateError> {
+        self.newest(range, limit, false)
     }
 
     fn changed_after(
@@ -163,7 +184,12 @@ impl Tables for HeadTables<'_> {
         revision: Revision,
         changes: BTreeMap<Key, Option<Live>>,
     ) -> Result<(), StateError> {
-        self.head.write().active.commit(revision, changes);
+        let (mut changes, mut head) = (changes.into_iter(), self.head.write());
+        while changes.len() > COMMIT_BATCH_KEYS {
+            head.active.commit(revision, changes.by_ref().take(COMMIT_BATCH_KEYS));
+            RwLockWriteGuard::bump(&mut head);
+        }
+        head.active.commit(revision, changes);
         Ok(())
     }
 

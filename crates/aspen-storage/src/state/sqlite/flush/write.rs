@@ -14,6 +14,10 @@ use crate::state::sqlite::body::transaction_rows::store_transactions;
 use crate::state::sqlite::head::layers::{Chain, FrozenLayer};
 use crate::state::{StateError, Version};
 
+/// How many undo rows wait in memory with their values: more than a layer of the default size has,
+/// unless it holds a large delete.
+const UNDO_ROWS_MAX: usize = 128 * 1024;
+
 /// Returns a key's newest version in the body if it is in memory, to spare the lookup.
 pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
 
@@ -65,6 +69,9 @@ fn write_layer(
     let mut writer = LayerWriter::new(connection, pins.floor(*horizon), known)?;
     for (key, chain) in &frozen.layer.keys {
         writer.key(key, chain)?;
+        if writer.undo.len() >= UNDO_ROWS_MAX {
+            writer.undo()?;
+        }
     }
     writer.undo()
 }
@@ -169,10 +176,10 @@ impl<'a> LayerWriter<'a> {
         }
     }
 
-    fn undo(mut self) -> Result<(), StateError> {
+    fn undo(&mut self) -> Result<(), StateError> {
         // In the order of revisions the rows append to the tree instead of scattering over it.
         self.undo.sort_unstable_by(|a, b| (a.revision, a.key).cmp(&(b.revision, b.key)));
-        for undo in &self.undo {
+        for undo in self.undo.drain(..) {
             let key = undo.key.as_bytes();
             self.rows.undo(undo.revision, key, undo.deletes, undo.before.as_ref())?;
         }

@@ -66,8 +66,12 @@ pub(crate) struct Layer {
 }
 
 impl Layer {
-    /// Adds one revision's changes.
-    pub(crate) fn commit(&mut self, revision: Revision, changes: BTreeMap<Key, Option<Live>>) {
+    /// Adds changes of the newest revision, in key order.
+    pub(crate) fn commit(
+        &mut self,
+        revision: Revision,
+        changes: impl IntoIterator<Item = (Key, Option<Live>)>,
+    ) {
         for (key, live) in changes {
             let value_bytes = live.as_ref().map_or(0, |live| live.value.len());
             self.bytes += key.as_bytes().len() + value_bytes + VERSION_OVERHEAD_BYTES;
