@@ -16,21 +16,10 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Replaces the client's own key if it is unchanged, and reads it otherwise.
+    /// Replaces the client's own key.
     pub async fn update(&mut self, kv: &mut KvClient, keys: &Keys, own: u64) -> Result<(), Error> {
-        let key = keys.key(own % keys.count());
-        loop {
-            let txn = Txn::new()
-                .when([Compare::mod_revision(key.clone(), CompareOp::Equal, self.revision)])
-                .and_then([TxnOp::put(key.clone(), keys.value(), None)])
-                .or_else([TxnOp::get(key.clone(), None)]);
-            let response = kv.txn(txn).await?;
-            let Some(TxnOpResponse::Get(found)) = response.op_responses().pop() else {
-                self.revision = response.header().map_or(0, |header| header.revision());
-                return Ok(());
-            };
-            self.revision = found.kvs().first().map_or(0, |kv| kv.mod_revision());
-        }
+        self.revision = update(kv, keys, own % keys.count(), self.revision).await?;
+        Ok(())
     }
 
     /// Reads the next page of all keys at one revision, and checks its count.
@@ -50,5 +39,26 @@ impl ApiServer {
             None => *self = Self::default(),
         }
         Ok(())
+    }
+}
+
+/// Replaces a key if it is unchanged, and otherwise reads it and retries. Returns its new revision.
+pub async fn update(
+    kv: &mut KvClient,
+    keys: &Keys,
+    index: u64,
+    mut revision: i64,
+) -> Result<i64, Error> {
+    let key = keys.key(index);
+    loop {
+        let txn = Txn::new()
+            .when([Compare::mod_revision(key.clone(), CompareOp::Equal, revision)])
+            .and_then([TxnOp::put(key.clone(), keys.value(), None)])
+            .or_else([TxnOp::get(key.clone(), None)]);
+        let response = kv.txn(txn).await?;
+        let Some(TxnOpResponse::Get(found)) = response.op_responses().pop() else {
+            return Ok(response.header().map_or(0, |header| header.revision()));
+        };
+        revision = found.kvs().first().map_or(0, |kv| kv.mod_revision());
     }
 }

@@ -9,6 +9,7 @@
 
 mod client;
 mod connections;
+mod control_plane;
 #[path = "../../../crates/aspen-cli/src/args/bench/distribution.rs"]
 mod distribution;
 mod drive;
@@ -26,6 +27,7 @@ mod zipfian;
 
 use clap::Parser;
 use client::LoopClient;
+use control_plane::{Caches, Controller};
 use distribution::Distribution;
 use options::Options;
 use std::error::Error;
@@ -91,9 +93,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 let prefix = Some(etcd_client::WatchOptions::new().with_prefix());
                 idle.push(client.watch_client().watch(format!("idle/{index}/"), prefix).await?);
             }
-            let new = |(index, client)| LoopClient::new(client, index, workload);
-            let measured =
-                drive::drive(clients.iter().enumerate().map(new), &keys, options).await?;
+            let measured = if matches!(workload, Workload::Kubernetes) {
+                let caches = Caches::open(&options.endpoints, &keys).await?;
+                let controllers = clients
+                    .iter()
+                    .map(|client| Controller { kv: client.kv_client(), caches: caches.clone() });
+                drive::drive(controllers, &keys, options).await?
+            } else {
+                let new = |(index, client)| LoopClient::new(client, index, workload);
+                drive::drive(clients.iter().enumerate().map(new), &keys, options).await?
+            };
             println!("{}", row::row("etcd", &workload.to_string(), options, &measured));
         }
     }

@@ -40,9 +40,11 @@ pub enum Workload {
     Update,
     /// One page of a list of all keys.
     List,
+    /// An update of any key, until three watches of all keys have its event.
+    Kubernetes,
 }
 
-const NAMES: [(&str, Workload); 15] = [
+const NAMES: [(&str, Workload); 16] = [
     ("put", Workload::Put),
     ("get-linearizable", Workload::GetLinearizable),
     ("get-stale", Workload::GetStale),
@@ -58,6 +60,7 @@ const NAMES: [(&str, Workload); 15] = [
     ("watch", Workload::Watch),
     ("update", Workload::Update),
     ("list", Workload::List),
+    ("kubernetes", Workload::Kubernetes),
 ];
 
 impl std::str::FromStr for Workload {
@@ -102,7 +105,7 @@ impl Workload {
                 get(client, keys, index, Some(GetOptions::new().with_serializable())).await
             }
             Self::Scan100 => scan(client, keys, index).await,
-            Self::Watch | Self::Update | Self::List => {
+            Self::Watch | Self::Update | Self::List | Self::Kubernetes => {
                 Err(Error::InvalidArgs(format!("`{self}` needs a client with state")))
             }
         };

@@ -33,6 +33,7 @@ static ALL: LazyLock<Vec<Measurement>> = LazyLock::new(|| {
     let own = [Measurement::Restart, Measurement::Scaling, Measurement::Transfer];
     let etcd = [
         Measurement::Etcd("update", "Kubernetes' update transaction (--protocol etcd)"),
+        Measurement::Etcd("kubernetes", "Update a key that three watches follow (--protocol etcd)"),
         Measurement::Etcd("list", "List all keys in pages of 500, with counts (--protocol etcd)"),
     ];
     workloads.copied().map(Measurement::Clients).chain(own).chain(etcd).collect()
