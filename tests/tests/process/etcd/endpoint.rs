@@ -151,7 +151,7 @@ impl Endpoint {
     }
 }
 
-pub(super) struct Watch(BoxStream<'static, Result<WatchResponse, RemoteError>>);
+pub(super) struct Watch(pub(super) BoxStream<'static, Result<WatchResponse, RemoteError>>);
 
 impl Watch {
     pub(super) async fn next(&mut self) -> WatchResponse {

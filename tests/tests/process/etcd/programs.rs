@@ -11,7 +11,7 @@ use serde_json::json;
 use super::endpoint::{Endpoint, cluster, free_ports, keyspace, real_etcd};
 use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
-fn command(dir: &Path, line: &str) -> Command {
+pub(super) fn command(dir: &Path, line: &str) -> Command {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap());
     command.args(words).current_dir(dir).env("HOME", dir);
@@ -77,7 +77,7 @@ fn scale(dir: &Path, pods: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd and Kubernetes"]
-async fn process_kubernetes_moves_from_etcd_and_survives_failovers() {
+async fn process_kubernetes_moves_from_etcd_survives_failovers_and_moves_back() {
     let temporary = tempfile::tempdir().unwrap();
     let (dir, kinds) = (temporary.path(), "pods,deployments,secrets,clusterroles,namespaces");
     let objects = || kubectl(dir, &format!("get {kinds} -o jsonpath={{.items[*].metadata.uid}}"));
@@ -87,7 +87,7 @@ async fn process_kubernetes_moves_from_etcd_and_survives_failovers() {
     eventually(|| kubectl(dir, "create secret generic large --from-file large"));
     kubectl(dir, "create deployment web --image none").unwrap();
     scale(dir, 5);
-    let before = objects().unwrap();
+    let mut before = objects().unwrap();
     drop(control_plane);
     output(&mut command(dir, &format!("etcdctl --endpoints {old} snapshot save saved"))).unwrap();
     drop(etcd);
@@ -97,7 +97,7 @@ async fn process_kubernetes_moves_from_etcd_and_survives_failovers() {
     output(import.current_dir(dir)).unwrap();
     for watch_cache in [true, false] {
         let _control_plane = kubernetes(dir, &endpoints, watch_cache);
-        assert!(!watch_cache || objects().unwrap() == before);
+        assert_eq!(objects().unwrap(), before);
         scale(dir, 10);
         let killed = kill_leader(&mut cluster).await;
         scale(dir, 20);
@@ -108,6 +108,62 @@ async fn process_kubernetes_moves_from_etcd_and_survives_failovers() {
         let metrics = kubectl(dir, "get --raw /metrics").unwrap();
         let cached = r#"apiserver_watch_cache_consistent_read_total{fallback="false""#;
         assert_eq!(metrics.contains(cached), watch_cache);
+        before = objects().unwrap();
+    }
+
+    let (source, flags) = (endpoints[1].to_string(), "--bump-revision 1000000000 --mark-compacted");
+    let (_etcd, new) = super::snapshot::move_to_etcd(cluster.directory(), &source, flags);
+    let _control_plane = kubernetes(dir, &[new], true);
+    assert_eq!(objects().unwrap(), before);
+    scale(dir, 6);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcdctl"]
+async fn process_a_rolling_restart_fails_no_call_and_streams_resume() {
+    let (mut cluster, endpoints) = cluster::<3>("").await;
+    let dir = cluster.directory().to_owned();
+    endpoints[0].ok("lease/grant", json!({"ID": 7, "TTL": 5}));
+    let clients =
+        [("load", "check perf"), ("watch", "watch --rev 1 a"), ("lease", "lease keep-alive 7")];
+    let _clients = clients.map(|(log, line)| {
+        // The log takes only standard error.
+        let line = format!("exec etcdctl --endpoints {} {line} >&2", urls(&endpoints));
+        Daemon::start(Command::new("sh").args(["-c", &line]), dir.join(log))
+    });
+    for (id, endpoint) in (1..).zip(endpoints) {
+        let mut load = endpoint.watch_all(0).await;
+        let first = load.next_revision().await;
+        while load.next_revision().await < first + 500 {}
+        drop(load);
+        cluster.terminate(id).await;
+        cluster.restart(id);
+        endpoint.wait_until_healthy();
+        endpoint.put("a", id.to_string(), 7).await.unwrap();
+    }
+    eventually(|| with("PUT\na\n1\nPUT\na\n2\nPUT\na\n3\n", read(&dir.join("watch"))?));
+    let load = read(&dir.join("load")).unwrap();
+    assert!(!load.contains("unary invoker failed"), "{load}");
+}
+
+const GRPCIO: &str = r#"
+import grpc, sys
+options = [("grpc.lb_policy_name", "round_robin"), ("grpc.enable_http_proxy", 0)]
+channel = grpc.insecure_channel("ipv4:" + sys.argv[1], options, grpc.Compression.Gzip)
+put = channel.unary_unary("/etcdserverpb.KV/Put")
+for call in range(300):
+    put(b"\x0a\x01a\x12\x7f" + b"v" * 127, timeout=30, metadata=[("call", str(call) * 40)])
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Python's grpcio"]
+async fn process_grpcio_balances_over_three_endpoints() {
+    let (_cluster, endpoints) = cluster::<3>("").await;
+    let addresses = urls(&endpoints).replace("http://", "");
+    output(Command::new("python3").args(["-c", GRPCIO, &addresses])).unwrap();
+    for endpoint in endpoints {
+        assert_eq!(endpoint.all_keys().await[0].version, 300);
+        with(r#""OK",grpc_method="Put""#, endpoint.http("GET /metrics", "").unwrap().1).unwrap();
     }
 }
 

@@ -73,6 +73,8 @@ impl StalledClient {
             (":method", method),
             (":scheme", "http"),
             (":path", path),
+            // As gRPC's C core sends it with several endpoints.
+            (":authority", "127.0.0.1:1,127.0.0.1:2"),
             ("content-type", content_type),
         ];
         let literal = |text: &str| [&[text.len().try_into().unwrap()], text.as_bytes()].concat();
