@@ -12,6 +12,7 @@ const FROM_SYSTEM: [(&str, &str); 15] = [
     ("dpkg", "dpkg"),
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
+    ("etcdutl", "etcd-client"),
     ("git", "git"),
     ("ip", "iproute2"),
     ("node", "nodejs"),
