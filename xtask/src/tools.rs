@@ -8,11 +8,11 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 15] = [
+const FROM_SYSTEM: [(&str, &str); 16] = [
     ("dpkg", "dpkg"),
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
-    ("etcdutl", "etcd-client"),
+    ("etcdutl", "etcd-server"),
     ("git", "git"),
     ("ip", "iproute2"),
     ("node", "nodejs"),

@@ -2,7 +2,8 @@
 
 mod bolt;
 mod spool;
-#[cfg(all(test, feature = "import"))]
+#[cfg(test)]
+#[cfg(feature = "import")]
 mod tests;
 
 use std::collections::BTreeMap;
