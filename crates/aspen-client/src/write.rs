@@ -34,7 +34,9 @@ impl ShardClient {
 
     pub(crate) async fn propose_any_once(&self, command: AnyCommand) -> Result<Reply, WriteError> {
         let options = &self.shared.options;
-        let deadline = Deadline::after(options.request_timeout());
+        let is_long = matches!(&command, AnyCommand::Etcd(command) if command.deletes_range());
+        let timeout = if is_long { options.control_timeout() } else { options.request_timeout() };
+        let deadline = Deadline::after(timeout);
         // Loads and the gateway have byte budgets of their own.
         let bytes = if let AnyCommand::Native(it) = &command { transaction_bytes(it) } else { 0 };
         let (priority, mut large) = (priority(&command), None);

@@ -48,6 +48,11 @@ impl EtcdCommand {
         }
     }
 
+    /// Returns whether the command may delete a range, which can take seconds to apply.
+    pub fn deletes_range(&self) -> bool {
+        self.steps().iter().any(|step| matches!(step, Step::Delete(Keys::Range(_))))
+    }
+
     /// Returns the bytes of keys and values that the command may store.
     pub fn stored_bytes(&self) -> usize {
         let stored = |step: &Step| match step {

@@ -20,7 +20,7 @@ use crate::watch::Hub;
 use crate::{AutoCompaction, Backend, ReplicaState};
 
 /// How long a request waits for a leader or for the replica. A failover fits.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -6,12 +6,14 @@ mod range;
 mod range_stream;
 mod view;
 
+use std::time::Duration;
+
 use aspen_core::etcd::{EtcdCommand, Step, TxnOutcome};
-use aspen_core::{Reply, Revision};
+use aspen_core::{Reply, Revision, runtime};
 use prost::Message;
 
 use crate::error::{Code, Error, Result};
-use crate::gateway::in_time;
+use crate::gateway::{REQUEST_TIMEOUT, in_time};
 use crate::proto::{
     self, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, HeaderOnly, PutRequest,
     PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
@@ -23,6 +25,9 @@ pub(crate) use view::View;
 
 /// How often a read of the current state starts again because a compaction overtook it.
 const READ_ATTEMPTS_MAX: usize = 8;
+
+/// How long a write that deletes a range may take. It can have a million keys.
+const RANGE_DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Gateway {
     /// Reads a key or a range.
@@ -94,6 +99,8 @@ impl Gateway {
         let command = EtcdCommand::Txn(steps);
         self.check_alarms(command.stored_bytes() > 0)?;
         self.local_state().await?;
+        let is_long = command.deletes_range() && self.backend.has_leader();
+        let timeout = if is_long { RANGE_DELETE_TIMEOUT } else { REQUEST_TIMEOUT };
         let committing = async {
             let Reply::Transaction(outcome) = self.backend.propose(command).await? else {
                 return Err(Error::new(Code::Internal, "unexpected reply to a transaction"));
@@ -101,7 +108,8 @@ impl Gateway {
             self.applied(outcome.revision).await;
             Ok(TxnOutcome::from(outcome))
         };
-        let outcome = in_time(committing).await?;
+        let outcome =
+            runtime::timeout(timeout, committing).await.map_err(|_| Error::TIMED_OUT)??;
         // The transaction itself has checked the revisions that it reads.
         let seen = ReplicaState { revision: outcome.before, ..ReplicaState::default() };
         Ok((outcome, View::new(self, seen)))

@@ -74,7 +74,7 @@ impl NodeBackend {
         let [keyspace, meta] = [GroupId::ETCD, GroupId::META].map(|id| {
             self.core.host.group(id).map(|group| group.settled_voters()).unwrap_or_default()
         });
-        if meta.len() < keyspace.len().min(3) { &keyspace & &meta } else { keyspace }
+        if meta.len() < keyspace.len() { &keyspace & &meta } else { keyspace }
     }
 
     fn replica(&self) -> Result<Arc<Group>, ReadError> {

@@ -60,7 +60,7 @@ async fn process_a_stop_finishes_accepted_calls_and_ends_waiting_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_members_are_listed_as_they_are_and_lagging_ones_keep_their_watches() {
-    let (mut cluster, endpoints) = cluster::<4>("").await;
+    let (mut cluster, endpoints) = cluster::<4>("--replication 3").await;
     let group = keyspace(&cluster, |metrics| metrics.learners.len() == 1).await;
     let (id, leader) = (group.learners[0].get(), endpoints[group.node.get() as usize - 1]);
     let learner = endpoints[id as usize - 1];
@@ -95,6 +95,16 @@ async fn process_probes_metrics_and_listings_have_etcds_shape() {
     assert_eq!(leases["leases"], json!([{"ID": "2"}, {"ID": "3"}, {"ID": "1"}]));
     fill(endpoint, 2, 8_000).await;
     assert_eq!(endpoint.watch_all(2).await.next().await.header.unwrap().revision, 3);
+    let start_revision = endpoint.put("k0/0", "v", 0).await.unwrap();
+    endpoint.ok("kv/compaction", json!({"revision": start_revision}));
+    let create = WatchCreateRequest {
+        key: "k0/0".into(),
+        start_revision,
+        prev_kv: true,
+        ..Default::default()
+    };
+    let mut watch = endpoint.watch(create, false).await;
+    assert!(watch.next().await.created && watch.next().await.events[0].prev_kv.is_none());
 
     let (_, metrics) = get("/metrics");
     for name in [

@@ -4,7 +4,7 @@
 //! It responds with an existing [`Reply`], which sessions store for retries like any other.
 
 use aspen_core::capability::{Capabilities, Capability};
-use aspen_core::etcd::{EtcdCommand, Keys, Step};
+use aspen_core::etcd::EtcdCommand;
 use aspen_core::{Reply, SessionStamp, TransactionOutcome};
 use serde::{Deserialize, Serialize};
 
@@ -48,9 +48,7 @@ struct CommandSpec {
 impl ExtendedCommand {
     /// Wraps a write to the etcd keyspace, with the highest limits that all replicas know.
     pub fn etcd(command: EtcdCommand, enabled: &Capabilities) -> Self {
-        let deletes_range =
-            command.steps().iter().any(|step| matches!(step, Step::Delete(Keys::Range(_))));
-        if deletes_range && enabled.contains(Capability::ETCD_LARGE_DELETES) {
+        if command.deletes_range() && enabled.contains(Capability::ETCD_LARGE_DELETES) {
             Self::EtcdLargeDelete(command)
         } else {
             Self::Etcd(command)
