@@ -80,7 +80,7 @@ impl SnapshotBuilder {
     pub async fn finish(mut self) -> io::Result<PreparedSnapshot> {
         let lay_out = move || {
             if self.last_put < self.revision {
-                // `etcdutl` takes the revision from the last row. No client can watch its empty key.
+                // `etcdutl` takes the revision from the last row. Nobody can watch its empty key.
                 self.spool.push((self.revision, Vec::new()))?;
             }
             self.spool.flush()?;

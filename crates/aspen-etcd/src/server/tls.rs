@@ -128,7 +128,7 @@ impl Tls {
 }
 
 impl Files {
-    /// A bad server certificate must not keep former clients trusted, so each part falls back alone.
+    /// A bad server certificate must not keep former clients trusted: each part falls back alone.
     fn reload(&self, previous: Loaded) -> io::Result<Loaded> {
         let identity = self.identity().and_then(|new| {
             if previous.identity.validity.contains(now_s()) && !new.validity.contains(now_s()) {

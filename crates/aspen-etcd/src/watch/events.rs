@@ -45,8 +45,8 @@ impl Watch {
     }
 }
 
-/// As in etcd, the events of the revision `compacted` get none. After a later compaction, this fails
-/// rather than leaving a value out, which Kubernetes would not recognize as a compaction.
+/// As in etcd, the events of the revision `compacted` get none. After a later compaction, this
+/// fails rather than leaving a value out, which Kubernetes would not recognize as a compaction.
 async fn add_previous(
     gateway: &Gateway,
     changes: &mut [WatchEvent],
