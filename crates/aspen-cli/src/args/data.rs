@@ -5,9 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::import_format::ImportFormat;
+use super::file_format::FileFormat;
 use super::kv::{KeyArgs, RangeArgs};
-use crate::format::Format;
 
 const FORMATS: &str = "\
 Formats (by default, the first column is the key):
@@ -38,7 +37,7 @@ pub(crate) struct ImportArgs {
     pub(crate) file: PathBuf,
     /// The file format.
     #[arg(long)]
-    pub(crate) format: ImportFormat,
+    pub(crate) format: FileFormat,
     /// Prepend this prefix to every key.
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
@@ -87,6 +86,10 @@ pub(crate) struct ImportArgs {
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) skip_bad: u64,
+    /// Accept the file member/snap/db of a stopped etcd, which has no checksum (etcd-snapshot).
+    /// After a crash, it may lack the last writes.
+    #[arg(long)]
+    pub(crate) skip_hash_check: bool,
     /// The certificate authority of the etcd at an https URL (etcd-snapshot).
     #[arg(long, value_name = "FILE")]
     pub(crate) etcd_cacert: Option<PathBuf>,
@@ -116,7 +119,7 @@ pub(crate) struct ExportArgs {
     pub(crate) file: PathBuf,
     /// The file format.
     #[arg(long)]
-    pub(crate) format: Format,
+    pub(crate) format: FileFormat,
     /// Export this collection's documents with their ids, for `import --collection` (jsonl).
     #[arg(long, conflicts_with_all = ["prefix", "from", "to", "header", "with_leased", "hex_keys"])]
     pub(crate) collection: Option<String>,

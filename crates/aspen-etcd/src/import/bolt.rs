@@ -1,18 +1,12 @@
 //! A reader for bbolt databases, etcd's storage format. It trusts no offset in the file.
-//!
-//! A page has a 16-byte header (id, flags, element count, overflow pages) and then 16 bytes per
-//! element. Integers are little-endian.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek, SeekFrom};
 
 use super::snapshot::{Result, damaged};
+use crate::bolt_format::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, LEAF, MAGIC_AND_VERSION, fnv1a};
 
-const HEADER_BYTES: u64 = 16;
-const ELEMENT_BYTES: u64 = 16;
-const MAGIC_AND_VERSION: u64 = 0x0000_0002_ed0c_daed;
-const BRANCH: u64 = 1;
-const LEAF: u64 = 2;
+pub(super) const TRUNCATED: &str = "it is truncated; copy it again";
 
 /// Bytes of the file.
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +30,6 @@ fn number(bytes: &[u8]) -> u64 {
     bytes.iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-pub(super) fn fnv1a(bytes: &[u8]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
-}
-
 impl<R: Read + Seek> Bolt<R> {
     pub(super) fn open(file: R, len_bytes: u64) -> Result<Self> {
         let mut bolt = Self { file, len_bytes, page_bytes: 0, root: Bucket(0) };
@@ -49,11 +38,17 @@ impl<R: Read + Seek> Bolt<R> {
         // In a snapshot, both meta pages are intact. The later transaction counts.
         let metas = [bolt.meta(bolt.page_bytes)?, first];
         let meta = std::cmp::max_by_key(&metas[0], &metas[1], |meta| number(&meta[48..56]));
+        if bolt.page_offset(&meta[40..48]) > len_bytes {
+            return Err(damaged(TRUNCATED));
+        }
         bolt.root = Bucket(bolt.page_offset(&meta[16..24]));
         Ok(bolt)
     }
 
     fn meta(&mut self, page: u64) -> Result<Vec<u8>> {
+        if page + HEADER_BYTES + 64 > self.len_bytes {
+            return Err(damaged(TRUNCATED));
+        }
         let meta = self.read(Span { offset: page + HEADER_BYTES, len: 64 })?;
         match number(&meta[..8]) == MAGIC_AND_VERSION && fnv1a(&meta[..56]) == number(&meta[56..]) {
             true => Ok(meta),

@@ -168,6 +168,7 @@ impl OpenNode {
             integrity: IntegrityState::new(self.verify_every, is_new),
             gateway: std::sync::OnceLock::new(),
             backup_job: Mutex::default(),
+            certificate_problem: Mutex::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
         };

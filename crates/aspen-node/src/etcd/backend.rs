@@ -9,14 +9,14 @@ use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::request::health::Ailment;
 use aspen_core::{
-    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseId, Leases, LogIndex, NodeId,
-    ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent, WatchPosition, WriteError,
-    runtime,
+    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases,
+    LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent,
+    WatchPosition, WriteError, runtime,
 };
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
 use aspen_etcd::{AuthAge, Backend, Code, Error, ReplicaState, StoredAuth};
 use aspen_raft::Group;
-use aspen_storage::ChangesRequest;
+use aspen_storage::{ChangesRequest, StateError};
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -66,6 +66,15 @@ impl NodeBackend {
             let _listener = self.replica().map(|group| group.listen());
             runtime::sleep(REPLICA_CHECK_INTERVAL).await;
         }
+    }
+
+    /// Returns the members of which any minority may fail. Gateways need the meta group too, so a
+    /// new node does not count while that group is still smaller.
+    fn voters(&self) -> BTreeSet<NodeId> {
+        let [keyspace, meta] = [GroupId::ETCD, GroupId::META].map(|id| {
+            self.core.host.group(id).map(|group| group.settled_voters()).unwrap_or_default()
+        });
+        if meta.len() < keyspace.len() { &keyspace & &meta } else { keyspace }
     }
 
     fn replica(&self) -> Result<Arc<Group>, ReadError> {
@@ -128,7 +137,14 @@ impl Backend for NodeBackend {
     ) -> Result<(Vec<WatchEvent>, WatchPosition), ReadError> {
         let (visits_max, bytes_max) = (CHANGES_MAX, CHANGES_BYTES_MAX);
         let request = ChangesRequest { range, after, until, visits_max, bytes_max };
-        let found = self.replica()?.state().changes(request).await?;
+        let state = self.replica()?.state().clone();
+        // A replica that lags applies a compaction together with the changes before it.
+        let found = match state.changes(request.clone()).await {
+            Err(error @ StateError::Compacted { .. }) => {
+                state.compacted_changes(&request).ok_or(error)
+            }
+            found => found,
+        }?;
         Ok((found.changes.into_iter().map(Into::into).collect(), found.through))
     }
 
@@ -140,8 +156,17 @@ impl Backend for NodeBackend {
         &self.keyspace
     }
 
+    async fn pin(&self, lease: LeaseId) -> Result<Revision, WriteError> {
+        self.keyspace.pin(lease, None).await
+    }
+
+    async fn granted_leases(&self) -> Result<Vec<LeaseGrant>, ReadError> {
+        let leases = self.replica()?.state().leases().await?.into_iter();
+        Ok(leases.map(|(lease, terms)| LeaseGrant { lease, ttl_ms: terms.ttl_ms }).collect())
+    }
+
     fn members(&self) -> Vec<Member> {
-        let registry = self.core.registry();
+        let (registry, voters) = (self.core.registry(), self.voters());
         let mut nodes: BTreeSet<NodeId> = registry.etcd.gateways.keys().copied().collect();
         nodes.insert(self.core.node);
         nodes.extend(self.replica().map(|group| group.metrics().voters).unwrap_or_default());
@@ -149,12 +174,12 @@ impl Backend for NodeBackend {
             let addresses = registry.nodes.get(&node)?.addresses.iter().take(1);
             let own = self.core.gateway.get().filter(|_| node == self.core.node);
             let gateway = own.or(registry.etcd.gateways.get(&node));
-            let online = gateway.filter(|_| self.core.links.peer_online(node));
             Some(Member {
                 id: node.get(),
                 name: gateway.map_or_else(|| default_name(node), |it| it.name.clone()),
                 peer_urls: addresses.map(|address| format!("quic://{address}")).collect(),
-                client_urls: online.map(|it| it.urls.clone()).unwrap_or_default(),
+                client_urls: gateway.map(|gateway| gateway.urls.clone()).unwrap_or_default(),
+                is_learner: !voters.contains(&node),
             })
         };
         nodes.into_iter().filter_map(member).collect()
@@ -172,6 +197,7 @@ impl Backend for NodeBackend {
             let metrics = group.metrics();
             status.leader =
                 metrics.leader.filter(|_| group.hears_majority()).map_or(0, NodeId::get);
+            status.is_learner = !self.voters().contains(&self.core.node);
             status.raft_term = metrics.term.get();
             status.raft_index = metrics.committed.map_or(0, LogIndex::get);
             status.raft_applied_index = metrics.applied.map_or(0, LogIndex::get);
@@ -239,6 +265,9 @@ impl Backend for NodeBackend {
 
     async fn move_leader(&self, member: u64) -> Result<(), Error> {
         let (group, to) = (GroupId::ETCD, NodeId::new(member));
+        if self.replica()?.leader() != Some(self.core.node) {
+            return Err(Error::NOT_LEADER);
+        }
         if !self.replica()?.metrics().voters.contains(&to) {
             return Err(Error::BAD_TRANSFEREE);
         }

@@ -1,11 +1,12 @@
 //! Start of the etcd gateway's listeners.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime;
 use aspen_etcd::GatewayOptions;
-use aspen_etcd::server::{MetricsPage, Server, Tls};
+use aspen_etcd::server::{self, MetricsPage, Server, Tls};
 use tokio::net::TcpListener;
 
 use crate::compose::ComposedNode;
@@ -15,6 +16,7 @@ use crate::core::Core;
 use crate::ops::Monitor;
 
 const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Bound listeners. They are opened first, so that a node with a bad setting joins no cluster.
 pub(super) struct EtcdListeners {
@@ -28,18 +30,21 @@ impl EtcdListeners {
     /// A node that `founds` its cluster has no users yet.
     pub(super) async fn bind(
         open: &OpenSettings,
+        dir: &Path,
         founds: bool,
     ) -> Result<Option<Self>, ConfigError> {
-        let Some(EtcdSettings { listen, advertise, options }) = EtcdSettings::parse(open)? else {
+        let Some(EtcdSettings { listen, advertise, mut options }) = EtcdSettings::parse(open)?
+        else {
             return Ok(None);
         };
+        options.temporary_dir = Some(dir.to_owned());
         let mut tls = None;
         if let Some((cert, key)) = open.etcd_cert_file.clone().zip(open.etcd_key_file.clone()) {
             let loaded = Tls::load(cert, key, open.etcd_trusted_ca_file.clone()).await;
             let unusable = |error| ConfigError::invalid(LISTEN, format!("cannot use TLS: {error}"));
             tls = Some(Arc::new(loaded.map_err(unusable)?.names_users(open.etcd_client_cert_auth)));
         }
-        let (mut listeners, mut bound) = (Vec::new(), Vec::new());
+        let (mut listeners, mut bound, mut public) = (Vec::new(), Vec::new(), Vec::new());
         for url in listen {
             let (is_exposed, ListenUrl { address, is_tls }) = (url.is_exposed(open), url);
             if is_exposed && founds {
@@ -48,18 +53,26 @@ impl EtcdListeners {
                 tracing::info!(%address, "this etcd URL serves only while authentication is enabled");
             }
             let failed = |it| ConfigError::invalid(LISTEN, format!("cannot bind {address}: {it}"));
-            let listener = TcpListener::bind(address).await.map_err(failed)?;
+            let listener = server::bind(address).map_err(failed)?;
             let scheme = if is_tls { "https" } else { "http" };
             bound.push(format!("{scheme}://{}", listener.local_addr().map_err(failed)?));
+            public.extend(bound.last().filter(|_| !address.ip().is_loopback()).cloned());
             listeners.push((listener, tls.clone().filter(|_| is_tls), is_exposed));
         }
         tracing::info!(urls = bound.join(","), "listening for etcd clients");
+        // On another host, a loopback URL would lead to the wrong member.
+        if !public.is_empty() {
+            bound = public;
+        }
         let urls = if advertise.is_empty() { bound } else { advertise };
         Ok(Some(Self { listeners, name: open.etcd_name.clone(), urls, options }))
     }
 
-    pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) {
+    pub(super) fn serve(self, node: &ComposedNode, monitor: &Arc<Monitor>) -> Arc<Server> {
         let gateway = node.start_etcd_gateway(self.name, self.urls, self.options);
+        if let Some(tls) = self.listeners.iter().find_map(|(_, tls, _)| tls.clone()) {
+            node.start_task(report_expiry(node.core().clone(), monitor.clone(), tls));
+        }
         let (calls, monitor) = (monitor.etcd_calls.clone(), monitor.clone());
         let page: MetricsPage = Box::new(move || {
             let monitor = monitor.clone();
@@ -78,6 +91,20 @@ impl EtcdListeners {
                 is_exposed,
             ));
         }
+        server
+    }
+}
+
+async fn report_expiry(core: Arc<Core>, monitor: Arc<Monitor>, tls: Arc<Tls>) {
+    loop {
+        let expiry = tls.expiry().await;
+        *monitor.etcd_certificate_expiry_s.lock() = Some(expiry.unix_time_s);
+        let known =
+            std::mem::replace(&mut *core.certificate_problem.lock(), expiry.problem.clone());
+        if let Some(problem) = expiry.problem.filter(|problem| Some(problem) != known.as_ref()) {
+            tracing::warn!("{problem}");
+        }
+        runtime::sleep(CERTIFICATE_CHECK_INTERVAL).await;
     }
 }
 
@@ -104,7 +131,7 @@ async fn serve_while_member(
         listener = loop {
             runtime::sleep(MEMBERSHIP_CHECK_INTERVAL).await;
             if core.is_member()
-                && let Ok(listener) = TcpListener::bind(address).await
+                && let Ok(listener) = server::bind(address)
             {
                 break listener;
             }
