@@ -160,7 +160,10 @@ impl Vitals {
     }
 
     fn starvation(&self) -> Option<Duration> {
-        self.timings.lock().late_wake_ups?.sustained(self.stall_time)
+        let streak = self.timings.lock().late_wake_ups?;
+        // One long pause is enough, because the handover may have to wait for another.
+        let long_pause = Some(streak.took).filter(|took| *took >= self.stall_time / 2);
+        long_pause.or(streak.sustained(self.stall_time))
     }
 
     /// Returns whether the node is slow, or any of its operations has stalled.

@@ -35,7 +35,12 @@ struct LedGroup {
 /// Runs until the host is dropped.
 pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
     loop {
-        runtime::sleep_until(timer.next_tick(interval)).await;
+        let tick = timer.next_tick(interval);
+        runtime::sleep_until(tick).await;
+        if runtime::now() >= tick + SLOW {
+            // Lets `time_wake_ups` record this pause first.
+            runtime::sleep(Duration::from_millis(1)).await;
+        }
         let Some(groups) = host.upgrade().map(|host| host.groups()) else { return };
         let replicas: Vec<_> = groups.into_iter().map(|group| group.replica.clone()).collect();
         if runtime::planted("sick-leader-stays") {
