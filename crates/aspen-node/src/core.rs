@@ -249,3 +249,8 @@ impl Core {
         Some(self.directory.locate(NotLeader { group, leader, address: None }))
     }
 }
+
+/// A full disk is severe too, but has reports and alarms of its own.
+pub(crate) fn is_stall(ailment: &Ailment) -> bool {
+    ailment.is_severe && ailment.cause != Ailment::DISK_FULL
+}

@@ -302,9 +302,12 @@ impl Group {
     }
 
     /// Whether the group can commit, as far as this replica knows: it leads and a majority answers
-    /// it, or it hears from the leader. A loss is noticed within the longest election timeout.
+    /// it, or it hears from the leader. A loss is noticed within the longest election timeout,
+    /// unless this node is slow.
     pub fn hears_majority(&self) -> bool {
-        self.replica.hears_majority(self.replica.options.lease() * 2)
+        // A message counts after up to two syncs, and the next one a sync later.
+        let delay = 3 * self.replica.vitals.slowness().unwrap_or_default();
+        self.replica.hears_majority(self.replica.options.lease() * 2 + delay)
     }
 
     /// The last committed entry that the leader has reported; this replica may lack it.

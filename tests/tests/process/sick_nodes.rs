@@ -189,13 +189,17 @@ impl Scene {
         }
     }
 
-    fn expect_commands_to_report(&self, Sickness { cause, detail, .. }: Sickness) {
+    fn expect_commands_to_report(&self, Sickness { cause, detail, is_severe, .. }: Sickness) {
         let (ticket, named) = (self.cluster.ticket(), format!("node {}: {detail}", self.patient));
         let run = |command| output(&mut aspen(&ticket, command));
         eventually(|| with(&named, run("cluster status")?));
         eventually(|| with(cause, run("top --once")?));
         eventually(|| with(&named, run("doctor").err().ok_or("`doctor` finds no problem")?));
         eventually(|| run("cluster upgrade status"));
+        if is_severe {
+            let refusal = run("shard resize 2").unwrap_err();
+            assert!(refusal.contains(&format!("node {} ({detail}", self.patient)), "{refusal}");
+        }
     }
 
     async fn expect_recovery(&self) {

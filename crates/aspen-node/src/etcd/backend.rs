@@ -7,7 +7,6 @@ use std::time::Duration;
 use aspen_client::{Client, ShardClient};
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::SwapEtcdAuth;
-use aspen_core::request::health::Ailment;
 use aspen_core::{
     ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases,
     LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent,
@@ -20,7 +19,7 @@ use aspen_storage::{ChangesRequest, StateError};
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::core::Core;
+use crate::core::{Core, is_stall};
 use crate::disk_guard::{DiskLevel, DiskUsage, RecentResult};
 use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
@@ -207,8 +206,6 @@ impl Backend for NodeBackend {
     }
 
     fn stall(&self) -> Option<String> {
-        // The gateway reports a full disk as etcd's alarm.
-        let is_stall = |ailment: &Ailment| ailment.is_severe && ailment.cause != Ailment::DISK_FULL;
         self.core.host.ailments().into_iter().find(is_stall).map(|ailment| ailment.detail)
     }
 

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::http::{Response, Status};
 use super::{Family, deprecated, group_metrics, prometheus};
+use crate::core::is_stall;
 use crate::disk_guard::DiskLevel;
 
 /// All are exported from the start, so that a healthy node reports 0 for each.
@@ -106,9 +107,7 @@ impl Report {
 
     /// The problems that make a running node unhealthy.
     fn health_problems(&self) -> Vec<String> {
-        // A full disk is reported below, with its percentage.
-        let severe = self.ailments.iter().filter(|ailment| ailment.is_severe);
-        let stalls = severe.filter(|ailment| ailment.cause != Ailment::DISK_FULL);
+        let stalls = self.ailments.iter().filter(|ailment| is_stall(ailment));
         let mut problems: Vec<String> = stalls.map(|ailment| ailment.detail.clone()).collect();
         for group in self.groups.iter().filter(|group| !group.is_retired) {
             let GroupSample { metrics, hears_majority, .. } = group;

@@ -10,6 +10,7 @@ use aspen_sharding::{ShardPlacement, Topology};
 use futures_util::future::join_all;
 
 use super::coordinator::{Coordinator, Interrupted, LOOK_EVERY, no_topology};
+use super::requests::find_stall;
 use crate::core::Core;
 use crate::peers::remote::ask;
 use crate::placement::leaders;
@@ -40,7 +41,10 @@ pub(super) async fn found_all(coordinator: &Coordinator<'_>) -> Result<(), Inter
         }
         let waited = runtime::now().saturating_duration_since(progressed);
         if waited > REPLACE_AFTER {
-            let problem = format!("{incomplete} new groups lack members or a leader");
+            let mut problem = format!("{incomplete} new groups lack members or a leader");
+            if let Some(stall) = find_stall(coordinator.core).await {
+                problem = format!("{problem}, because of {stall}");
+            }
             if nodes().any(|node| !coordinator.answers(*node)) {
                 return Err(Interrupted::NeedsNewGroups(problem));
             }

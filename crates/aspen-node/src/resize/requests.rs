@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use aspen_core::request::health::GetAilments;
 use aspen_core::{
     ClientRequest, ClientResponse, ControlError, ControlRequest, ControlResponse, NodeId,
     Operation, ResizePhase, ResizeRequest, runtime,
@@ -13,8 +14,8 @@ use futures_util::future::join_all;
 
 use super::ResizeRecord;
 use super::next_groups::replicas_wanted;
-use crate::core::Core;
-use crate::peers::remote::ask;
+use crate::core::{Core, is_stall};
+use crate::peers::remote::{ask, request_all};
 use crate::placement::{node_views, replication};
 use crate::registry::{self, ChangeError, Registry};
 use crate::service::backup::restoring;
@@ -54,6 +55,11 @@ async fn start(core: &Core, shards: u16, mb_per_s: Option<u32>) -> Result<(), Co
         };
     }
     check_versions(core, &known).await?;
+    if let Some(stall) = find_stall(core).await {
+        return Err(ControlError::Unavailable(format!(
+            "the resize has not begun, because of {stall}; wait for that node, or remove it"
+        )));
+    }
     let others = known.nodes.keys().copied().filter(|node| *node != core.node);
     if !restoring(core, others.collect()).await.is_empty() {
         let detail = "a restore is unfinished: finish it, or run `aspen restore --give-up`";
@@ -111,6 +117,17 @@ async fn check_versions(core: &Core, registry: &Registry) -> Result<(), ControlE
         "node {node} does not answer, or runs a version that cannot change the number of shards: \
          all nodes must answer when it begins; remove those that are gone for good"
     )))
+}
+
+/// Describes a node whose storage has stalled. It answers, but cannot open a new group.
+pub(super) async fn find_stall(core: &Core) -> Option<String> {
+    let others = core.registry().nodes.keys().copied().filter(|node| *node != core.node).collect();
+    let mut nodes = request_all(core, others, &GetAilments).await.concat();
+    nodes.push((core.node, core.ailments()));
+    nodes.into_iter().find_map(|(node, ailments)| {
+        let stall = ailments.into_iter().find(is_stall)?;
+        Some(format!("node {node} ({})", stall.detail))
+    })
 }
 
 fn begin(

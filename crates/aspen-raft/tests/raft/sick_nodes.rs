@@ -88,6 +88,17 @@ async fn the_leader_stays_if_all_disks_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_follower_keeps_hearing_its_leader() {
+    let (cluster, _, [sick, _]) = three().await;
+    cluster.set_sync_time(sick, SLOW);
+    for round in 0..150 {
+        cluster.put("k", "fast").await;
+        runtime::sleep(Duration::from_millis(100)).await;
+        assert!(round < 50 || cluster.group(sick).hears_majority(), "round {round}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_disk_is_full_hands_over_to_one_with_room() {
     let (cluster, full, [also_full, empty]) = three().await;
     [full, also_full].into_iter().for_each(|id| cluster.host(id).set_disk_full(true));
