@@ -197,8 +197,8 @@ impl Scene {
         eventually(|| with(&named, run("doctor").err().ok_or("`doctor` finds no problem")?));
         eventually(|| run("cluster upgrade status"));
         if is_severe {
-            let refusal = run("shard resize 2").unwrap_err();
-            assert!(refusal.contains(&format!("node {} ({detail}", self.patient)), "{refusal}");
+            let named = format!("node {} ({detail}", self.patient);
+            eventually(|| with(&named, run("--timeout 2 shard resize 2").unwrap_err()));
         }
     }
 
