@@ -44,7 +44,8 @@ impl Survey {
     pub(crate) fn timeout(&self, replica: &Replica) -> Duration {
         let (is_ping, timeout) =
             (self.nodes.is_empty() && !self.syncs, replica.options.vote_timeout());
-        if is_ping { timeout } else { 2 * timeout + SLOW }
+        // A starved node may be paused before it sends this, and again before it reads the answer.
+        3 * replica.vitals.lateness() + if is_ping { timeout } else { 2 * timeout + SLOW }
     }
 }
 

@@ -43,8 +43,8 @@ struct Streak {
 
 /// The timings of one node.
 pub(crate) struct Vitals {
-    /// An operation that takes this long has stalled. A node is slow once all its syncs, or all its
-    /// wake-ups, have been slow for this long.
+    /// An operation that takes this long has stalled. A node is slow once all its syncs have been
+    /// slow for this long.
     pub(crate) stall_time: Duration,
     pub(crate) is_disk_full: AtomicBool,
     timings: Mutex<Timings>,
@@ -156,14 +156,20 @@ impl Vitals {
         let streak = self.timings.lock().slow_syncs?;
         // A write may wait for two syncs, so waiting for the next sample would take too long.
         let latest = if self.is_writing_for(SLOW) { runtime::now() } else { streak.latest };
-        Streak { latest, ..streak }.sustained(self.stall_time)
+        // A single sync is no series, however long it took.
+        (latest >= streak.since + self.stall_time.max(streak.took + SLOW)).then_some(streak.took)
     }
 
     fn starvation(&self) -> Option<Duration> {
         let streak = self.timings.lock().late_wake_ups?;
-        // One long pause is enough, because the handover may have to wait for another.
-        let long_pause = Some(streak.took).filter(|took| *took >= self.stall_time / 2);
-        long_pause.or(streak.sustained(self.stall_time))
+        // Half the time, because each step of a handover waits for another pause.
+        (streak.latest >= streak.since + self.stall_time / 2).then_some(streak.took)
+    }
+
+    /// Returns how late the last timer was, if it was slow.
+    pub(crate) fn lateness(&self) -> Duration {
+        let streak = self.timings.lock().late_wake_ups;
+        streak.map_or(Duration::ZERO, |streak| streak.took.min(self.stall_time))
     }
 
     /// Returns whether the node is slow, or any of its operations has stalled.
@@ -228,11 +234,6 @@ impl Streak {
         let since = streak.map_or(now - took, |streak| streak.since);
         (took >= SLOW).then_some(Self { since, latest: now, took })
     }
-
-    /// A single sample is no series, however long it took.
-    fn sustained(self, time: Duration) -> Option<Duration> {
-        (self.latest >= self.since + time.max(self.took + SLOW)).then_some(self.took)
-    }
 }
 
 impl PendingIo {
@@ -281,6 +282,20 @@ mod tests {
         // This one is served from memory.
         vitals.time(Io::Read, GroupId::META, async {}).await;
         assert_eq!(causes(&vitals), [Ailment::READ_STALLED]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_is_starved_only_while_every_timer_is_late() {
+        let vitals = Vitals::new(&RaftOptions::default());
+        let pause = vitals.stall_time / 4;
+        for (late, is_starved) in
+            [(pause, false), (pause, true), (SLOW / 2, false), (2 * pause, true)]
+        {
+            let due = runtime::now();
+            runtime::sleep(late).await;
+            vitals.woke(due);
+            assert_eq!(causes(&vitals) == [Ailment::STARVED], is_starved, "{late:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
