@@ -88,6 +88,7 @@ fn seems_sick(replica: &Replica) -> bool {
     let vitals = &replica.vitals;
     vitals.blocking(replica.group, vitals.stall_time / 2).is_some()
         || vitals.slowness().is_some()
+        || !vitals.lateness().is_zero()
         || vitals.is_disk_full.load(Relaxed)
 }
 
