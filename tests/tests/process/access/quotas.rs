@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aspen_core::request::access::IssueTicket;
 use aspen_core::{
-    ClientId, ClientRequest, Command, KeyRange, LeaseId, Operation, Rights, Value, WatchAdd,
-    WatchFilter, WatchId, WatchPoll, runtime,
+    ClientId, ClientRequest, Command, Consistency, KeyRange, LeaseId, Operation, ReadRequest,
+    Rights, Value, WatchAdd, WatchFilter, WatchId, WatchPoll, runtime,
 };
 use aspen_tests::ProcessCluster;
 use futures_util::future::join_all;
@@ -29,17 +29,30 @@ async fn start(flags: &'static str) -> (ProcessCluster, Raw, Raw) {
 
 /// Sends requests concurrently, and counts how often the responses contain `text`.
 async fn count(raw: &Raw, text: &str, requests: impl IntoIterator<Item = ClientRequest>) -> usize {
-    let call = async |request: ClientRequest| {
-        for _ in 0..600 {
-            let response = format!("{:?}", raw.call(request.clone()).await);
-            if !(response.contains("Overloaded") && response.contains("leases")) {
-                return response;
-            }
+    let calls = requests.into_iter().map(|request| call(raw, request));
+    join_all(calls).await.concat().matches(text).count()
+}
+
+async fn call(raw: &Raw, request: ClientRequest) -> String {
+    for _ in 0..600 {
+        let response = format!("{:?}", raw.call(request.clone()).await);
+        if !(response.contains("Overloaded") && response.contains("leases")) {
+            return response;
+        }
+        runtime::sleep(RETRY_INTERVAL).await;
+    }
+    panic!("the leases were never counted");
+}
+
+async fn wait_for_key(raw: &Raw, name: &str) {
+    let request = ReadRequest { keys: vec![key(name.as_bytes())], consistency: Consistency::Stale };
+    let read = ClientRequest::Read { group: GROUP, request };
+    let found = async {
+        while !call(raw, read.clone()).await.contains("values: [Some(") {
             runtime::sleep(RETRY_INTERVAL).await;
         }
-        panic!("the leases were never counted");
     };
-    join_all(requests.into_iter().map(call)).await.concat().matches(text).count()
+    runtime::timeout(Duration::from_secs(60), found).await.unwrap();
 }
 
 fn open_session() -> ClientRequest {
@@ -96,7 +109,14 @@ async fn process_keys_with_a_ttl_count_against_their_scopes_leases() {
     assert_eq!(count(&other, "succeeded: true", ttls("b/")).await, 1);
     // Renewing a TTL does not count twice.
     for part in [0].into_iter().chain(0..25) {
-        assert_eq!(count(&greedy, "succeeded: true", ttls(&format!("a/{part:02}/"))).await, 1);
+        let [request] = ttls(&format!("a/{part:02}/"));
+        let response = call(&greedy, request).await;
+        // On a busy machine, the write can wait for a flush for longer than its timeout.
+        if response.contains("proposal_timeout_ms") {
+            wait_for_key(&greedy, &format!("a/{part:02}/9999")).await;
+        } else {
+            assert!(response.contains("succeeded: true"), "{response}");
+        }
     }
     for request in [ttls("a/more/"), grant()] {
         assert_eq!(count(&greedy, "Denied(\"ticket a has reached its quota", request).await, 1);
