@@ -95,9 +95,13 @@ impl Footprint {
     /// Returns a key through which one of two concurrent transactions could make the other fail.
     pub fn conflict<'a>(&'a self, other: &'a Self) -> Option<&'a [u8]> {
         let takes_locks = self.is_cross_shard || other.is_cross_shard;
-        (self.reads.overlap(&other.writes))
-            .or_else(|| self.writes.overlap(&other.reads))
+        self.read_conflict(other)
             .or_else(|| takes_locks.then(|| self.writes.overlap(&other.writes))?)
+    }
+
+    /// Returns a key that one of two transactions writes and the other reads.
+    pub fn read_conflict<'a>(&'a self, other: &'a Self) -> Option<&'a [u8]> {
+        self.reads.overlap(&other.writes).or_else(|| self.writes.overlap(&other.reads))
     }
 }
 

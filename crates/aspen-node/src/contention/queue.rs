@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use aspen_core::request::contention::TURN_POLL_MS;
 use aspen_core::runtime::Instant;
+use aspen_core::turn::Footprint;
 use aspen_core::{EndpointKey, ReadError, TransactionId};
 use tokio::sync::Notify;
 
@@ -22,6 +23,10 @@ const PLACE_KEPT_FOR: Duration = Duration::from_millis(2 * TURN_POLL_MS);
 /// A waiter is overdue once this many times as many claims have arrived after it as the queue
 /// holds. A lower factor shortens the longest waits; a higher one runs more turns at a time.
 const OVERDUE_FACTOR: u64 = 2;
+
+/// A holder is *late* after this part of its hold, which covers one attempt. It then no longer blocks
+/// those that merely write the same keys: they would meet its locks only while it commits.
+const LATE_AFTER_PART: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct TurnQueue {
@@ -47,7 +52,9 @@ pub(super) enum Place {
 struct Contender {
     claim: Arc<OwnedClaim>,
     arrival: u64,
+    /// When it is removed, or when a holder becomes late.
     expires: Instant,
+    is_late: bool,
     /// The arrival of an entry that blocks this one. There is no need to look again while it stays.
     blocker: Option<u64>,
     waits: u32,
@@ -64,7 +71,8 @@ impl Contender {
         // its scope. In return, it does not wait for others once it is overdue.
         let applies = self.claim.scope == waiter.claim.scope
             || (self.claim.scope.is_none() && !waiter.is_overdue);
-        applies.then(|| self.claim.footprint.conflict(&waiter.claim.footprint))?
+        let conflict = if self.is_late { Footprint::read_conflict } else { Footprint::conflict };
+        applies.then(|| conflict(&self.claim.footprint, &waiter.claim.footprint))?
     }
 
     fn is_barrier(&self) -> bool {
@@ -135,6 +143,13 @@ impl TurnQueue {
             return;
         }
         let mut gone = Vec::new();
+        for holder in &mut self.holders {
+            if !holder.is_late && holder.expires <= now {
+                holder.is_late = true;
+                holder.expires += holder.claim.hold - holder.claim.hold / LATE_AFTER_PART;
+                gone.push(holder.arrival);
+            }
+        }
         for holder in self.holders.extract_if(.., |holder| holder.expires <= now) {
             counters.expired_turns.fetch_add(1, Relaxed);
             gone.push(holder.arrival);
@@ -177,6 +192,7 @@ impl TurnQueue {
             claim,
             arrival: self.arrivals,
             expires: now + PLACE_KEPT_FOR,
+            is_late: false,
             blocker: None,
             waits: 0,
             is_overdue: false,
@@ -213,7 +229,7 @@ impl TurnQueue {
     }
 
     fn grant(&mut self, mut entry: Contender, now: Instant) {
-        entry.expires = now + entry.claim.hold;
+        entry.expires = now + entry.claim.hold / LATE_AFTER_PART;
         entry.wake.notify_one();
         self.expires_by(entry.expires);
         self.holders.push(entry);

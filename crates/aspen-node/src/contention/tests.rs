@@ -94,6 +94,21 @@ fn a_waiter_is_overtaken_only_a_few_times() {
 }
 
 #[test]
+fn a_late_holder_blocks_only_those_that_could_invalidate_a_read() {
+    let cross_shard = |number: u8, reads, writes| {
+        let id = TransactionId { begun_ms: 0, nonce: [number; 16] };
+        let footprint = Footprint::of([&part(reads, ""), &part("", writes)].into_iter());
+        let claim = Claim { id, footprint, hold_ms: HOLD.as_millis() as u64 };
+        OwnedClaim::new(client(number), claim).unwrap()
+    };
+    let mut fixture = Fixture::new();
+    let claims = [cross_shard(1, "a", "r"), cross_shard(2, "b", "r"), cross_shard(3, "b", "a")];
+    assert_eq!(claims.each_ref().map(|claim| fixture.join(claim)), [true, false, false]);
+    fixture.pass(HOLD / 2);
+    assert_eq!(claims.each_ref().map(|claim| fixture.holds(claim)), [true, true, false]);
+}
+
+#[test]
 fn a_dead_client_delays_others_by_one_turn_however_many_it_asked_for() {
     let mut fixture = Fixture::new();
     let dead: Vec<_> = (0..10).map(|number| claim(client(1), number, "a", "a")).collect();
