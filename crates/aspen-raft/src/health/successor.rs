@@ -32,8 +32,11 @@ impl Comparison {
         let (own, as_good) = (&self.own, |other: &Condition| self.is_as_good(other));
         let has_room =
             |other: &Condition| as_good(other) && own.is_disk_full && !other.is_disk_full;
-        let reaches_more =
-            |other: &Condition| as_good(other) && self.reach(other) > self.reach(own);
+        let reaches_more = |other: &Condition| {
+            // A starved member answers some pings and misses others, whoever sends them.
+            let by_chance = (&other.ailing_peers & &self.members).difference(&own.reached).count();
+            as_good(other) && self.reach(other) > self.reach(own) + by_chance
+        };
         let rules = [
             (self.faster(), "this node is stalled or slow"),
             (self.followers_where(has_room), "this node's disk is full"),
@@ -51,7 +54,7 @@ impl Comparison {
     }
 
     /// The followers that are far faster than a sick leader, and can be elected without its vote.
-    fn faster(&self) -> Vec<NodeId> {
+    pub(crate) fn faster(&self) -> Vec<NodeId> {
         let Some(sickness) = self.sickness else { return Vec::new() };
         let fast = self.followers_where(|other| other.delay() <= sickness / FASTER_BY);
         let is_electable = |node: &NodeId| {
@@ -109,6 +112,8 @@ mod tests {
         let own = condition(0, &[1, 2]);
         assert_eq!(successors(None, &[own.clone(), condition(0, &[1, 2, 3])]), [2]);
         assert!(successors(None, &[own.clone(), own.clone()]).is_empty());
+        let lucky = Condition { ailing_peers: nodes(&[3]), ..condition(0, &[1, 2, 3]) };
+        assert!(successors(None, &[own.clone(), lucky]).is_empty());
         assert!(successors(None, &[own, condition(1_500, &[1, 2, 3])]).is_empty());
     }
 

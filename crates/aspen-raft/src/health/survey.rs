@@ -35,6 +35,8 @@ pub(crate) struct Condition {
     pub(crate) is_disk_full: bool,
     /// The index after the last change that its replica of the group has accepted.
     pub(crate) changes_end: u64,
+    /// Those of the reached nodes that are ailing.
+    pub(crate) ailing_peers: BTreeSet<NodeId>,
 }
 
 /// The nodes that answered. `None` stands for one that cannot say more, such as one of 0.1.2.
@@ -58,6 +60,7 @@ impl Condition {
             is_ailing: vitals.is_ailing(),
             is_disk_full: vitals.is_disk_full.load(Relaxed) || replica.durability.is_stalled(),
             changes_end: replica.log_end.of_changes(replica.applied.end()),
+            ailing_peers: BTreeSet::new(),
         }
     }
 
@@ -97,20 +100,17 @@ pub(crate) async fn ask_within(
     join_all(calls).await.into_iter().flatten().collect()
 }
 
-/// Returns those of `nodes` that answer, and this node if it is among them.
-pub(crate) async fn ping(replica: &Replica, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let own = nodes.take(&replica.node);
-    ask(replica, &nodes, &Survey::default()).await.into_keys().chain(own).collect()
-}
-
 pub(crate) async fn answer(replica: &Replica, survey: Survey) -> Condition {
     let synced = async {
         let is_wanted = survey.syncs && !replica.vitals.is_writing_for(SLOW);
         !is_wanted || replica.log.sync().await.is_ok()
     };
-    let nodes = survey.nodes.iter().copied().take(SURVEYED_NODES_MAX).collect();
-    let (is_synced, reached) = join(synced, ping(replica, nodes)).await;
-    let mut condition = Condition::of(replica, reached);
+    let mut nodes: BTreeSet<_> = survey.nodes.iter().copied().take(SURVEYED_NODES_MAX).collect();
+    let own = nodes.take(&replica.node);
+    let (is_synced, pinged) = join(synced, ask(replica, &nodes, &Survey::default())).await;
+    let mut condition = Condition::of(replica, pinged.keys().copied().chain(own).collect());
+    let ailing = pinged.into_iter().filter_map(|(node, other)| other?.is_ailing.then_some(node));
+    condition.ailing_peers = ailing.collect();
     condition.is_ailing |= !is_synced;
     condition
 }
@@ -126,8 +126,14 @@ mod tests {
         let survey = Survey { nodes: nodes.clone(), syncs: true };
         assert_eq!(message::encode(&survey).unwrap().as_ref(), [2, 2, 3, 1]);
         let (is_ailing, is_disk_full) = (true, false);
-        let answer =
-            Condition { reached: nodes, delay_ms: 4, is_ailing, is_disk_full, changes_end: 5 };
-        assert_eq!(message::encode(&answer).unwrap().as_ref(), [2, 2, 3, 4, 1, 0, 5]);
+        let answer = Condition {
+            reached: nodes,
+            delay_ms: 4,
+            is_ailing,
+            is_disk_full,
+            changes_end: 5,
+            ailing_peers: [NodeId::new(3)].into(),
+        };
+        assert_eq!(message::encode(&answer).unwrap().as_ref(), [2, 2, 3, 4, 1, 0, 5, 1, 3]);
     }
 }

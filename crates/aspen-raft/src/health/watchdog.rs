@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use aspen_core::{NodeId, runtime};
 use futures_util::future::{join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::standing::{resign, silent_members};
 use super::successor::Comparison;
@@ -35,12 +36,7 @@ struct LedGroup {
 /// Runs until the host is dropped.
 pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Duration) {
     loop {
-        let tick = timer.next_tick(interval);
-        runtime::sleep_until(tick).await;
-        if runtime::now() >= tick + SLOW {
-            // Lets `time_wake_ups` record this pause first.
-            runtime::sleep(Duration::from_millis(1)).await;
-        }
+        runtime::sleep_until(timer.next_tick(interval)).await;
         let Some(groups) = host.upgrade().map(|host| host.groups()) else { return };
         let replicas: Vec<_> = groups.into_iter().map(|group| group.replica.clone()).collect();
         if runtime::planted("sick-leader-stays") {
@@ -59,13 +55,38 @@ pub(crate) async fn time_wake_ups(host: Weak<RaftHost>, timer: SharedTimer, inte
     let mut due = timer.next_tick(interval);
     loop {
         runtime::sleep_until(due).await;
-        let Some(late) = host.upgrade().map(|host| host.vitals.woke(due)) else { return };
+        let Some(host) = host.upgrade() else { return };
+        let late = host.vitals.woke(due);
+        if late >= SLOW && !runtime::planted("sick-leader-stays") {
+            let replicas = host.groups().into_iter().map(|group| group.replica.clone());
+            let led = replicas.filter(|replica| replica.is_leader()).map(LedGroup::of);
+            runtime::spawn(hand_over_if_starved(led.collect()));
+        }
         // A tick may fall near the end of a pause. A timer that starts now shows most of the next.
         due = if late >= WAKE_UP_PROBE {
             runtime::now() + WAKE_UP_PROBE
         } else {
             timer.next_tick(interval)
         };
+    }
+}
+
+/// A short round for a node that runs in bursts, where every wait costs another pause. It asks
+/// once, and acts as soon as enough followers have answered.
+async fn hand_over_if_starved(groups: Vec<LedGroup>) {
+    let (lost, mut conditions) = (BTreeSet::new(), Conditions::new());
+    let voters_of = |group| LedGroup::voters(group, &lost).into_iter().map(move |id| (id, group));
+    let voters: BTreeMap<NodeId, &LedGroup> = groups.iter().flat_map(voters_of).collect();
+    let survey = &Survey { nodes: voters.keys().copied().collect(), syncs: true };
+    let mut answers = FuturesUnordered::new();
+    for (node, group) in voters {
+        answers.push(async move { survey::ask(&group.replica, &[node].into(), survey).await });
+    }
+    while let Some(answer) = answers.next().await {
+        conditions.extend(answer);
+        for group in &groups {
+            group.hand_over(&group.comparison(&lost, &conditions).faster(), "this node is starved");
+        }
     }
 }
 
@@ -88,7 +109,6 @@ fn seems_sick(replica: &Replica) -> bool {
     let vitals = &replica.vitals;
     vitals.blocking(replica.group, vitals.stall_time / 2).is_some()
         || vitals.slowness().is_some()
-        || !vitals.lateness().is_zero()
         || vitals.is_disk_full.load(Relaxed)
 }
 
@@ -212,6 +232,7 @@ impl LedGroup {
         let shuffled = successors.iter().cycle().skip(skipped).take(successors.len());
         if let Some(to) = shuffled.copied().max_by_key(matched)
             && metrics.term.get() == self.term
+            && self.replica.is_leader()
         {
             tracing::warn!(%group, %to, reason, "handing over the leadership");
             resign(&self.replica, self.term, to);
