@@ -174,6 +174,11 @@ impl RaftHost {
         self.vitals.ailments()
     }
 
+    /// Returns how long this node's syncs take or its timers are late, if it has been slow a while.
+    pub fn slowness(&self) -> Option<std::time::Duration> {
+        self.vitals.slowness()
+    }
+
     /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.
     pub fn set_disk_full(&self, is_full: bool) {
         self.vitals.is_disk_full.store(is_full, Ordering::Relaxed);

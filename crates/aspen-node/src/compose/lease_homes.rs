@@ -63,7 +63,8 @@ impl ShardLeaseHomes {
                 None => Ok(None),
             }
         };
-        let answer = runtime::timeout(ANSWER_TIMEOUT, asking).await;
+        let timeout = ANSWER_TIMEOUT + self.core.slow_disk_allowance();
+        let answer = runtime::timeout(timeout, asking).await;
         answer.map_err(|_| "no answer in time".to_owned())?.map_err(|error| error.to_string())
     }
 }

@@ -51,7 +51,8 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
         if overdue.is_empty() {
             continue;
         }
-        match runtime::timeout(RESOLVE_TIMEOUT, resolve(&client, &topology, overdue)).await {
+        let timeout = RESOLVE_TIMEOUT + core.slow_disk_allowance();
+        match runtime::timeout(timeout, resolve(&client, &topology, overdue)).await {
             Ok(Ok(0)) | Err(_) => {}
             Ok(Ok(resolved)) => {
                 tracing::info!(settled = resolved, "abandoned transactions are settled")
@@ -73,8 +74,9 @@ async fn held(core: &Core, topology: &Topology) -> Vec<Held> {
         let blocking = group.transactions_blocking_expiry().await;
         let overdue = core.waiting_snapshots.overdue_ticket(group.id());
         let is_closed = group.state().resize_number().is_some();
+        let allowance = core.slow_disk_allowance();
         held.extend(locks.into_iter().map(|lock| {
-            let mut patience = Duration::from_millis(lock.lock_ms);
+            let mut patience = Duration::from_millis(lock.lock_ms) + allowance;
             if is_closed || (overdue.is_some() && overdue == TicketTag::of(&lock.holder.nonce)) {
                 // It blocks every client's writes.
                 patience = Duration::ZERO;
