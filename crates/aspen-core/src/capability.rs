@@ -36,6 +36,8 @@ capabilities! {
     ACCESS_CONTROL = "access-control";
     /// Deletes of more than 100,000 keys in the etcd keyspace.
     ETCD_LARGE_DELETES = "etcd-large-deletes";
+    /// Automatic growth, and the optimal spread of leaders.
+    GROWTH = "growth";
 }
 
 impl fmt::Display for Capability {

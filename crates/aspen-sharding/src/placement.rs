@@ -5,7 +5,7 @@
 //! * [`PlacementView::plan`] changes the topology: on which nodes each shard should be;
 //! * [`MembershipView::next_step`] brings the members of a group to its [`DesiredMembers`], for a
 //!   shard the nodes that the topology names;
-//! * [`preferred_leaders`] says which of its replicas should lead each shard.
+//! * [`optimal_leaders`] says which of its replicas should lead each shard.
 //!
 //! A replica moves in two changes of the topology: the new node is added, and once it votes the old
 //! one is removed. So a move never leaves a shard with fewer replicas than before, and a plan needs
@@ -55,7 +55,7 @@ pub use convergence::{Blocked, UnderWay};
 pub use deprecated::{MoveWish, NodeSituation, Situation, WishProblem, balance_leaders, founding};
 pub use desired_members::{DesiredMembers, is_exempt, placed_members};
 pub use growth::GrowthAdvice;
-pub use leaders::preferred_leaders;
+pub use leaders::{optimal_leaders, preferred_leaders};
 pub use membership::{MembershipStep, MembershipView};
 pub use move_request::{MoveProblem, MoveRequest};
 pub use new_generation::{NewGenerationError, place_new_generation};

@@ -71,10 +71,6 @@ pub fn founding(
 ///
 /// `able` are the nodes that may lead: those that answer and are not draining. A shard without one
 /// is left out.
-///
-/// The leaders are an optimal semi-matching (Harvey, Ladner, Lovász and Tamir, "Semi-matchings for
-/// bipartite graphs and load balancing", 2003): as long as a chain of hand-overs leads from a node
-/// to one that leads at least two shards fewer, it is followed.
 #[deprecated(note = "use `preferred_leaders`")]
 pub fn balance_leaders(
     topology: &Topology,
@@ -93,30 +89,6 @@ pub fn balance_leaders(
     };
     let mut leaders = Leaders::new(&shards, stays);
     leaders.even_out();
-    while able.iter().any(|node| {
-        let load = leaders.load(*node);
-        relieve(&mut leaders, *node, load, &mut [*node].into())
-    }) {}
+    leaders.follow_chains();
     leaders.by_shard()
-}
-
-/// Hands a shard of the node over to one that leads at least two fewer than `load`, or to one that
-/// hands over a shard of its own for it. Returns whether there is such a chain.
-fn relieve(
-    leaders: &mut Leaders<'_>,
-    node: NodeId,
-    load: usize,
-    seen: &mut BTreeSet<NodeId>,
-) -> bool {
-    for place in leaders.led_by(node) {
-        for other in leaders.replicas(place).iter().copied() {
-            if seen.insert(other)
-                && (leaders.load(other) + 2 <= load || relieve(leaders, other, load, seen))
-            {
-                leaders.set(place, other);
-                return true;
-            }
-        }
-    }
-    false
 }

@@ -1,6 +1,6 @@
 //! Choice of the replica that should lead each shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{NodeId, ShardId};
 
@@ -12,12 +12,23 @@ use crate::{ShardPlacement, Topology};
 ///
 /// A single shard has no preferred leader: there is nothing to spread.
 pub fn preferred_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
+    choose(topology, |_| ())
+}
+
+/// Like [`preferred_leaders`], but as even as the placement allows. All nodes must use the same one
+/// of the two, or they would hand the lead back and forth.
+pub fn optimal_leaders(topology: &Topology) -> BTreeMap<ShardId, NodeId> {
+    choose(topology, |leaders| leaders.follow_chains())
+}
+
+fn choose(topology: &Topology, improve: fn(&mut Leaders<'_>)) -> BTreeMap<ShardId, NodeId> {
     let shards = topology.shards();
     if shards.len() == 1 {
         return BTreeMap::new();
     }
     let mut leaders = Leaders::new(shards, |_| None);
     leaders.even_out();
+    improve(&mut leaders);
     leaders.by_shard()
 }
 
@@ -58,29 +69,59 @@ impl<'a> Leaders<'a> {
         }
     }
 
+    /// Follows chains of handovers from a node to one that leads at least two shards fewer. The
+    /// result is an optimal semi-matching (Harvey, Ladner, Lovász and Tamir, "Semi-matchings for
+    /// bipartite graphs and load balancing", 2003).
+    pub(super) fn follow_chains(&mut self) {
+        let replicas = self.shards.iter().flat_map(|placement| &placement.replicas);
+        let nodes: BTreeSet<NodeId> = replicas.copied().collect();
+        loop {
+            let least = nodes.iter().map(|node| self.load(*node)).min().unwrap_or_default();
+            let is_relieved = |node: &NodeId| {
+                let load = self.load(*node);
+                load >= least + 2 && self.relieve(*node, load, &mut [*node].into())
+            };
+            if !nodes.iter().any(is_relieved) {
+                return;
+            }
+        }
+    }
+
+    /// Hands one of a node's shards to a node that leads at least two fewer than `load`, or to one
+    /// that hands on a shard of its own. Returns whether there is such a chain.
+    fn relieve(&mut self, node: NodeId, load: usize, seen: &mut BTreeSet<NodeId>) -> bool {
+        let shards = self.shards;
+        for place in self.led_by(node) {
+            for other in shards[place].replicas.iter().copied() {
+                if seen.insert(other)
+                    && (self.load(other) + 2 <= load || self.relieve(other, load, seen))
+                {
+                    self.set(place, other);
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
     pub(super) fn by_shard(&self) -> BTreeMap<ShardId, NodeId> {
         let shards = self.shards.iter().map(|placement| placement.shard);
         shards.zip(self.leaders.iter().copied()).collect()
     }
 
     /// How many shards the node leads.
-    pub(super) fn load(&self, node: NodeId) -> usize {
+    fn load(&self, node: NodeId) -> usize {
         load(&self.loads, node)
     }
 
     /// The places of the shards that the node leads.
-    pub(super) fn led_by(&self, node: NodeId) -> Vec<usize> {
+    fn led_by(&self, node: NodeId) -> Vec<usize> {
         let places = self.leaders.iter().enumerate().filter(|(_, leader)| **leader == node);
         places.map(|(place, _)| place).collect()
     }
 
-    /// The replicas of the shard in this place.
-    pub(super) fn replicas(&self, place: usize) -> &'a [NodeId] {
-        &self.shards[place].replicas
-    }
-
     /// Makes another node the leader of the shard in this place.
-    pub(super) fn set(&mut self, place: usize, node: NodeId) {
+    fn set(&mut self, place: usize, node: NodeId) {
         let before = std::mem::replace(&mut self.leaders[place], node);
         self.loads.entry(before).and_modify(|load| *load -= 1);
         *self.loads.entry(node).or_default() += 1;

@@ -7,7 +7,7 @@ use aspen_core::{GroupId, NodeId, ShardId};
 use proptest::prelude::*;
 
 use super::world::*;
-use crate::placement::{balance_leaders, preferred_leaders};
+use crate::placement::{balance_leaders, optimal_leaders, preferred_leaders};
 use crate::{Epoch, ShardCount, ShardPlacement, ShardState, Topology};
 
 fn loads(leaders: &BTreeMap<ShardId, NodeId>) -> BTreeMap<NodeId, usize> {
@@ -47,6 +47,26 @@ fn every_node_leads_whatever_the_replicas_are() {
     let shards = ShardCount::new(8).unwrap().shards().zip(replicas).map(placement);
     let loads = preferred_loads(&Topology::new(Epoch::FIRST, shards.collect()).unwrap());
     assert_eq!((loads.len(), loads.iter().max()), (5, Some(&2)), "{loads:?}");
+}
+
+#[test]
+fn a_chain_of_handovers_evens_out_what_single_ones_cannot() {
+    let replicas = [[1, 2, 3], [1, 2, 3], [3, 4, 5], [3, 4, 5], [1, 2, 3]];
+    let placement = |(shard, nodes): (ShardId, [u64; 3])| ShardPlacement {
+        shard,
+        group: GroupId::shard(shard),
+        replicas: nodes.map(NodeId::new).into(),
+        state: ShardState::Active,
+    };
+    let mut uneven = 0;
+    for first in 0..replicas.len() {
+        let rotated = replicas.into_iter().cycle().skip(first);
+        let shards = ShardCount::new(5).unwrap().shards().zip(rotated).map(placement);
+        let topology = Topology::new(Epoch::FIRST, shards.collect()).unwrap();
+        uneven += usize::from(preferred_loads(&topology).len() < 5);
+        assert_eq!(loads(&optimal_leaders(&topology)).len(), 5);
+    }
+    assert!(uneven > 0);
 }
 
 #[test]
