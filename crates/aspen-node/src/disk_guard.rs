@@ -133,13 +133,15 @@ pub(crate) struct DiskGuard {
     limits: DiskLimits,
     used_percent: AtomicU8,
     state_sizes: RecentResult<BTreeMap<GroupId, u64>>,
+    usage: RecentResult<Option<DiskUsage>>,
 }
 
 impl DiskGuard {
     /// A guard that has not checked the disk yet.
     pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits) -> Self {
         let state_sizes = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
-        Self { probe, limits, used_percent: AtomicU8::new(0), state_sizes }
+        let usage = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
+        Self { probe, limits, used_percent: AtomicU8::new(0), state_sizes, usage }
     }
 
     /// Checks the disk and logs a change of level. Blocks for as long as the file system does.
@@ -171,12 +173,16 @@ impl DiskGuard {
         self.state_sizes.get(|| groups.into_iter().map(size).collect()).await.unwrap_or_default()
     }
 
-    /// Returns the size to which the state can grow before puts are refused.
-    #[cfg(feature = "etcd")]
-    pub(crate) fn state_bytes_max(&self, usage: &DiskUsage) -> u64 {
+    /// Returns the disk's sizes, or `None` if they are unknown or the disk hangs.
+    pub(crate) async fn usage(&self) -> Option<DiskUsage> {
+        let probe = self.probe();
+        self.usage.get(move || probe.usage().ok().flatten()).await.flatten()
+    }
+
+    /// Returns how much more can be stored before puts are refused.
+    pub(crate) fn room_bytes(&self, usage: &DiskUsage) -> u64 {
         let reserve_percent = u64::from(100_u8.saturating_sub(self.limits.refuse_percent));
-        let reserve = usage.size_bytes / 100 * reserve_percent;
-        usage.state_bytes + usage.free_bytes.saturating_sub(reserve)
+        usage.free_bytes.saturating_sub(usage.size_bytes / 100 * reserve_percent)
     }
 
     /// How full the disk was, in percent; 0 before the first check.

@@ -29,6 +29,7 @@ pub use leases::{Lease, LeaseChange, LeaseTable, LeaseTerms};
 pub use locks::{LockTable, Prepared};
 pub use machine::{
     AppliedState, CopyId, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateMachine,
+    StateSize,
 };
 pub use memory_machine::{MemoryDisk, MemoryStateMachine};
 pub use memory_tables::MemoryTables;

@@ -9,7 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
-use aspen_storage::state::{Checksums, CopyId, DigestScan};
+use aspen_storage::state::{Checksums, CopyId, DigestScan, StateSize};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -267,6 +267,10 @@ impl StateMachine for ObservedState {
 
     async fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
         self.inner.set_disputed(is_disputed).await
+    }
+
+    fn size(&self) -> StateSize {
+        self.inner.size()
     }
 
     fn checksums(&self) -> Option<Checksums> {

@@ -16,6 +16,8 @@ pub(crate) fn state_options(group: GroupId, head_bytes_max: usize, shards: usize
         let head_bytes_max = head_bytes_max.min(META_HEAD_BYTES);
         return StateOptions { head_bytes_max, readers: 1, ..default };
     }
+    // The etcd keyspace gets no smaller when the shards get more.
+    let shards = if group == GroupId::ETCD { 1 } else { shards };
     let share = |whole: usize| whole * FULL_SHARDS / shards.max(FULL_SHARDS);
     StateOptions {
         head_bytes_max: share(head_bytes_max).max(HEAD_BYTES_MIN.min(head_bytes_max)),
@@ -47,6 +49,7 @@ mod tests {
         }
         let (many, few) = (state_options(shard, head, 64), StateOptions::default());
         assert_eq!((many.head_bytes_max, many.readers), (1 << 20, 1));
+        assert_eq!(state_options(GroupId::ETCD, head, 64).warm_bytes_max, few.warm_bytes_max);
         assert_eq!(many.warm_bytes_max, few.warm_bytes_max / 16);
         assert_eq!(many.summary_bytes_max, few.summary_bytes_max / 16);
     }

@@ -20,7 +20,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::core::{Core, is_stall};
-use crate::disk_guard::{DiskLevel, DiskUsage, RecentResult};
+use crate::disk_guard::DiskLevel;
 use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
 use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
@@ -28,9 +28,6 @@ use crate::service::checks;
 
 /// How soon a new or rebuilt replica is noticed.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
-/// How long a status waits for the sizes. It reports them as 0 otherwise.
-const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most changes, and bytes of them, in one read of the history.
 const CHANGES_MAX: usize = 4_096;
@@ -40,13 +37,11 @@ pub(crate) struct NodeBackend {
     core: Arc<Core>,
     client: Client,
     keyspace: ShardClient,
-    usage: RecentResult<Option<DiskUsage>>,
 }
 
 impl NodeBackend {
     pub(crate) fn new(core: Arc<Core>, client: Client) -> Arc<Self> {
-        let usage = RecentResult::new(Duration::ZERO, USAGE_TIMEOUT);
-        Arc::new(Self { core, keyspace: client.etcd_keyspace_unchecked(), client, usage })
+        Arc::new(Self { core, keyspace: client.etcd_keyspace_unchecked(), client })
     }
 
     /// Creates the keyspace, and then keeps the replica informed of commits at once.
@@ -186,11 +181,12 @@ impl Backend for NodeBackend {
 
     async fn status(&self) -> StatusResponse {
         let mut status = StatusResponse::default();
-        let probe = self.core.guard.probe();
-        if let Some(usage) = self.usage.get(move || probe.usage().ok().flatten()).await.flatten() {
-            status.db_size = usage.state_bytes.cast_signed();
-            status.db_size_in_use = status.db_size;
-            status.db_size_quota = self.core.guard.state_bytes_max(&usage).cast_signed();
+        let size = self.replica().map(|group| group.state().size()).unwrap_or_default();
+        status.db_size = size.total_bytes.cast_signed();
+        status.db_size_in_use = size.used_bytes.cast_signed();
+        if let Some(usage) = self.core.guard.usage().await {
+            status.db_size_quota =
+                status.db_size + self.core.guard.room_bytes(&usage).cast_signed();
         }
         if let Ok(group) = self.replica() {
             let metrics = group.metrics();

@@ -10,19 +10,23 @@ use crate::disk_guard::DiskUsage;
 
 pub(super) fn of_node(core: &Core, log: &RedbLogStore, usage: Option<&DiskUsage>) -> Vec<Family> {
     let (group, raft) = (core.host.group(GroupId::ETCD), core.host.host_metrics());
+    let size = group.as_ref().map(|group| group.state().size()).unwrap_or_default();
     let changes = group.as_ref().map_or(0, |group| group.leader_changes());
     let leader = group.filter(|group| group.hears_majority()).and_then(|group| group.leader());
     let [has_leader, is_leader] = [leader.is_some(), leader == Some(core.node)].map(u64::from);
     let gauge = |name, help, it: Option<u64>| Family::gauges(name, help, it.map(|it| (vec![], it)));
-    let (size, size_help) = (usage.map(|it| it.state_bytes), "As aspen_disk_state_bytes.");
-    let quota = usage.map(|usage| core.guard.state_bytes_max(usage));
+    let quota = usage.map(|usage| size.total_bytes + core.guard.room_bytes(usage));
     vec![
         Family::gauge("etcd_server_has_leader", "Whether the keyspace has a leader.", has_leader),
         Family::gauge("etcd_server_is_leader", "Whether this node leads it.", is_leader),
         Family::counter("etcd_server_leader_changes_seen", "Changes of its leader.", changes),
         gauge("etcd_server_quota_backend_bytes", "The size at which puts are refused.", quota),
-        gauge("etcd_mvcc_db_total_size_in_bytes", size_help, size),
-        gauge("etcd_mvcc_db_total_size_in_use_in_bytes", size_help, size),
+        Family::gauge("etcd_mvcc_db_total_size_in_bytes", "The keyspace's size.", size.total_bytes),
+        Family::gauge(
+            "etcd_mvcc_db_total_size_in_use_in_bytes",
+            "The same without free pages.",
+            size.used_bytes,
+        ),
         Family::histogram(
             "etcd_disk_wal_fsync_duration_seconds",
             "As aspen_log_sync_duration_seconds.",

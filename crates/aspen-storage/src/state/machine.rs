@@ -53,6 +53,16 @@ pub struct AppliedState {
     pub membership: Option<(Position, Bytes)>,
 }
 
+/// The size of a state with its history, as of its last flush. Logs and snapshots do not count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StateSize {
+    /// All pages of the database.
+    pub total_bytes: u64,
+    /// The pages that are not free.
+    pub used_bytes: u64,
+}
+
 /// A finished snapshot in a file, verified when it was built or received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
@@ -289,6 +299,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Durably records the start or the end of a dispute.
     async fn set_disputed(&self, _is_disputed: bool) -> Result<(), StateError> {
         Ok(())
+    }
+
+    /// Returns the size of the state, without reading the disk. It is 0 if the state has no files.
+    fn size(&self) -> StateSize {
+        StateSize::default()
     }
 
     /// Returns whether the state's files have checksums; `None` if it has no such files.

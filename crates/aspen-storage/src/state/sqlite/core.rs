@@ -14,7 +14,7 @@ use super::body::schema::Checksums;
 use super::files::Files;
 use super::head::layers::{FrozenLayer, Head};
 use super::options::StateOptions;
-use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError};
+use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 
 /// Shared by the apply thread, the flush thread, the readers and the callers.
 ///
@@ -37,6 +37,7 @@ pub(super) struct StateCore {
     pub(super) leases: LeaseFeed,
     /// Watched by everything that waits for a flush.
     pub(super) progress: watch::Sender<FlushProgress>,
+    pub(super) size: Mutex<StateSize>,
     /// The newest complete snapshot.
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
     /// Held while this state machine owns the directory.

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
-    SnapshotFile, SnapshotReader, StateError, StateMachine,
+    SnapshotFile, SnapshotReader, StateError, StateMachine, StateSize,
 };
 
 /// How many times a read of the newest state is tried when compaction overtakes it.
@@ -277,6 +277,10 @@ impl StateMachine for SqliteStateMachine {
         let (_one, files) = (self.snapshots.lock().await, self.core.files.clone());
         let write = move || files.set_disputed(is_disputed);
         runtime::spawn_blocking(write).await.unwrap_or_else(broken_task)
+    }
+
+    fn size(&self) -> StateSize {
+        *self.core.size.lock()
     }
 
     fn checksums(&self) -> Option<Checksums> {

@@ -15,8 +15,10 @@ use super::body::ended_leases;
 use super::body::registers::Registers;
 use super::body::schema::{self, Checksums, Role, foreign};
 use super::body::upgrade::upgrade;
+use super::compaction::vacuum::size_of_body;
 use super::core::{FlushProgress, StateCore};
 use super::files::{Files, LOCK_TRIES};
+use super::flush::checkpoint::is_wal_long;
 use super::flush::flusher::Flusher;
 use super::flush::timer;
 use super::head::layers::Head;
@@ -79,7 +81,11 @@ pub(super) fn open(
         is_restoring_whole,
         revisions,
         leases: LeaseFeed::default(),
-        progress: watch::Sender::new(FlushProgress::default()),
+        progress: watch::Sender::new(FlushProgress {
+            dirty: is_wal_long(&path),
+            ..FlushProgress::default()
+        }),
+        size: Mutex::new(size_of_body(&writer)?),
         snapshot: Mutex::new(snapshot),
         lock: Mutex::new(Some(lock)),
         checksums: Mutex::new(Checksums::of(&writer)),

@@ -213,7 +213,7 @@ pub(crate) fn checkpoint_on_close(connection: &Connection) -> Result<(), StateEr
 
 /// The length that the write-ahead log file may keep after a checkpoint, in bytes: space to
 /// overwrite. More spares growing the file; less gives the space back.
-const WAL_BYTES_KEPT: usize = 64 * 1024 * 1024;
+pub(crate) const WAL_BYTES_KEPT: usize = 64 * 1024 * 1024;
 
 /// Checks that the database is a state of this group, in a format that this program reads; returns
 /// the format.

@@ -3,9 +3,9 @@
 use rusqlite::Connection;
 
 use super::history::unsynced;
-use crate::state::StateError;
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::checksums::wal;
+use crate::state::{StateError, StateSize};
 
 /// Pages that one transaction frees, 4 MB: few enough that a flush never waits long behind it.
 /// Fewer in unit tests, which write little.
@@ -18,10 +18,7 @@ const FREE_PAGES_SHARE: u32 = 8;
 /// Frees the next chunk when too many pages are free; returns the number of pages that it has
 /// freed. The file is shorter after the next checkpoint.
 pub(crate) fn vacuum_chunk(connection: &Connection) -> Result<usize, StateError> {
-    let pages = |what| {
-        let count = connection.pragma_query_value(None, what, |row| row.get::<_, u32>(0));
-        count.map_err(from_sql)
-    };
+    let pages = |what| count(connection, what);
     let free = pages("freelist_count")?;
     if free <= pages("page_count")? / FREE_PAGES_SHARE + CHUNK_PAGES {
         return Ok(0);
@@ -36,4 +33,15 @@ pub(crate) fn vacuum_chunk(connection: &Connection) -> Result<usize, StateError>
         Ok(())
     })?;
     Ok(free.saturating_sub(pages("freelist_count")?) as usize)
+}
+
+pub(crate) fn size_of_body(connection: &Connection) -> Result<StateSize, StateError> {
+    let page_bytes = u64::from(count(connection, "page_size")?);
+    let total_bytes = u64::from(count(connection, "page_count")?) * page_bytes;
+    let free_bytes = u64::from(count(connection, "freelist_count")?) * page_bytes;
+    Ok(StateSize { total_bytes, used_bytes: total_bytes.saturating_sub(free_bytes) })
+}
+
+fn count(connection: &Connection, pragma: &str) -> Result<u32, StateError> {
+    connection.pragma_query_value(None, pragma, |row| row.get(0)).map_err(from_sql)
 }

@@ -8,7 +8,9 @@ use parking_lot::RwLockWriteGuard;
 use rusqlite::Connection;
 use tokio::sync::oneshot;
 
-use super::checkpoint::{CHECKPOINT_PAGES, checkpoint, pages_written};
+use super::checkpoint::{
+    CHECKPOINT_PAGES, QUIET_FLUSH_PAGES, checkpoint, is_wal_long, pages_written, shrink_wal,
+};
 use super::write::write_frozen;
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
@@ -18,7 +20,7 @@ use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::checksums::wal;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::history::compact_chunk;
-use crate::state::sqlite::compaction::vacuum::vacuum_chunk;
+use crate::state::sqlite::compaction::vacuum::{size_of_body, vacuum_chunk};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::digest::Scanner;
 use crate::state::sqlite::head::layers::FrozenLayer;
@@ -60,6 +62,8 @@ pub(crate) struct Flusher {
     writeback: Option<Writeback>,
     /// Pages written to the write-ahead log since the last checkpoint, at most.
     wal_pages: usize,
+    /// The same since the timer last asked for a flush.
+    recent_pages: usize,
     /// Removes what was kept for pins that have ended.
     pin_cleanup: PinCleanup,
 }
@@ -72,6 +76,7 @@ impl Flusher {
             writer,
             writeback,
             wal_pages: 0,
+            recent_pages: 0,
             pin_cleanup: PinCleanup::new(),
         }
     }
@@ -80,10 +85,12 @@ impl Flusher {
     pub(crate) fn step(&mut self, jobs: &mut Vec<FlushJob>) {
         // The state machine is gone; the log holds what the body does not.
         let Some(core) = self.core.upgrade() else { return };
+        let is_due = jobs.iter().any(|job| matches!(job, FlushJob::Due));
         for job in jobs.drain(..) {
             self.run(&core, job);
         }
-        let has_more = self.maintain(&core).unwrap_or_else(|error| {
+        let is_quiet = is_due && std::mem::take(&mut self.recent_pages) < QUIET_FLUSH_PAGES;
+        let has_more = self.maintain(&core, is_quiet).unwrap_or_else(|error| {
             self.failed(&core, "state maintenance failed", &error);
             true
         });
@@ -183,7 +190,9 @@ impl Flusher {
         let known = |key: &Key| core.head.read().warm.get(key).cloned();
         self.spread(|| write_frozen(writer, &frozen, &known))?;
         FaultPoint::FlushCommitted.reach();
-        self.wal_pages += pages_written(writer, &frozen)?;
+        let pages = pages_written(writer, &frozen)?;
+        self.wal_pages += pages;
+        self.recent_pages += pages;
         keep_warm(core, &frozen);
         let layer = {
             let mut head = core.head.write();
@@ -201,7 +210,7 @@ impl Flusher {
 
     /// Removes what the horizon has passed, frees its space and copies the write-ahead log into the
     /// database; returns whether there may be more to do.
-    fn maintain(&mut self, core: &StateCore) -> Result<bool, StateError> {
+    fn maintain(&mut self, core: &StateCore, is_quiet: bool) -> Result<bool, StateError> {
         let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
         let Registers { horizon, pins, .. } = Registers::load(writer)?;
         let compacted = in_chunks(core, || compact_chunk(writer, horizon, &pins))?
@@ -218,10 +227,16 @@ impl Flusher {
             // The file is as long as before until all of the log is copied.
             self.wal_pages = CHECKPOINT_PAGES.max(self.wal_pages + freed);
         }
-        if self.wal_pages >= CHECKPOINT_PAGES && self.spread(|| checkpoint(writer))? {
+        *core.size.lock() = size_of_body(writer)?;
+        let (has_more, is_long) = (compacted || cleaned || freed > 0, is_wal_long(&core.body().1));
+        let shrinks = is_quiet && is_long && !has_more;
+        if (shrinks || self.wal_pages >= CHECKPOINT_PAGES) && self.spread(|| checkpoint(writer))? {
             self.wal_pages = 0;
+            if shrinks {
+                shrink_wal(writer)?;
+            }
         }
-        Ok(compacted || cleaned || freed > 0 || self.wal_pages >= CHECKPOINT_PAGES)
+        Ok(has_more || is_long || self.wal_pages >= CHECKPOINT_PAGES)
     }
 
     /// Runs work that writes much data, with gradual writeback.
