@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::pacing::Throttle;
 use aspen_core::{
     Consistency, InvalidRequest, Key, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection,
     ReadError, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
@@ -58,7 +59,8 @@ pub async fn back_up<W: Write + Send + 'static>(
 ) -> Result<(W, BackupSummary), BackupError> {
     let before = progress.keys();
     let writer = BackupWriter::new(sink, &moment.header, moment.manifest())?;
-    let writer = BlockSink { jobs: start_writer(writer)?, progress: progress.clone() };
+    let throttle = store.backup_throttle(moment.is_awaited || !moment.is_pinned()).await;
+    let writer = BlockSink { jobs: start_writer(writer)?, progress: progress.clone(), throttle };
     let mut leases = moment.leases.len() as u64;
     write_keyspace(store, moment, &writer, None).await?;
     if let Some(moment) = &moment.etcd {
@@ -182,11 +184,16 @@ fn ended() -> BackupError {
 struct BlockSink<W> {
     jobs: mpsc::Sender<WriterJob<W>>,
     progress: Arc<Progress>,
+    throttle: Arc<Throttle>,
 }
 
 impl<W> Clone for BlockSink<W> {
     fn clone(&self) -> Self {
-        Self { jobs: self.jobs.clone(), progress: self.progress.clone() }
+        Self {
+            jobs: self.jobs.clone(),
+            progress: self.progress.clone(),
+            throttle: self.throttle.clone(),
+        }
     }
 }
 
@@ -199,6 +206,7 @@ impl<W> BlockSink<W> {
         written.await.map_err(|_| ended())??;
         self.progress.add_keys(keys);
         self.progress.add_bytes(bytes);
+        self.throttle.wait(bytes).await;
         Ok(())
     }
 
@@ -307,7 +315,7 @@ impl<W: Send + 'static> Reading<W> {
         ScanRequest {
             order,
             limit,
-            bytes_max: PAGE_BYTES,
+            bytes_max: PAGE_BYTES.min(self.writer.throttle.step_bytes()),
             consistency: Consistency::AtRevision(at),
             ..ScanRequest::new(part.range.clone())
         }

@@ -2,12 +2,12 @@
 
 pub(crate) mod outbox;
 pub(crate) mod patience;
-pub(crate) mod throttle;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use aspen_core::pacing::Throttle;
 use aspen_core::{
     Consistency, Key, KeyRange, LOAD_LEASES_MAX, LeaseGrant, LoadEntry, LoadId, LoadStep,
     Projection, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanRequest, ShardId, WriteError, runtime,
@@ -44,6 +44,7 @@ pub(crate) struct Loader {
     pub(crate) load: LoadId,
     purpose: Purpose,
     progress: Arc<Progress>,
+    pub(crate) throttle: Arc<Throttle>,
     /// Whether an earlier load has begun, so that keys may be there.
     pub(crate) is_continued: bool,
     /// All new shards are at this revision, or beyond.
@@ -62,6 +63,7 @@ impl Loader {
             load,
             purpose,
             progress: progress.clone(),
+            throttle: Throttle::unlimited(),
             is_continued: false,
             reached: Mutex::default(),
             room: Arc::new(Semaphore::new(ROOM_KIB as usize)),
@@ -94,9 +96,11 @@ impl Loader {
         store: &StoreShards,
         number: u64,
         above: Revision,
+        throttle: Arc<Throttle>,
         progress: &Arc<Progress>,
     ) -> Result<Arc<Self>, BackupError> {
         let mut new = Self::new(store, LoadId::of_resize(number), Purpose::Resize, progress);
+        new.throttle = throttle;
         let revision = ahead_of(above);
         let begin = || LoadStep::Begin { load: new.load, range: KeyRange::all(), revision };
         let begun = store.iter().map(|(shard, _)| new.step(shard, begin()));

@@ -22,6 +22,8 @@ pub struct Moment {
     /// No transaction spans both keyspaces, so this one has a moment of its own.
     pub(crate) etcd: Option<Box<Moment>>,
     pub(crate) manifest: Option<Manifest>,
+    /// Whether recorded changes cannot be restored until it is backed up.
+    pub(crate) is_awaited: bool,
 }
 
 impl Moment {
@@ -79,7 +81,14 @@ impl Moment {
             Position::OfShards(revisions) => revisions.iter().collect(),
         };
         let header = header(revisions, false);
-        Ok(Self { header, leases, snapshot: Some(snapshot), etcd: None, manifest: None })
+        Ok(Self {
+            header,
+            leases,
+            snapshot: Some(snapshot),
+            etcd: None,
+            manifest: None,
+            is_awaited: false,
+        })
     }
 
     /// The state that single nodes have, without a majority. The last writes may be missing, and
@@ -107,6 +116,7 @@ impl Moment {
             snapshot: None,
             etcd: None,
             manifest: None,
+            is_awaited: false,
         })
     }
 

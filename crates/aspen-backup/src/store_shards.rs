@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::pacing::{Clients, Rate, Throttle};
 use aspen_core::{Consistency, KeyRange, Participant, Projection, ScanRequest, ShardId, Watch};
 use aspen_sharding::{Router, ShardedStore};
 use aspen_txn::CrossShardStore;
@@ -23,6 +24,7 @@ pub struct StoreShards {
     pub(crate) etcd: Option<Arc<StoreShards>>,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) selection: Selection,
+    pub(crate) backup_rate: Rate,
 }
 
 impl std::fmt::Debug for StoreShards {
@@ -36,7 +38,14 @@ impl StoreShards {
     pub fn new<S: Participant + Watch + 'static>(store: &ShardedStore<S>) -> Self {
         let sharded = store.map(|_, shard| -> Arc<dyn StoreShard> { shard.clone() });
         let whole = Arc::new(CrossShardStore::over(&sharded));
-        Self { sharded, whole, etcd: None, cluster: None, selection: Selection::All }
+        Self {
+            sharded,
+            whole,
+            etcd: None,
+            cluster: None,
+            selection: Selection::All,
+            backup_rate: Rate::Adaptive,
+        }
     }
 
     /// A store of one group, such as the etcd keyspace.
@@ -62,6 +71,23 @@ impl StoreShards {
         Self { selection: Selection::Etcd, ..self }
     }
 
+    /// Sets how fast backups read. By default, they yield to the store's clients, unless
+    /// their state is not pinned or a continuous backup has no base yet.
+    #[must_use]
+    pub fn backing_up_at(self, rate: Rate) -> Self {
+        Self { backup_rate: rate, ..self }
+    }
+
+    pub(crate) async fn backup_throttle(&self, is_urgent: bool) -> Arc<Throttle> {
+        let yields = self.backup_rate == Rate::Adaptive && !is_urgent;
+        let throttle = match self.iter().next().filter(|_| yields) {
+            Some((_, shard)) => Throttle::yielding_to(shard.clone(), Clients::All).await,
+            None => Throttle::unlimited(),
+        };
+        throttle.set(self.backup_rate);
+        throttle
+    }
+
     /// Returns whether the store is new: it has no keys, and none was ever deleted.
     ///
     /// # Errors
@@ -83,7 +109,7 @@ impl StoreShards {
     /// Returns the store with its cluster's current shards and keyspace.
     pub(crate) async fn refreshed(&self) -> Result<Self, BackupError> {
         match self.cluster.clone() {
-            Some(cluster) => cluster.current_store().await,
+            Some(cluster) => Ok(cluster.current_store().await?.backing_up_at(self.backup_rate)),
             None => Ok(self.clone()),
         }
     }

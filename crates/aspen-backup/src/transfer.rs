@@ -18,12 +18,12 @@ use std::convert::Infallible;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
+use aspen_core::pacing::{Rate, Throttle};
 use aspen_core::{InvalidRequest, ResizeSource, Revision, ShardId};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
 
 use crate::loader::Loader;
-use crate::loader::throttle::Throttle;
 use crate::{BackupError, Progress, StoreShards};
 use change_copy::ChangeCopy;
 use key_copy::{KEY_READERS, KeyCopy};
@@ -58,7 +58,6 @@ pub struct Transfer {
     readers: KeyReaders,
     changes: ChangeCopy,
     tracker: Arc<Tracker>,
-    throttle: Arc<Throttle>,
     has_failed: bool,
 }
 
@@ -81,29 +80,46 @@ impl Transfer {
         start: TransferStart,
         progress: &Arc<Progress>,
     ) -> Result<Self, BackupError> {
+        Self::begin_with(source, target, number, start, progress, Throttle::unlimited()).await
+    }
+
+    /// Like [`Transfer::begin`], with a throttle for the keys and their changes. The caller must
+    /// lift it if the copy does not catch up.
+    ///
+    /// # Errors
+    /// As [`Transfer::begin`].
+    pub async fn begin_with(
+        source: &StoreShards,
+        target: &StoreShards,
+        number: u64,
+        start: TransferStart,
+        progress: &Arc<Progress>,
+        throttle: Arc<Throttle>,
+    ) -> Result<Self, BackupError> {
         let TransferStart { after, is_copied } = start;
         check_shards(source, &after)?;
         let above = after.values().copied().max().unwrap_or_default();
-        let new = Loader::begin_resize(target, number, above, progress).await?;
+        let new = Loader::begin_resize(target, number, above, throttle, progress).await?;
         let old = Arc::new(OldShards::new(source, after.clone(), progress));
         let tracker = Tracker::start(source, progress, after.clone());
-        let throttle = Arc::new(Throttle::unlimited());
         let mut readers = KeyReaders::new();
         match is_copied {
             true => tracker.keys_are_copied(),
             false => {
-                let copy = Arc::new(KeyCopy::new(&old, &new, &tracker, &throttle));
+                let copy = Arc::new(KeyCopy::new(&old, &new, &tracker));
                 readers.extend((0..KEY_READERS).map(|_| copy.clone().run().boxed()));
             }
         }
         let changes = ChangeCopy::new(&old, &new, after);
-        Ok(Self { new, old, is_copied, readers, changes, tracker, throttle, has_failed: false })
+        Ok(Self { new, old, is_copied, readers, changes, tracker, has_failed: false })
     }
 
     /// Limits the copy of keys to so many millions of bytes a second; `None`, as at first, for no
     /// limit. The changes since then have none, or the transfer might never catch up.
     pub fn set_rate(&self, mb_per_s: Option<NonZeroU32>) {
-        self.throttle.set(mb_per_s);
+        if !self.is_copied {
+            self.new.throttle.set(mb_per_s.map_or(Rate::Unlimited, Rate::Fixed));
+        }
     }
 
     /// Copies every key as it was at the revisions with which the transfer began. Returns when all
@@ -173,6 +189,9 @@ impl Transfer {
             while self.readers.try_next().await?.is_some() {}
             self.new.settle().await?;
             self.is_copied = true;
+            if let Rate::Fixed(_) = self.new.throttle.rate() {
+                self.new.throttle.set(Rate::Unlimited);
+            }
             self.tracker.keys_are_copied();
         }
         Ok(())

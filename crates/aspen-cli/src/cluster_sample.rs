@@ -9,6 +9,7 @@ use std::time::Duration;
 use aspen_client::sharding::placement::GrowthAdvice;
 use aspen_client::{Client, PeerAddress};
 use aspen_core::request::backup::{BackupJob, GetBackupJob, GetRestoringGroups};
+use aspen_core::request::growth::{GetGrowth, GrowthStatus};
 use aspen_core::request::health::{Ailment, GetAilments};
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Quarantine};
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
@@ -37,6 +38,7 @@ pub(crate) struct ClusterSample {
     pub(crate) upgrade: Option<UpgradeStatus>,
     /// The resize that is under way, or the last one.
     pub(crate) resize: Option<ResizeStatus>,
+    pub(crate) auto_growth: Option<GrowthStatus>,
     pub(crate) backup: Option<BackupJob>,
     /// The groups that a restore keeps closed.
     pub(crate) restoring: Vec<GroupId>,
@@ -82,15 +84,30 @@ impl ClusterSample {
         let is_led =
             meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
-        let (reports, upgrade, restoring, integrity, ailments, resize, backup) =
-            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize, backup);
+        let growth = async {
+            runtime::timeout(REPORTS_TIMEOUT, client.request(&GetGrowth)).await.ok()?.ok()?
+        };
+        let growth = OptionFuture::from(is_led.then_some(growth));
+        let (reports, upgrade, restoring, integrity, ailments, resize, backup, growth) =
+            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize, backup, growth);
+        let auto_growth = growth.flatten();
         let backup = backup.ok().and_then(Result::ok).flatten();
         let ailments = ailments.ok().and_then(Result::ok).unwrap_or_default();
         let integrity = integrity.ok().and_then(Result::ok).unwrap_or_default();
         let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
         let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
         let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
-        Self { status, reports, upgrade, resize, backup, restoring, integrity, ailments }
+        Self {
+            status,
+            reports,
+            upgrade,
+            resize,
+            auto_growth,
+            backup,
+            restoring,
+            integrity,
+            ailments,
+        }
     }
 
     /// Returns what is wrong with a node; `None` if it has not reported.

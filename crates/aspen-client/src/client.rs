@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::turn::Turns;
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
@@ -239,6 +240,10 @@ impl KeyValueStore for Client {
 
     fn shards(&self) -> Option<&dyn Shards> {
         self.shards.latest()?.cross_shard().shards()
+    }
+
+    async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
+        self.shared.latencies(clients).await
     }
 
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use aspen_core::pacing::{Clients, ClusterLatencies};
+use aspen_core::request::growth::GetLatencies;
 use aspen_core::request::{
     BatchClass, EncodedRequest, EncodedResponse, Request, RequestError, decode_response,
 };
@@ -56,6 +58,14 @@ impl Shared {
         let is_uncertain = retries.may_have_happened && R::SPEC.rights > Rights::Read;
         decode_response::<R>(response)
             .map_err(|error| if is_uncertain { error.maybe_applied() } else { error })
+    }
+
+    pub(crate) async fn latencies(self: &Arc<Self>, clients: Clients) -> Option<ClusterLatencies> {
+        let request = match clients {
+            Clients::All => GetLatencies::All,
+            Clients::Others => GetLatencies::WithoutCaller,
+        };
+        self.request(&request).await.ok()
     }
 
     async fn send_encoded(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::turn::Turns;
 use aspen_core::{
     GroupId, KeyValueStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest,
@@ -58,6 +59,10 @@ impl KeyValueStore for ShardClient {
 
     fn sole_shard(&self, _: &aspen_core::KeyRange) -> Option<aspen_core::ShardId> {
         Some(aspen_core::ShardId::new(0))
+    }
+
+    async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
+        self.shared.latencies(clients).await
     }
 
     fn turns(&self, _: aspen_core::ShardId) -> Option<&dyn Turns> {

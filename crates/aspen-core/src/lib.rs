@@ -50,6 +50,7 @@ pub mod access;
 pub mod capability;
 pub mod codec;
 pub mod etcd;
+pub mod pacing;
 pub mod request;
 pub mod runtime;
 pub mod trace;

@@ -11,6 +11,7 @@ pub mod backup;
 pub mod contention;
 pub mod credentials;
 pub mod etcd;
+pub mod growth;
 pub mod health;
 pub mod integrity;
 pub mod replication;

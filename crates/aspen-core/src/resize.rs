@@ -24,7 +24,7 @@ pub enum ResizeRequest {
         /// The new number, 1 to [`SHARD_COUNT_MAX`].
         shards: u16,
         /// The limit on the copy rate of keys and values, in millions of bytes per second; 0 means
-        /// unlimited. `None` keeps the limit of a running resize, and leaves a new one unlimited.
+        /// unlimited. `None` keeps the limit of a running resize, and lets a new one pace itself.
         mb_per_s: Option<u32>,
     },
     /// Pauses copying until [`ResizeRequest::Resume`].

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use crate::pacing::{Clients, ClusterLatencies};
 use crate::turn::Turns;
 use crate::{
     ControlError, GroupId, GroupMetrics, InvalidRequest, Key, KeyRange, KeyValue, NodeId,
@@ -66,6 +67,13 @@ pub trait KeyValueStore: Send + Sync {
     /// retry after a backoff. A store that wraps another should forward this method.
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
         let _ = shard;
+        None
+    }
+
+    /// Returns the latencies by which background work [paces](crate::pacing) itself. Without them,
+    /// it runs at full speed. A store that wraps another should forward this method.
+    async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
+        let _ = clients;
         None
     }
 

@@ -25,6 +25,7 @@ use crate::compose::{GroupSource, Links};
 use crate::contention::Contention;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::IntegrityState;
+use crate::metrics::foreground::Foreground;
 use crate::metrics::proposals::ProposalCounters;
 use crate::metrics::requests::RequestMetrics;
 use crate::peers::directory::Directory;
@@ -33,6 +34,7 @@ use crate::registry::Registry;
 use crate::registry::etcd::GatewayRecord;
 use crate::registry::freshness::Freshness;
 use crate::resize::ResizeProgress;
+use crate::resize::auto::Notice;
 use crate::service::waiting_snapshots::WaitingSnapshots;
 use crate::upgrade::UpgradeState;
 use crate::watches::Watches;
@@ -67,11 +69,13 @@ pub(crate) struct Core {
     pub(crate) contention: Contention,
     pub(crate) watches: Watches,
     pub(crate) requests: RequestMetrics,
+    pub(crate) foreground: Foreground,
     /// The zone of this node.
     pub(crate) zone: Option<Zone>,
     pub(crate) placement: PlacementState,
     /// The progress of the resize that this node coordinates.
     pub(crate) resize: ResizeProgress,
+    pub(crate) growth_notice: Notice,
     /// This node's part in rolling upgrades.
     pub(crate) upgrade: UpgradeState,
     pub(crate) integrity: IntegrityState,

@@ -11,6 +11,7 @@
 //! * `replication`: the replication factor;
 //! * `resize`: the last change of the number of shards, a [`ResizeRecord`];
 //! * `shards-etcd/…`: the etcd keyspace, see [`etcd`];
+//! * `shards-growth`: the [`GrowthPolicy`], while automatic growth is on;
 //! * `shards-next`: the topology that comes next, in its own encoding;
 //! * `shards-past/<epoch as 20 digits>`: earlier shards that still answer, [`PastShards`];
 //! * `shards-since`: the revision from which on the present shards count;
@@ -38,6 +39,7 @@ use std::sync::Arc;
 
 use aspen_core::capability::Capabilities;
 use aspen_core::request::access::TicketRecord;
+use aspen_core::request::growth::GrowthPolicy;
 use aspen_core::{
     Consistency, GroupId, NodeId, NodeRecord, Projection, ReadError, Revision, ScanPage,
     ScanRequest, ShardId, TicketId,
@@ -51,9 +53,9 @@ pub(crate) use change::{ChangeError, change};
 pub(crate) use eras::{GroupEra, PastShards};
 pub(crate) use keys::readmission;
 pub(crate) use keys::{
-    registration, removal, set_draining, set_enabled, set_move_request, set_next_topology,
-    set_past, set_replication, set_required, set_resize, set_since, set_support, set_ticket,
-    set_topology, set_voters, set_zone,
+    registration, removal, set_draining, set_enabled, set_growth, set_move_request,
+    set_next_topology, set_past, set_replication, set_required, set_resize, set_since, set_support,
+    set_ticket, set_topology, set_voters, set_zone,
 };
 
 use crate::resize::ResizeRecord;
@@ -82,6 +84,7 @@ pub(crate) struct Registry {
     pub(crate) topology: Option<Arc<Topology>>,
     /// The change of the number of shards that is under way, or the last one.
     pub(crate) resize: Option<ResizeRecord>,
+    pub(crate) growth: Option<GrowthPolicy>,
     /// The topology that comes next, while its groups are filled.
     pub(crate) next_topology: Option<Arc<Topology>>,
     /// Earlier shards that still answer about their past, by the epoch of their last topology.
@@ -206,6 +209,7 @@ impl Registry {
                     Some(())
                 })
             }
+            Some(keys::RegistryKey::Growth) => keys::decode(value).map(|new| self.growth = new),
             Some(keys::RegistryKey::Since) => keys::decode(value).map(|since| self.since = since),
             Some(keys::RegistryKey::Enabled) => {
                 keys::decode(value).map(|enabled| self.enabled = enabled)

@@ -4,6 +4,7 @@
 //! keys into them and makes them the topology. The leader of each group opens it again when the
 //! resize that has closed it is over ([`open_shards`]).
 
+pub(crate) mod auto;
 mod catch_up;
 mod coordinator;
 mod create_groups;
@@ -13,6 +14,7 @@ mod past;
 mod record;
 mod requests;
 mod sources;
+pub(crate) mod space;
 mod status;
 mod switch;
 

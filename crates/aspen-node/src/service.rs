@@ -35,8 +35,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use aspen_core::access::TicketHandler;
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
-    Caller, ClientRequest, ClientResponse, GroupId, JoinOptions, JoinReply, JoinRequest, ReadReply,
-    ReadRequest, RequestHandler, TicketId, runtime,
+    Caller, ClientRequest, ClientResponse, EndpointKey, GroupId, JoinOptions, JoinReply,
+    JoinRequest, ReadReply, ReadRequest, RequestHandler, TicketId, runtime,
 };
 use async_trait::async_trait;
 
@@ -45,6 +45,7 @@ pub(crate) use self::data::not_here;
 use self::slow_requests::SlowLog;
 use self::stranded_watches::StrandedWatches;
 use crate::core::Core;
+use crate::metrics::foreground::Served;
 
 const UNNAMED: &str = "unnamed ticket";
 
@@ -73,8 +74,22 @@ impl Service {
 
     /// Answers a read from memory, if nothing is in its way. Every ticket has the right to read.
     pub(crate) fn read_now(&self, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+        self.read_now_for(self.core.endpoint, id, request)
+    }
+
+    fn read_now_for(
+        &self,
+        client: EndpointKey,
+        id: GroupId,
+        request: &ReadRequest,
+    ) -> Option<ReadReply> {
         let began = runtime::now();
-        read_now(&self.core, id, request).inspect(|_| self.core.requests.record_read(began))
+        let reply = read_now(&self.core, id, request)?;
+        self.core.requests.record_read(began);
+        if !request.keys.is_empty() {
+            self.core.foreground.record(client, Served::READ, began);
+        }
+        Some(reply)
     }
 
     /// Sets what answers queries over all shards.
@@ -91,11 +106,12 @@ impl Service {
         requests: Vec<ClientRequest>,
     ) -> Vec<ClientResponse> {
         if let [ClientRequest::Read { group, request }] = &requests[..]
-            && let Some(reply) = self.read_now(*group, request)
+            && let Some(reply) = self.read_now_for(caller.endpoint, *group, request)
         {
             return vec![ClientResponse::Read(Ok(reply))];
         }
         let began = runtime::now();
+        let served = Served::among(&requests);
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let mut others = Vec::new();
@@ -136,6 +152,7 @@ impl Service {
         };
         checks.recheck(&mut responses);
         self.core.requests.record(began, &responses);
+        self.core.foreground.record(caller.endpoint, served, began);
         responses
     }
 }

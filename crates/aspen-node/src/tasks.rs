@@ -61,9 +61,10 @@ impl Tasks {
         self.start(reconcile::reconcile_all(core.clone()));
     }
 
-    /// Starts changing the number of shards when operators ask for that.
+    /// Starts changing the number of shards on request, or automatically.
     pub(crate) fn start_resizes(&self, core: &Arc<Core>, client: Client) {
         self.start(resize::coordinate(core.clone(), client));
+        self.start(resize::auto::grow(core.clone()));
         self.start(resize::open_shards(core.clone()));
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::growth::SetGrowth;
 use aspen_core::request::replication::GetReplication;
 use aspen_core::runtime::sim::{Skew, buggify_nowhere, sleep};
 use aspen_core::{
@@ -122,9 +123,17 @@ async fn finish_resize(world: &World, revived: &mut Revived) -> Result<(), Viola
     loop {
         revived.look(&world.cluster);
         let passed = runtime::now().saturating_duration_since(begun);
+        let may_grow = world.cluster.setup.is_lifecycle()
+            && world
+                .operator()
+                .request(&SetGrowth { policy: None })
+                .await
+                .is_err_and(|error| !error.is_not_enabled());
         let status = world.operator().control(ControlRequest::Resize(ResizeRequest::Status)).await;
         let request = match &status {
-            Ok(ControlResponse::Resize(status)) if !is_under_way(status.as_deref()) => {
+            Ok(ControlResponse::Resize(status))
+                if !may_grow && !is_under_way(status.as_deref()) =>
+            {
                 return Ok(());
             }
             _ if passed > RESIZE_PATIENCE => {

@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::turn::Turns;
 use aspen_core::{
@@ -70,6 +71,10 @@ impl KeyValueStore for ThinkingStore {
 
     fn shards(&self) -> Option<&dyn Shards> {
         self.store.shards().map(|_| self as &dyn Shards)
+    }
+
+    async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
+        self.store.latencies(clients).await
     }
 
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {

@@ -344,8 +344,10 @@ impl<'a> Follower<'a> {
         let may_start = self.base.is_none() && runtime::now() >= self.base_not_before;
         if may_start && self.last_base.as_ref().is_none_or(is_outdated) {
             self.recorded_at_base = self.recorder.recorded_bytes;
-            let writing =
-                async move { write_base(store, plan, Moment::newest(store).await?).await };
+            let is_first = self.last_base.is_none();
+            let writing = async move {
+                write_base(store, plan, Moment::newest(store).await?, is_first).await
+            };
             self.base = Some(writing.boxed());
         }
     }
@@ -383,14 +385,16 @@ async fn new_chain<'a>(
     let revisions = moment.header().revisions.clone();
     let changes = Feed::after(store, revisions.clone()).await?;
     let recorder = Recorder::begin(&plan.files(), store, plan.options.origin, revisions).await?;
-    Ok((recorder, changes, write_base(store, plan, moment).boxed()))
+    Ok((recorder, changes, write_base(store, plan, moment, true).boxed()))
 }
 
 async fn write_base(
     store: &StoreShards,
     plan: &BackupPlan,
     mut moment: Moment,
+    is_first: bool,
 ) -> Result<BaseFile, BackupError> {
+    moment.is_awaited = is_first;
     moment.manifest.iter_mut().for_each(|manifest| manifest.is_followed = true);
     let (header, manifest) = (moment.header.clone(), moment.manifest.clone());
     let path = plan.files().base_path(&header);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use aspen_core::{LOAD_ENTRIES_MAX, LoadEntry, ShardId};
 
 use super::Loader;
-use super::throttle::Throttle;
 use crate::BackupError;
 
 /// How many bytes of keys and values a step carries. A longer one is cheaper to replicate, and
@@ -29,18 +28,16 @@ pub(crate) struct Outbox {
     bytes: usize,
     /// Whether to leave out what is there already.
     is_sparing: bool,
-    throttle: Arc<Throttle>,
 }
 
 impl Outbox {
     pub(super) fn new(new: &Arc<Loader>) -> Self {
-        let throttle = Arc::new(Throttle::unlimited());
-        Self { new: new.clone(), steps: BTreeMap::new(), bytes: 0, is_sparing: false, throttle }
+        Self { new: new.clone(), steps: BTreeMap::new(), bytes: 0, is_sparing: false }
     }
 
-    /// The same for keys that an earlier load may have copied, at a limited rate.
-    pub(crate) fn sparing(new: &Arc<Loader>, throttle: &Arc<Throttle>) -> Self {
-        Self { is_sparing: new.is_continued, throttle: throttle.clone(), ..Self::new(new) }
+    /// The same for keys that an earlier load may have copied.
+    pub(crate) fn sparing(new: &Arc<Loader>) -> Self {
+        Self { is_sparing: new.is_continued, ..Self::new(new) }
     }
 
     pub(crate) async fn add(&mut self, entry: LoadEntry) -> Result<(), BackupError> {
@@ -50,7 +47,7 @@ impl Outbox {
         step.entries.push(entry);
         step.bytes += bytes;
         self.bytes += bytes;
-        let full_bytes = FULL_STEP_BYTES.min(self.throttle.step_bytes());
+        let full_bytes = FULL_STEP_BYTES.min(self.new.throttle.step_bytes());
         if step.bytes >= full_bytes || step.entries.len() == LOAD_ENTRIES_MAX {
             self.send(shard).await?;
         }
@@ -81,7 +78,7 @@ impl Outbox {
         if entries.is_empty() {
             return Ok(());
         }
-        self.throttle.wait(entries.iter().map(LoadEntry::len_bytes).sum()).await;
+        self.new.throttle.wait(entries.iter().map(LoadEntry::len_bytes).sum()).await;
         self.new.add(shard, entries).await
     }
 }

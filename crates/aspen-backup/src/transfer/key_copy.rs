@@ -11,7 +11,6 @@ use super::tracker::Tracker;
 use crate::BackupError;
 use crate::loader::Loader;
 use crate::loader::outbox::Outbox;
-use crate::loader::throttle::Throttle;
 use crate::parts::{PartQueue, portion};
 
 /// How many readers work at the same time. More hide the time that a node takes for a page; fewer
@@ -30,21 +29,15 @@ pub(super) struct KeyCopy {
     old: Arc<OldShards>,
     new: Arc<Loader>,
     tracker: Arc<Tracker>,
-    throttle: Arc<Throttle>,
     parts: PartQueue<KeyPart>,
 }
 
 impl KeyCopy {
-    pub(super) fn new(
-        old: &Arc<OldShards>,
-        new: &Arc<Loader>,
-        tracker: &Arc<Tracker>,
-        throttle: &Arc<Throttle>,
-    ) -> Self {
+    pub(super) fn new(old: &Arc<OldShards>, new: &Arc<Loader>, tracker: &Arc<Tracker>) -> Self {
         let shards = old.store.iter().map(|(shard, _)| shard).collect();
         let all = KeyPart { range: KeyRange::all(), shards, share: KeyShare::all() };
         let (old, new, tracker) = (old.clone(), new.clone(), tracker.clone());
-        Self { old, new, tracker, throttle: throttle.clone(), parts: PartQueue::new([all]) }
+        Self { old, new, tracker, parts: PartQueue::new([all]) }
     }
 
     /// Reads parts until all are given to the new shards.
@@ -59,9 +52,9 @@ impl KeyCopy {
     async fn copy(&self, part: KeyPart) -> Result<(), BackupError> {
         let KeyPart { range, shards, mut share } = part;
         let mut keys = MergedKeys::new(&self.old, range, &shards);
-        let mut outbox = Outbox::sparing(&self.new, &self.throttle);
+        let mut outbox = Outbox::sparing(&self.new);
         loop {
-            let entries = keys.next().await?;
+            let entries = keys.next(self.new.throttle.step_bytes()).await?;
             let Some(last) = entries.last().map(|entry| entry.key().clone().into_bytes()) else {
                 break;
             };

@@ -64,8 +64,9 @@ impl MergedKeys {
     }
 
     /// The next keys in ascending order; none when all are read.
-    pub(super) async fn next(&mut self) -> Result<Vec<LoadEntry>, BackupError> {
-        let (old, end, page_bytes) = (&*self.old, &self.end, self.page_bytes);
+    pub(super) async fn next(&mut self, step_bytes: usize) -> Result<Vec<LoadEntry>, BackupError> {
+        let page_bytes = self.page_bytes.min(step_bytes).max(PAGE_BYTES_MIN);
+        let (old, end) = (&*self.old, &self.end);
         let drained = self.shards.iter_mut().filter(|it| it.entries.is_empty());
         try_join_all(drained.map(|it| it.fill(old, end, page_bytes))).await?;
         Ok(self.take())

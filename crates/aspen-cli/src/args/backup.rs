@@ -1,9 +1,11 @@
 //! Arguments of `aspen backup` and `aspen restore`.
 
 use std::ffi::OsString;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use aspen_core::pacing::Rate;
 use clap::{Args, Subcommand};
 
 use super::kv::KeyArgs;
@@ -46,6 +48,17 @@ pub(crate) struct BackupArgs {
     /// Also write metrics to this file, for a collector that cannot read the backup directory.
     #[arg(long, value_name = "FILE", requires = "follow")]
     pub(crate) metrics_file: Option<PathBuf>,
+    /// Limit the rate of reading keys, in MB/s (0: unlimited). By default, the backup paces itself
+    /// by the clients' latencies.
+    #[arg(long, value_name = "MB")]
+    rate: Option<u32>,
+}
+
+impl BackupArgs {
+    pub(crate) fn rate(&self) -> Rate {
+        let given = |mb_per_s| NonZeroU32::new(mb_per_s).map_or(Rate::Unlimited, Rate::Fixed);
+        self.rate.map_or(Rate::Adaptive, given)
+    }
 }
 
 /// Subcommands of `aspen backup`.

@@ -1,9 +1,12 @@
 //! Arguments of `aspen shard`, and the option by which other commands name a shard.
 
+use std::time::Duration;
+
 use aspen_core::{NodeId, SHARD_COUNT_MAX, ShardId};
 use clap::{Args, Subcommand};
 
 use super::cluster::parse_node;
+use super::parse_duration;
 
 /// Inspect and move shards, or change the shard count.
 #[derive(Debug, Subcommand)]
@@ -41,8 +44,8 @@ pub(crate) enum ShardCommand {
         /// Return without waiting. `aspen shard list` shows the progress.
         #[arg(long)]
         detach: bool,
-        /// Limit the copy rate, in MB/s (0: unlimited), to leave more capacity for clients. Run the
-        /// command again to change the limit during the copy.
+        /// Limit the copy rate, in MB/s (0: unlimited). By default, the copy paces itself by the
+        /// clients' latencies. Run the command again to change the limit during the copy.
         #[arg(long, value_name = "MB")]
         rate: Option<u32>,
     },
@@ -52,6 +55,31 @@ pub(crate) enum ShardCommand {
     Resume,
     /// Cancel a resize. Not possible after the cutover.
     Cancel,
+    /// Show or configure automatic growth.
+    ///
+    /// The cluster then adds shards when they get too large, or when the nodes outnumber them. It
+    /// never removes any. Each use of --max replaces all of the settings.
+    Auto(AutoArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AutoArgs {
+    /// Turn automatic growth on, for up to this many shards.
+    #[arg(long, value_name = "N", value_parser = parse_shard_count)]
+    pub(crate) max: Option<u16>,
+    /// Grow when a shard is larger than this many MiB (default: 16384).
+    #[arg(long, value_name = "MIB", requires = "max")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) shard_mib: Option<u32>,
+    /// How long a resize is announced before it starts (default: 10m).
+    #[arg(long, value_name = "DURATION", requires = "max", value_parser = parse_duration)]
+    pub(crate) notice: Option<Duration>,
+    /// Also grow a store that has one shard. Its revisions then order writes only within a shard.
+    #[arg(long, requires = "max")]
+    pub(crate) from_one_shard: bool,
+    /// Turn automatic growth off. A running resize continues.
+    #[arg(long, conflicts_with_all = ["max", "shard_mib", "notice", "from_one_shard"])]
+    pub(crate) off: bool,
 }
 
 /// The shard, for commands that work on a single one.

@@ -47,6 +47,7 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         reports: NODES.map(report).into(),
         upgrade: None,
         resize: None,
+        auto_growth: None,
         restoring: Vec::new(),
         integrity: Vec::new(),
         ailments: NODES.map(|node| (node, Vec::new())).into(),

@@ -33,7 +33,7 @@ pub(super) async fn run(
             super::with_lasting_client(global, super::BULK_TIMEOUT_DEFAULT, run).await
         }
         (None, Some(to)) => {
-            let run = async |client| to_path(client, to, args.stale, output).await;
+            let run = async |client| to_path(client, to, &args, output).await;
             super::with_bulk_client(global, run).await
         }
         (None, None) => Err(CliError::Invalid("specify the output file".to_owned())),
@@ -43,10 +43,11 @@ pub(super) async fn run(
 async fn to_path(
     client: Arc<Client>,
     to: &Path,
-    is_stale: bool,
+    args: &BackupArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?;
+    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?.backing_up_at(args.rate());
+    let is_stale = args.stale;
     let moment = match is_stale {
         true => Moment::stale(&store).await,
         false => Moment::newest(&store).await,

@@ -32,6 +32,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         }
         json["growth"] =
             json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
+        json["automatic_growth"] = json!(sample.auto_growth);
         json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
         json["resize"] = json!(sample.resize.as_ref().map(resize::json));
         json["restore_unfinished"] = json!(!sample.restoring.is_empty());
@@ -59,6 +60,11 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     if let Some(unfinished) = sample.upgrade.as_ref().filter(|it| !it.is_finished()) {
         output.line(format!("upgrade: {}", upgrade::summary(unfinished)))?;
     }
+    sample
+        .auto_growth
+        .iter()
+        .map(super::shard::auto::sentence)
+        .try_for_each(|line| output.line(line))?;
     growth.map_or(Ok(()), |advice| output.line(format!("growth: {advice}")))
 }
 

@@ -6,6 +6,7 @@ mod contention;
 mod cookies;
 mod directory;
 mod finding;
+mod growth;
 #[cfg(test)]
 mod tests;
 

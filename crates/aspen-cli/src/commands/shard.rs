@@ -1,5 +1,7 @@
 //! The command `aspen shard`.
 
+pub(super) mod auto;
+
 use aspen_client::Client;
 use aspen_core::{ControlRequest, ResizeRequest, ShardId};
 
@@ -42,6 +44,7 @@ pub(super) async fn run(
                 false => resize::run(client, start, interrupt::signals()?, output).await,
             }
         }
+        ShardCommand::Auto(args) => auto::run(client, args, output).await,
         ShardCommand::Pause => resize::request(client, ResizeRequest::Pause, output).await,
         ShardCommand::Resume => resize::request(client, ResizeRequest::Resume, output).await,
         ShardCommand::Cancel => resize::request(client, ResizeRequest::Cancel, output).await,

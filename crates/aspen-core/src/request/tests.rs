@@ -213,3 +213,21 @@ fn credential_requests_and_the_backup_job_are_pinned() {
     };
     pin(&GetBackupJob, &[32, 0], &Some(job), &[1, 2, 1, b'd', 1, 3, 4, 0]);
 }
+
+#[test]
+fn growth_requests_are_pinned() {
+    use super::growth::*;
+
+    let mut node = crate::pacing::ClientLatencies { is_busy: true, ..Default::default() };
+    node.kinds[1].record(std::time::Duration::from_micros(35), 4);
+    let latencies = [(NodeId::new(2), node)].into();
+    pin(&GetLatencies::Forwarded(None), &[33, 2, 2, 0], &latencies, &[1, 2, 1, 0, 1, 32, 4]);
+    let replicas = [(GroupId::from_raw(1), 2)].into();
+    let space = NodeSpace { replicas, used_bytes: 3, room_bytes: Some(4) };
+    pin(&GetSpace, &[34, 0], &space, &[1, 1, 2, 3, 1, 4]);
+    let policy = GrowthPolicy { shard_bytes_max: 3, notice_ms: 4, ..GrowthPolicy::up_to(2) };
+    pin(&SetGrowth { policy: Some(policy) }, &[35, 5, 1, 2, 3, 4, 0], &(), &[]);
+    let plan = Some(GrowthPlan { shards: 5, reason: "r".into(), starts_in_ms: 6, obstacle: None });
+    let status = Some(GrowthStatus { policy, plan });
+    pin(&GetGrowth, &[36, 0], &status, &[1, 2, 3, 4, 0, 1, 5, 1, b'r', 6, 0]);
+}

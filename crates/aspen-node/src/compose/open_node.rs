@@ -164,6 +164,8 @@ impl OpenNode {
             zone: self.settings.zone,
             placement: PlacementState::new(self.settings.placement),
             resize: ResizeProgress::default(),
+            growth_notice: Default::default(),
+            foreground: Default::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),
             gateway: std::sync::OnceLock::new(),

@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 use crate::core::{Core, is_stall};
 use crate::disk_guard::DiskLevel;
+use crate::metrics::foreground::Served;
 use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
 use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
@@ -96,7 +97,10 @@ impl Backend for NodeBackend {
     }
 
     async fn catch_up(&self) -> Result<(), ReadError> {
-        self.replica()?.read_revision().await.map(drop)
+        let began = runtime::now();
+        self.replica()?.read_revision().await?;
+        self.core.foreground.record(self.core.endpoint, Served::READ, began);
+        Ok(())
     }
 
     async fn reach(&self, revision: Revision) {

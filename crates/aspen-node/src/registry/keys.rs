@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use aspen_core::capability::Capabilities;
 use aspen_core::codec::CodecError;
 use aspen_core::request::access::TicketRecord;
+use aspen_core::request::growth::GrowthPolicy;
 use aspen_core::{Key, KeyRange, NodeId, NodeRecord, Operation, Revision, ShardId, Value};
 use aspen_sharding::Topology;
 use aspen_sharding::placement::{MoveRequest, ReplicationFactor, Zone};
@@ -26,6 +27,7 @@ const MOVE: &str = "placement-move/";
 const VOTERS: &str = "node-voters";
 const REPLICATION: &str = "replication";
 const RESIZE: &str = "resize";
+const GROWTH: &str = "shards-growth";
 const NEXT_TOPOLOGY: &str = "shards-next";
 const PAST: &str = "shards-past/";
 const SINCE: &str = "shards-since";
@@ -48,6 +50,7 @@ pub(super) enum RegistryKey {
     Move(ShardId),
     Replication,
     Resize,
+    Growth,
     NextTopology,
     Past(u64),
     Since,
@@ -72,6 +75,7 @@ pub(super) fn parse(key: &[u8]) -> Option<RegistryKey> {
         REPLICATION => return Some(RegistryKey::Replication),
         RESIZE => return Some(RegistryKey::Resize),
         NEXT_TOPOLOGY => return Some(RegistryKey::NextTopology),
+        GROWTH => return Some(RegistryKey::Growth),
         SINCE => return Some(RegistryKey::Since),
         TOPOLOGY => return Some(RegistryKey::Topology),
         ENABLED => return Some(RegistryKey::Enabled),
@@ -188,6 +192,11 @@ pub(crate) fn set_next_topology(topology: Option<&Topology>) -> Result<Operation
 /// Keeps the record of a resize.
 pub(crate) fn set_resize(resize: &ResizeRecord) -> Operation {
     Operation::put(key(RESIZE), encode(resize))
+}
+
+/// Turns automatic growth on or off.
+pub(crate) fn set_growth(policy: Option<GrowthPolicy>) -> Operation {
+    put_or_delete(key(GROWTH), policy)
 }
 
 /// Sets the revision from which on the present shards count.

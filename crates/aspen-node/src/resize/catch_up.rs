@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aspen_backup::Transfer;
 use aspen_client::ShardClient;
+use aspen_core::pacing::Rate;
 use aspen_core::runtime::{self, watch};
 use aspen_sharding::ShardedStore;
 
@@ -59,9 +60,15 @@ async fn run_rounds(
         let has_all = |copied: &Revisions| newest.iter().all(|(id, at)| copied.get(id) >= Some(at));
         copied.wait_for(has_all).await.map(drop).map_err(failed)?;
         let took = runtime::now().saturating_duration_since(began);
-        if coordinator.registry().await?.1.is_paused {
+        let (_, resize) = coordinator.registry().await?;
+        // Pacing ends as soon as it keeps the copy from gaining on the writes.
+        if !resize.is_paused && (!resize.is_paced || !rounds.is_gaining(took)) {
+            coordinator.throttle.set(Rate::Unlimited);
+        }
+        if resize.is_paused {
             runtime::sleep(LOOK_EVERY).await;
         } else if rounds.is_short(took)? {
+            coordinator.throttle.set(Rate::Unlimited);
             return Ok(());
         } else if took > ROUND_MAX {
             // A successor need not copy these changes again.
@@ -82,6 +89,10 @@ struct Rounds {
 }
 
 impl Rounds {
+    fn is_gaining(&self, took: Duration) -> bool {
+        self.count == 0 || took < self.last * 3 / 4
+    }
+
     /// Counts a round, and returns whether the shards may be closed after it.
     fn is_short(&mut self, took: Duration) -> Result<bool, Interrupted> {
         self.count += 1;

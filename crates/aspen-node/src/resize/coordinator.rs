@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aspen_backup::{BackupError, StoreShards, Transfer, TransferStart};
 use aspen_client::{Client, ShardClient};
+use aspen_core::pacing::{Clients, Throttle};
 use aspen_core::runtime::Backoff;
 use aspen_core::{
     Consistency, KeyValueStore, NodeId, Operation, ReadRequest, Rejection, ResizePhase, Revision,
@@ -152,6 +153,7 @@ pub(super) struct Coordinator<'a> {
     term: Term,
     /// Its number in the registry.
     pub(super) number: u64,
+    pub(super) throttle: Arc<Throttle>,
 }
 
 impl<'a> Coordinator<'a> {
@@ -162,7 +164,8 @@ impl<'a> Coordinator<'a> {
         failures: &mut Failures,
     ) -> Result<(), Interrupted> {
         let term = core.meta().metrics().term;
-        let mut coordinator = Self { core, client, term, number: 0 };
+        let throttle = Throttle::yielding_to(Arc::new(client.clone()), Clients::All).await;
+        let mut coordinator = Self { core, client, term, number: 0, throttle };
         coordinator.take_charge().await?;
         let working = async {
             coordinator.prepare().await?;
@@ -308,6 +311,7 @@ impl<'a> Coordinator<'a> {
 
     /// Copies everything, and lets the new shards take over.
     async fn hand_over(&self, switches: &mut u32) -> Result<(), Interrupted> {
+        self.follow_rate();
         let uncompared = choose_revisions(self).await?;
         let (registry, resize) = self.registry().await?;
         let old = self.store_of(&registry.topology)?;
@@ -318,7 +322,9 @@ impl<'a> Coordinator<'a> {
             is_copied: resize.is_copied(),
         };
         let copied = self.core.resize.copied();
-        let transfer = Transfer::begin(&source, &target, self.number, start, &copied);
+        let throttle = self.throttle.clone();
+        let transfer =
+            Transfer::begin_with(&source, &target, self.number, start, &copied, throttle);
         let mut transfer = self.unless_paused(transfer).await?;
         self.core.resize.set_problem(None);
         if !resize.is_copied() {
@@ -367,10 +373,14 @@ impl<'a> Coordinator<'a> {
         }
     }
 
+    fn follow_rate(&self) {
+        self.core.registry().resize.iter().for_each(|resize| self.throttle.set(resize.rate()));
+    }
+
     /// Copies the keys at the rate that the registry names at each moment.
     async fn copy_keys(&self, transfer: &mut Transfer) -> Result<(), BackupError> {
         loop {
-            transfer.set_rate(self.core.registry().resize.as_ref().and_then(|it| it.mb_per_s_max));
+            self.follow_rate();
             if let Ok(copied) = runtime::timeout(LOOK_EVERY, transfer.copy()).await {
                 return copied;
             }

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use aspen_core::pacing::Rate;
 use aspen_core::{ResizePhase, Revision, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,9 @@ pub(crate) struct ResizeRecord {
     pub(crate) is_paused: bool,
     /// The limit on the copy, in millions of bytes a second.
     pub(crate) mb_per_s_max: Option<NonZeroU32>,
+    /// Whether it paces itself, since no rate was given. Versions before 0.1.3 copy at full speed.
+    #[serde(default)]
+    pub(crate) is_paced: bool,
     /// When it began, in Unix milliseconds.
     pub(crate) begun_ms: u64,
     /// When it ended, in Unix milliseconds.
@@ -39,6 +43,12 @@ impl ResizeRecord {
     /// Whether it goes on.
     pub(crate) fn is_under_way(&self) -> bool {
         !matches!(self.phase, ResizePhase::Done | ResizePhase::Cancelled)
+    }
+
+    /// Returns how fast to copy. A fixed rate does not apply to changes, which must catch up.
+    pub(crate) fn rate(&self) -> Rate {
+        let unlimited = if self.is_paced { Rate::Adaptive } else { Rate::Unlimited };
+        self.mb_per_s_max.filter(|_| !self.is_copied()).map_or(unlimited, Rate::Fixed)
     }
 
     /// Whether all keys as of the revisions in `after` are copied.

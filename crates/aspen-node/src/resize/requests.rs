@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 
 use super::ResizeRecord;
 use super::next_groups::replicas_wanted;
+use super::space::Space;
 use crate::core::{Core, is_stall};
 use crate::peers::remote::{ask, request_all};
 use crate::placement::{node_views, replication};
@@ -54,7 +55,41 @@ async fn start(core: &Core, shards: u16, mb_per_s: Option<u32>) -> Result<(), Co
             None => Ok(()),
         };
     }
-    check_versions(core, &known).await?;
+    check_cluster(core, &known, count, &Space::measure(core).await).await?;
+    let answers = |node| node == core.node || core.links.peer_online(node);
+    change(core, |registry| match check_start(registry, count)? {
+        true => Ok(set_rate(registry, mb_per_s)),
+        false => begin(registry, count, mb_per_s, &answers),
+    })
+    .await?;
+    core.resize.reset();
+    Ok(())
+}
+
+/// Starts a paced resize, unless the registry has changed since the resize was planned.
+pub(super) async fn start_as_planned(
+    core: &Core,
+    planned_on: &Registry,
+    shards: u16,
+) -> Result<(), ControlError> {
+    let count = ShardCount::new(shards).map_err(|error| ControlError::Bug(error.to_string()))?;
+    let decide = |registry: &Registry| {
+        if (Registry { revision: planned_on.revision, ..registry.clone() }) != *planned_on {
+            return Err(unavailable("the cluster has changed meanwhile"));
+        }
+        begin(registry, count, None, &|_| true)
+    };
+    change(core, decide).await.inspect(|()| core.resize.reset())
+}
+
+/// Fails if the nodes are in no condition for a resize.
+pub(super) async fn check_cluster(
+    core: &Core,
+    known: &Registry,
+    count: ShardCount,
+    space: &Space,
+) -> Result<(), ControlError> {
+    check_versions(core, known).await?;
     if let Some(stall) = find_stall(core).await {
         return Err(ControlError::Unavailable(format!(
             "the resize has not begun, because of {stall}; wait for that node, or remove it"
@@ -65,20 +100,17 @@ async fn start(core: &Core, shards: u16, mb_per_s: Option<u32>) -> Result<(), Co
         let detail = "a restore is unfinished: finish it, or run `aspen restore --give-up`";
         return Err(ControlError::Invalid(detail.to_owned()));
     }
-    let answers = |node| node == core.node || core.links.peer_online(node);
-    change(core, |registry| match check_start(registry, count)? {
-        true => Ok(set_rate(registry, mb_per_s)),
-        false => begin(registry, count, mb_per_s.and_then(NonZeroU32::new), &answers),
-    })
-    .await?;
-    core.resize.reset();
-    Ok(())
+    space.check_room(known, count).map_err(ControlError::Invalid)
 }
 
 /// What gives the last resize another rate, if one is named.
 fn set_rate(registry: &Registry, mb_per_s: Option<u32>) -> Vec<Operation> {
     let Some((resize, mb_per_s)) = registry.resize.clone().zip(mb_per_s) else { return Vec::new() };
-    vec![registry::set_resize(&ResizeRecord { mb_per_s_max: NonZeroU32::new(mb_per_s), ..resize })]
+    vec![registry::set_resize(&ResizeRecord {
+        mb_per_s_max: NonZeroU32::new(mb_per_s),
+        is_paced: false,
+        ..resize
+    })]
 }
 
 /// Whether the same change is under way already.
@@ -133,7 +165,7 @@ pub(super) async fn find_stall(core: &Core) -> Option<String> {
 fn begin(
     registry: &Registry,
     count: ShardCount,
-    mb_per_s_max: Option<NonZeroU32>,
+    mb_per_s: Option<u32>,
     answers: &dyn Fn(NodeId) -> bool,
 ) -> Result<Vec<Operation>, ControlError> {
     let Some(topology) = &registry.topology else {
@@ -155,7 +187,8 @@ fn begin(
         to: count.get(),
         phase: ResizePhase::Preparing,
         is_paused: false,
-        mb_per_s_max,
+        mb_per_s_max: mb_per_s.and_then(NonZeroU32::new),
+        is_paced: mb_per_s.is_none(),
         begun_ms: runtime::unix_time_ms(),
         ended_ms: None,
         after: Vec::new(),
@@ -232,7 +265,7 @@ fn unavailable(detail: &str) -> ControlError {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use std::sync::Arc;
 
@@ -241,7 +274,7 @@ mod tests {
 
     use super::*;
 
-    fn registry() -> Registry {
+    pub(in crate::resize) fn registry() -> Registry {
         let nodes = [1, 2, 3].map(NodeId::new);
         let record = |id| {
             (id, NodeRecord { id, endpoint: EndpointKey::new([0; 32]), addresses: Vec::new() })
@@ -274,6 +307,7 @@ mod tests {
             phase: ResizePhase::Copying,
             is_paused: false,
             mb_per_s_max: None,
+            is_paced: true,
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),
@@ -298,6 +332,7 @@ mod tests {
             phase: ResizePhase::Switching,
             is_paused: false,
             mb_per_s_max: None,
+            is_paced: true,
             begun_ms: 0,
             ended_ms: None,
             after: Vec::new(),

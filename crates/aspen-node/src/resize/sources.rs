@@ -51,7 +51,8 @@ async fn compare_sources(
     if coordinator.core.meta().is_disputed() {
         return Err(disputed(GroupId::META));
     }
-    let pace = if resize.mb_per_s_max.is_some() { Pace::Background } else { Pace::Full };
+    let is_limited = coordinator.throttle.bytes_per_s().is_some();
+    let pace = if is_limited { Pace::Background } else { Pace::Full };
     let shards = registry.topology.iter().flat_map(|topology| topology.shards());
     let comparisons: Vec<_> = shards
         .map(|shard| async move {

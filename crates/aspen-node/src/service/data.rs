@@ -9,7 +9,7 @@ use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, LeaseRequest,
     LeaseResponse, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadRequest, Reply,
     ScanRequest, SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll,
-    WatchPollError, WatchReply, WriteError, WriteFailure,
+    WatchPollError, WatchReply, WriteError, WriteFailure, runtime,
 };
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join_all, join3};
@@ -20,6 +20,7 @@ use super::damage;
 use super::waiting_snapshots::SnapshotLock;
 use super::{Service, closed_shard, control, owners};
 use crate::core::Core;
+use crate::metrics::foreground::Served;
 use crate::peers::directory::Directory;
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
@@ -154,7 +155,7 @@ pub(super) async fn propose(
 
 pub(super) async fn propose_etcd(
     core: &Core,
-    _: Caller,
+    caller: Caller,
     ProposeEtcd { session, command }: ProposeEtcd,
 ) -> Result<Result<Reply, WriteError>, RequestError> {
     let proposing = async {
@@ -172,7 +173,9 @@ pub(super) async fn propose_etcd(
         let (session, command) = (Some(session), ExtendedCommand::etcd(command, &registry.enabled));
         group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
     };
-    Ok(proposing.await.map_err(|error| locate_write(&core.directory, error)))
+    let (began, result) = (runtime::now(), proposing.await);
+    core.foreground.record(caller.endpoint, Served::WRITE, began);
+    Ok(result.map_err(|error| locate_write(&core.directory, error)))
 }
 
 async fn other(service: &Service, caller: Caller, request: ClientRequest) -> ClientResponse {

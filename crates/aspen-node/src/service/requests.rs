@@ -14,6 +14,7 @@ use aspen_core::request::credentials::{
 use aspen_core::request::etcd::{
     CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
+use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
@@ -29,7 +30,7 @@ use super::scope::Touches;
 use super::{UNNAMED, backup, checks, credentials, replication, rights, tickets};
 use crate::core::Core;
 use crate::etcd::keyspace;
-use crate::{contention, integrity, upgrade, watches};
+use crate::{contention, integrity, metrics, resize, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -86,6 +87,10 @@ handlers! {
     GetContendedKeys => contention::contended_keys,
     GetLeader => super::status::leader,
     GetAilments => super::status::ailments,
+    GetLatencies => metrics::foreground::latencies,
+    GetSpace => resize::space::report,
+    SetGrowth => resize::auto::set_policy,
+    GetGrowth => resize::auto::status,
 }
 
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(

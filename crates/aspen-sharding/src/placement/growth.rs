@@ -1,8 +1,11 @@
-//! Advice on the number of shards, from their sizes and loads. Only an operator acts on it.
+//! The number of shards that a store should have: advice for operators, and automatic growth.
 
 use std::fmt;
 
+use aspen_core::request::growth::GrowthPolicy;
 use aspen_core::{GroupLoad, SHARD_COUNT_MAX, ShardId, ShardMap};
+
+use crate::ShardCount;
 
 const GIB: u64 = 1 << 30;
 
@@ -67,6 +70,31 @@ impl GrowthAdvice {
     }
 }
 
+/// Returns the number of shards to which automatic growth should resize, and why.
+///
+/// It at least doubles them, so that all copies together stay below twice the final data, and gives
+/// every node as many. Writes are no reason: a busy store is where a copy cannot catch up.
+pub fn needed_shards(
+    policy: &GrowthPolicy,
+    sizes: &[u64],
+    nodes: usize,
+) -> Option<(ShardCount, String)> {
+    let (count, nodes, limit) = (sizes.len() as u64, nodes.max(1) as u64, policy.shard_bytes_max);
+    let for_size = total(sizes).div_ceil((limit / 2).max(1)).max(2 * count);
+    let for_nodes = if nodes > count { 2 * nodes } else { 0 };
+    let (wanted, reason) = match GrowthAdvice::by(Measure::Size, sizes, limit, for_size) {
+        Some(GrowthAdvice { shard, amount, resized: Some((shards, _)), .. }) => {
+            let (mib, limit) = (amount.div_ceil(1 << 20), limit >> 20);
+            let reason = format!("shard {shard} has {mib} MiB, above the limit of {limit} MiB");
+            (u64::from(shards).next_multiple_of(nodes).max(for_nodes), reason)
+        }
+        _ => (for_nodes, format!("there are more nodes ({nodes}) than shards ({count})")),
+    };
+    let wanted = u16::try_from(wanted).unwrap_or(u16::MAX).min(policy.shards_max);
+    let wanted = ShardCount::new(wanted).ok().filter(|_| count > 0 && u64::from(wanted) > count)?;
+    Some((wanted, reason))
+}
+
 fn total(amounts: &[u64]) -> u64 {
     amounts.iter().fold(0, |sum, amount| sum.saturating_add(*amount))
 }
@@ -106,6 +134,21 @@ mod tests {
         });
         let (shards, loads): (_, Vec<_>) = both.unzip();
         GrowthAdvice::of(&ShardMap { epoch: 1, shards }, &loads, nodes)
+    }
+
+    #[test]
+    fn automatic_growth_follows_sizes_and_nodes_up_to_its_limit() {
+        let needed = |nodes, gib: &[u64]| {
+            let sizes: Vec<u64> = gib.iter().map(|gib| gib * GIB).collect();
+            needed_shards(&GrowthPolicy::up_to(20), &sizes, nodes).map(|(count, _)| count.get())
+        };
+        assert_eq!(needed(3, &[16; 3]), None);
+        assert_eq!(needed(3, &[17; 3]), Some(9));
+        assert_eq!(needed(3, &[17, 9, 9]), Some(6));
+        assert_eq!(needed(3, &[40, 1, 1]), None, "one partition cannot be split");
+        assert_eq!(needed(6, &[1; 3]), Some(12));
+        assert_eq!(needed(30, &[1; 3]), Some(20));
+        assert_eq!(needed(30, &[99; 20]), None);
     }
 
     #[test]

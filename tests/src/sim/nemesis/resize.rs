@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::request::growth::{GrowthPolicy, SetGrowth};
 use aspen_core::{ControlRequest, ControlResponse, GroupId, ResizePhase, ResizeRequest};
 use serde::{Deserialize, Serialize};
 
@@ -35,8 +36,10 @@ pub(crate) enum ChangeOfMind {
 impl Resize {
     pub(super) async fn strike(&self, world: &World, lasts: Duration) {
         let shards = self.shards;
-        // Half of the changes are throttled.
-        let mb_per_s = Some(u32::from(shards % 2));
+        let mb_per_s = [None, Some(0), None, Some(1)][usize::from(shards % 4)];
+        if world.cluster.setup.is_lifecycle() {
+            grow_automatically(world, shards).await;
+        }
         let mut left = lasts;
         // Refused while a node does not answer, or another change is under way.
         while !resize(world, ResizeRequest::Start { shards, mb_per_s }).await {
@@ -85,6 +88,15 @@ impl LateCoordinator {
             }
             world.hold(Duration::from_millis(20)).await;
         }
+    }
+}
+
+/// Turns automatic growth on until the repair, and gives it a chance to start a resize first.
+async fn grow_automatically(world: &World, shards: u16) {
+    let mut policy = GrowthPolicy::up_to(shards);
+    (policy.notice_ms, policy.from_one_shard) = (0, true);
+    if world.operator().request(&SetGrowth { policy: Some(policy) }).await.is_ok() {
+        world.hold(3 * ASK_AGAIN_AFTER).await;
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn run(
     };
     let (recorded, mut statuses) = watch::channel(FollowStatus::default());
     let mut observe = move |status: &FollowStatus| drop(recorded.send_replace(status.clone()));
-    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?;
+    let store = StoreShards::of_cluster(&*client).await.map_err(failed)?.backing_up_at(args.rate());
     let plan = BackupPlan::new(directory, options);
     let mut following = Box::pin(plan.follow(&store, &mut observe));
     let mut interrupts = interrupt::signals()?;

@@ -28,11 +28,12 @@ const GROUPS_NAMED_MAX: usize = 4;
 /// The findings of two looks at a cluster.
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
     let checks = [
-        majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth,
-        checksums, etcd,
+        majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, checksums,
+        etcd,
     ];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
     findings.extend(sample.sick().map(sickness));
+    findings.extend(super::growth::examine(sample));
     findings.extend(damage(sample));
     for node in &sample.status.nodes {
         let id = node.record.id;
@@ -249,11 +250,6 @@ fn voters(sample: &ClusterSample) -> Option<Finding> {
     let groups = groups_where(sample, |group| group.is_some_and(|it| it.voters.len() < 3))?;
     let action = "in production, use at least three nodes and a `replication` of 3 or 5";
     Some(Note.of("few_voters", format!("the loss of one node would stop {groups}"), action))
-}
-
-fn growth(sample: &ClusterSample) -> Option<Finding> {
-    let action = "a resize runs online, and needs up to twice the disk space";
-    Some(Note.of("growth", sample.growth()?, action))
 }
 
 fn lag(earlier: &ClusterSample, sample: &ClusterSample, id: NodeId) -> Option<Finding> {

@@ -27,10 +27,22 @@ fn fall_behind(sample: &mut ClusterSample) {
     followers.get_mut(&NodeId::new(2)).unwrap().lag_entries = 5_000;
 }
 
+fn multiply_shards(sample: &mut ClusterSample) {
+    for map in sample.status.shards.iter_mut() {
+        map.shards = map.shards.iter().cycle().take(25).cloned().collect();
+    }
+}
+
+fn plan_growth(sample: &mut ClusterSample) {
+    use aspen_core::request::growth::{GrowthPlan, GrowthPolicy, GrowthStatus};
+    let plan = GrowthPlan { shards: 6, reason: String::new(), starts_in_ms: 1, obstacle: None };
+    sample.auto_growth = Some(GrowthStatus { policy: GrowthPolicy::up_to(8), plan: Some(plan) });
+}
+
 #[test]
 fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
     type Fault = fn(&mut ClusterSample);
-    let faults: [(Fault, &str, u8); 19] = [
+    let faults: [(Fault, &str, u8); 21] = [
         (|it| it.status.nodes[2].state = NodeState::Offline, "offline", 6),
         (|it| it.status.groups[1].metrics.role = GroupRole::Candidate, "no_leader", 3),
         (|it| it.status.groups.truncate(2), "no_majority", 3),
@@ -50,6 +62,8 @@ fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
         (|sample| ail(sample, "of_a_later_version", false), "ailing", 6),
         (|it| it.status.groups[1].metrics.voters.truncate(2), "few_voters", 0),
         (|it| it.reports[1].groups[0].state_bytes = 1 << 40, "growth", 0),
+        (multiply_shards, "many_shards", 6),
+        (plan_growth, "automatic_growth", 0),
     ];
     assert_eq!(judge(|_| {}), (vec![], 0));
     for (fault, check, code) in faults {

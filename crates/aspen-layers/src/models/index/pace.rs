@@ -44,6 +44,11 @@ impl Pace {
         self.size = self.size.min(self.size_max);
     }
 
+    /// Limits only the next step.
+    pub(crate) fn shrink_to(&mut self, size: usize) {
+        self.size = self.size.min(size.max(1));
+    }
+
     /// The size of the next step.
     pub(crate) fn size(&self) -> usize {
         self.size

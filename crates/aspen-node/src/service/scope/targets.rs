@@ -4,7 +4,7 @@ use std::fmt;
 
 use aspen_core::KeyRange;
 use aspen_core::request::{
-    Request, access, backup, contention, credentials, etcd, health, integrity, replication,
+    Request, access, backup, contention, credentials, etcd, growth, health, integrity, replication,
     upgrade, watch,
 };
 use aspen_core::turn::Footprint;
@@ -40,7 +40,8 @@ macro_rules! targets {
 }
 
 targets! {
-    watch::QueuePolls, contention::EndClaim, health::GetLeader => |_| Target::Caller;
+    watch::QueuePolls, contention::EndClaim, health::GetLeader, growth::GetLatencies
+        => |_| Target::Caller;
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
@@ -54,7 +55,7 @@ targets! {
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
-    health::GetAilments
+    health::GetAilments, growth::GetSpace, growth::SetGrowth, growth::GetGrowth
         => |_| Target::Cluster;
 }
 

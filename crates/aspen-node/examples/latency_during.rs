@@ -1,50 +1,48 @@
-//! Benchmark of a change of the number of shards, as the clients of a running cluster see it: some
-//! put keys, others move money between accounts, whose sum is checked at the end. The cluster holds
-//! the data already (`aspen bench --workload load`), and `ASPEN_TICKET` names it.
+//! Latencies that clients see before and during a command, such as a resize or a backup. Some put
+//! keys, some get them, and others move money between accounts, whose sum is checked at the end.
+//! `ASPEN_TICKET` names the cluster. Any failed request ends the run.
 //!
-//! `cargo run --release -p aspen-node --example resize_speed -- SHARDS [MB_PER_S]`
+//! `cargo run --release -p aspen-node --example latency_during -- aspen shard resize 8`
 
 use std::cell::{Cell, RefCell};
+use std::process::Command;
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::{
-    ControlRequest, ControlResponse, Key, KeyValueStore, ResizePhase, ResizeRequest, ResizeStatus,
-    Value, runtime,
-};
-use aspen_txn::{Database, TransactionError};
+use aspen_client::txn::{Database, TransactionError};
+use aspen_core::{Key, KeyValueStore, Value, runtime};
 use futures_util::future::{try_join, try_join_all};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-const WORKLOADS: [&str; 2] = ["put", "bank"];
-const PHASES: [&str; 4] = ["before", "copy", "switch", "after"];
+const WORKLOADS: [&str; 3] = ["put", "get", "bank"];
+const PHASES: [&str; 2] = ["before", "during"];
 const ACCOUNTS: u64 = 1_000;
 
-/// The clients of each workload, and the pause of each after an operation.
+/// The clients of each workload, and the mean pause of each after an operation.
 const CLIENTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(40);
 
-/// How long the phases before and after the change are.
-const AROUND: Duration = Duration::from_secs(15);
+/// How long the usual latencies are measured.
+const BEFORE: Duration = Duration::from_secs(15);
 
 struct Measurement {
     client: Client,
     database: Database,
     phase: Cell<usize>,
-    /// By workload, and by the phase in which the operation ended.
+    /// By workload, and by the phase in which the operation began.
     latencies: RefCell<[[Vec<Duration>; PHASES.len()]; WORKLOADS.len()]>,
 }
 
 #[tokio::main]
 async fn main() -> Outcome {
-    let shards = std::env::args().nth(1).ok_or("name the number of shards")?.parse()?;
-    let mb_per_s = std::env::args().nth(2).map(|rate| rate.parse()).transpose()?;
+    let mut command = Command::new(std::env::args_os().nth(1).ok_or("name a command")?);
+    command.args(std::env::args_os().skip(2));
     let client = Client::connect(&std::env::var("ASPEN_TICKET")?).await?;
     let database = Database::new(std::sync::Arc::new(client.clone()));
     let run = Measurement { client, database, phase: Cell::new(0), latencies: RefCell::default() };
     let clients = (0..CLIENTS * WORKLOADS.len()).map(|number| run.work(number % WORKLOADS.len()));
-    try_join(try_join_all(clients), run.resize(ResizeRequest::Start { shards, mb_per_s })).await?;
+    try_join(try_join_all(clients), run.execute(command)).await?;
     run.report();
     let accounts = (0..ACCOUNTS).map(account).collect::<Outcome<Vec<Key>>>()?;
     let found = run.database.run(async |tx| tx.get_many(&accounts).await).await?;
@@ -65,48 +63,30 @@ fn balance(account: &Option<Value>) -> i64 {
 }
 
 impl Measurement {
-    async fn resize(&self, start: ResizeRequest) -> Outcome {
-        runtime::sleep(AROUND).await;
-        let (mut status, began) = (self.ask(start).await?, runtime::now());
-        while status.ended_ms.is_none() {
-            let copies = matches!(status.phase, ResizePhase::Preparing | ResizePhase::Copying);
-            self.phase.set(if copies { 1 } else { 2 });
-            runtime::sleep(Duration::from_millis(100)).await;
-            status = self.ask(ResizeRequest::Status).await?;
-        }
-        let ResizeStatus { from, to, keys, bytes, .. } = status;
-        let seconds = began.elapsed().as_secs_f64();
-        println!(
-            "{from} to {to}: {keys} keys in {seconds:.1} s, {:.1} MB/s",
-            bytes as f64 / 1e6 / seconds
-        );
-        // Those who waited for the switch end a moment after it.
-        for (phase, time) in [(2, Duration::from_secs(2)), (3, AROUND), (4, Duration::ZERO)] {
-            self.phase.set(phase);
-            runtime::sleep(time).await;
-        }
-        Ok(())
-    }
-
-    async fn ask(&self, request: ResizeRequest) -> Outcome<ResizeStatus> {
-        match self.client.control(ControlRequest::Resize(request)).await? {
-            ControlResponse::Resize(Some(status)) => Ok(*status),
-            other => Err(format!("unexpected answer: {other:?}").into()),
-        }
+    async fn execute(&self, mut command: Command) -> Outcome {
+        runtime::sleep(BEFORE).await;
+        self.phase.set(1);
+        let began = runtime::now();
+        let status = runtime::spawn_blocking(move || command.status()).await??;
+        println!("the command took {:.1?}", began.elapsed());
+        self.phase.set(PHASES.len());
+        if status.success() { Ok(()) } else { Err(format!("the command failed: {status}").into()) }
     }
 
     async fn work(&self, workload: usize) -> Outcome {
         loop {
             let (began, number) = (runtime::now(), runtime::random_u64() % 100_000);
+            let phase = self.phase.get();
             match WORKLOADS[workload] {
                 "put" => self.put(number).await?,
+                "get" => drop(self.client.get(Key::new(format!("put-{number}"))?).await?),
                 _ => self.transfer([account(number)?, account(number + 1)?]).await?,
             }
-            match self.latencies.borrow_mut()[workload].get_mut(self.phase.get()) {
+            match self.latencies.borrow_mut()[workload].get_mut(phase) {
                 Some(latencies) => latencies.push(began.elapsed()),
                 None => return Ok(()),
             }
-            runtime::sleep(PAUSE).await;
+            runtime::sleep(PAUSE * (runtime::random_u64() % 200) as u32 / 100).await;
         }
     }
 

@@ -1,0 +1,144 @@
+//! The latencies of clients, by which background work paces itself; see [`aspen_core::pacing`].
+
+use std::time::Duration;
+
+use aspen_core::pacing::{ClientLatencies, ClusterLatencies, FineHistogram};
+use aspen_core::request::RequestError;
+use aspen_core::request::growth::GetLatencies;
+use aspen_core::runtime::{self, Instant};
+use aspen_core::{Caller, ClientRequest, Command, Consistency, EndpointKey, GroupId};
+use parking_lot::Mutex;
+
+use crate::core::Core;
+use crate::peers::remote::request_all;
+
+/// A node is busy for this long after a request, and ignores a client for this long after its poll.
+const RECENT: Duration = Duration::from_secs(1);
+
+/// How many clients are remembered as active, and how many as doing background work.
+const ACTIVE_CLIENTS_MAX: usize = 4;
+const IGNORED_CLIENTS_MAX: usize = 16;
+
+/// The numbers of reads and writes that are answered together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Served([u64; 2]);
+
+impl Served {
+    pub(crate) const READ: Self = Self([1, 0]);
+    pub(crate) const WRITE: Self = Self([0, 1]);
+
+    /// Leaves out what resizes and backups send: loads, empty reads and scans of past revisions.
+    pub(crate) fn among(requests: &[ClientRequest]) -> Self {
+        let [mut reads, mut writes] = [0; 2];
+        for request in requests {
+            match request {
+                ClientRequest::Read { group: GroupId::META, .. }
+                | ClientRequest::Propose { group: GroupId::META, .. } => {}
+                ClientRequest::Read { request, .. } if !request.keys.is_empty() => reads += 1,
+                ClientRequest::Scan { request, .. } => {
+                    let is_current = matches!(
+                        request.consistency,
+                        Consistency::Linearizable | Consistency::Lease
+                    );
+                    reads += u64::from(is_current);
+                }
+                ClientRequest::Propose {
+                    command: Command::Transaction(_) | Command::Commit(_),
+                    ..
+                } => writes += 1,
+                _ => {}
+            }
+        }
+        Self([reads, writes])
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Foreground(Mutex<Recorded>);
+
+#[derive(Default)]
+struct Recorded {
+    kinds: [FineHistogram; 2],
+    active: RecentClients,
+    ignored: RecentClients,
+}
+
+/// Clients with the time when each was last seen, the most recent one last.
+#[derive(Default)]
+struct RecentClients(Vec<(EndpointKey, Instant)>);
+
+impl RecentClients {
+    fn add(&mut self, client: EndpointKey, now: Instant, len_max: usize) {
+        self.0.retain(|(other, _)| *other != client);
+        self.0.drain(..(self.0.len() + 1).saturating_sub(len_max));
+        self.0.push((client, now));
+    }
+
+    fn at(&self, now: Instant) -> impl Iterator<Item = EndpointKey> {
+        self.0.iter().filter(move |(_, seen)| now < *seen + RECENT).map(|(client, _)| *client)
+    }
+
+    fn contains(&self, client: EndpointKey, now: Instant) -> bool {
+        self.at(now).any(|other| other == client)
+    }
+}
+
+impl Foreground {
+    /// Counts requests that are answered now. A sample is dropped rather than wait for the lock.
+    pub(crate) fn record(&self, client: EndpointKey, served: Served, began: Instant) {
+        let Some(mut recorded) = self.0.try_lock() else { return };
+        let now = runtime::now();
+        if served != Served::default() && !recorded.ignored.contains(client, now) {
+            recorded.active.add(client, now, ACTIVE_CLIENTS_MAX);
+            for (histogram, count) in recorded.kinds.iter_mut().zip(served.0) {
+                histogram.record(now.saturating_duration_since(began), count);
+            }
+        }
+    }
+
+    fn report(&self, ignored: Option<EndpointKey>) -> ClientLatencies {
+        let (mut recorded, now) = (self.0.lock(), runtime::now());
+        if let Some(client) = ignored {
+            recorded.ignored.add(client, now, IGNORED_CLIENTS_MAX);
+        }
+        let is_busy = recorded.active.at(now).any(|client| !recorded.ignored.contains(client, now));
+        ClientLatencies { is_busy, kinds: recorded.kinds.clone() }
+    }
+}
+
+pub(crate) async fn latencies(
+    core: &Core,
+    caller: Caller,
+    request: GetLatencies,
+) -> Result<ClusterLatencies, RequestError> {
+    let (ignored, others) = match request {
+        GetLatencies::All => (None, core.directory.all()),
+        GetLatencies::WithoutCaller => (Some(caller.endpoint), core.directory.all()),
+        GetLatencies::Forwarded(client) => (client.filter(|_| core.is_other_node(caller)), vec![]),
+    };
+    let own = (core.node, core.foreground.report(ignored));
+    let others = others.iter().map(|record| record.id).filter(|node| *node != core.node).collect();
+    let answers = request_all(core, others, &GetLatencies::Forwarded(ignored)).await;
+    Ok(answers.into_iter().flatten().chain([own]).collect())
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_busy_only_with_recent_requests_of_other_clients() {
+        let (node, [builder, other]) =
+            (Foreground::default(), [[1; 32], [2; 32]].map(EndpointKey::new));
+        node.record(builder, Served::WRITE, runtime::now());
+        assert!(node.report(None).is_busy);
+        let before = node.report(Some(builder));
+        node.record(builder, Served::WRITE, runtime::now());
+        node.record(other, Served::default(), runtime::now());
+        assert!(!before.is_busy && node.report(None) == before);
+        node.record(other, Served::READ, runtime::now());
+        assert!(node.report(Some(builder)).is_busy);
+        runtime::sleep(RECENT).await;
+        assert!(!node.report(None).is_busy);
+    }
+}
