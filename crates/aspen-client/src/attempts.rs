@@ -122,10 +122,12 @@ impl<'a> Attempts<'a> {
     }
 
     /// Waits for a call that any replica can answer. Returns `None` if the peer is slow and another
-    /// one is not known to be. If all are slow, no call is given up.
+    /// one is not known to be. If all are slow, the leader is asked after a third of the `timeout`:
+    /// a sick node would not be leading.
     pub(crate) async fn unless_slow<T>(
-        &self,
+        &mut self,
         peer: &PeerAddress,
+        timeout: Duration,
         call: impl Future<Output = T>,
     ) -> Option<T> {
         let mut call = pin!(call);
@@ -134,7 +136,19 @@ impl<'a> Attempts<'a> {
         }
         let routes = &self.shared.routes;
         routes.slow(peer.endpoint);
-        if routes.has_healthy(self.group, &self.tried) { None } else { Some(call.await) }
+        if routes.has_healthy(self.group, &self.tried) {
+            return None;
+        }
+        let result = runtime::timeout(timeout / 3, call).await.ok();
+        if result.is_none() {
+            self.tried.clear();
+            self.prefer_leader();
+        }
+        result
+    }
+
+    pub(crate) fn affinity(&self) -> Affinity {
+        self.affinity
     }
 
     /// The time left until the deadline.

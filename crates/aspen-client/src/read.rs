@@ -146,12 +146,13 @@ impl<'a> ReadCall<'a> {
         while let Some(peer) = self.attempts.next().await {
             let timeout = self.attempt_timeout(&peer);
             let call = shared.channel.call(&peer, self.request.clone(), timeout);
-            let result = match (self.affinity, self.attempt) {
+            let result = match (self.attempts.affinity(), self.attempt) {
                 (Affinity::Leader, AttemptTimeout::Answer { .. }) => {
                     self.shard.unless_deposed(&peer, call).await
                 }
-                (Affinity::Any, AttemptTimeout::Answer { .. }) => {
-                    let Some(result) = self.attempts.unless_slow(&peer, call).await else {
+                (Affinity::Any, AttemptTimeout::Answer { bytes }) => {
+                    let usual = self.attempts.timeout(bytes);
+                    let Some(result) = self.attempts.unless_slow(&peer, usual, call).await else {
                         continue;
                     };
                     result
