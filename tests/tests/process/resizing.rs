@@ -1,9 +1,11 @@
 //! Changes of the number of shards while clients write and nodes are killed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::growth::{GetGrowth, GrowthPolicy, SetGrowth};
 use aspen_core::{ControlRequest, ControlResponse, ResizePhase, ResizeRequest, ResizeStatus};
 use aspen_tests::ProcessCluster;
 
@@ -39,6 +41,42 @@ async fn process_resize_while_nodes_are_killed() {
         assert_eq!((done.phase, done.to), (ResizePhase::Done, shards));
         writers.more_writes(&cluster).await;
     }
+    writers.check(&client).await;
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_cluster_announces_its_growth_and_spreads_over_new_nodes() {
+    let flags = |_| ["--shards", "3", "--replication", "3"].map(str::to_owned).to_vec();
+    let mut cluster = ProcessCluster::start_with(3, flags).await;
+    let disk = cluster.wait_for(|status| Ok(status.nodes[0].disk_used_percent)).await;
+    if disk > Some(45) {
+        return aspen_tests::skip("automatic growth needs a disk that is at most 45 % full");
+    }
+    let client = Arc::new(cluster.client().await);
+    let (writers, mut policy) = (Writers::start(&client), GrowthPolicy::up_to(6));
+    client.request(&SetGrowth { policy: Some(policy) }).await.unwrap();
+    let plan = async || client.request(&GetGrowth).await.unwrap().unwrap().plan;
+    assert_eq!(plan().await, None);
+
+    (4..=6).for_each(|id| cluster.add(id));
+    cluster.wait_for(|status| status.nodes.get(5).map(drop).ok_or("too few nodes".into())).await;
+    let announced = plan().await.unwrap();
+    assert!(announced.shards == 6 && announced.reason.contains("nodes (6)"), "{announced:?}");
+    assert!(ask(&client, ResizeRequest::Status).await.is_err(), "it starts only after the notice");
+
+    policy.notice_ms = 0;
+    client.request(&SetGrowth { policy: Some(policy) }).await.unwrap();
+    assert_eq!(wait_for(&client, &cluster, ResizePhase::Done).await.phase, ResizePhase::Done);
+    let spread = cluster.wait_for(|status| {
+        let leader =
+            |id| status.groups.iter().find(|group| group.metrics.group == id)?.metrics.leader;
+        let shards = status.shards.iter().flat_map(|map| &map.shards);
+        let leaders: BTreeSet<_> = shards.filter_map(|shard| leader(shard.group)).collect();
+        if leaders.len() == 6 { Ok(()) } else { Err(format!("the leaders are {leaders:?}")) }
+    });
+    spread.await;
+    assert_eq!(plan().await, None);
     writers.check(&client).await;
     client.close().await;
 }

@@ -1,10 +1,11 @@
 //! Watches through an etcd gateway. Like Kubernetes, they keep asking for progress.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aspen_core::{
-    Revision, Watch, WatchBatch, WatchChange, WatchError, WatchEvent, WatchFilter, WatchRequest,
-    WatchSource, WatchStream, WatchUpdate, runtime,
+    GroupId, Revision, Watch, WatchBatch, WatchChange, WatchError, WatchEvent, WatchFilter,
+    WatchRequest, WatchSource, WatchStream, WatchUpdate, runtime,
 };
 use aspen_etcd::proto::{self, Event, EventType, FilterType, WatchCreateRequest, WatchResponse};
 use async_trait::async_trait;
@@ -12,6 +13,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 
 use super::{EtcdClient, entry, revision};
+use crate::sim::cluster::SimCluster;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -50,7 +52,11 @@ impl Watch for EtcdClient {
             Ok(())
         });
         opened.await.map_err(|error| WatchError::Unavailable(error.to_string()))?;
-        Ok(WatchStream::new(Responses { receiver, previous_from }))
+        Ok(WatchStream::new(Responses {
+            receiver,
+            previous_from,
+            cluster: Arc::downgrade(&self.cluster),
+        }))
     }
 }
 
@@ -58,6 +64,15 @@ struct Responses {
     receiver: mpsc::Receiver<WatchResponse>,
     /// The first revision of a watch that wants previous values.
     previous_from: Option<Revision>,
+    cluster: Weak<SimCluster>,
+}
+
+impl Responses {
+    fn may_be_compacted_at(&self, revision: Revision) -> bool {
+        let replicas = self.cluster.upgrade().map(|cluster| cluster.replicas(GroupId::ETCD));
+        let horizons = replicas.iter().flatten().map(|(_, group)| group.state().horizon());
+        horizons.max().is_none_or(|horizon| horizon.next() >= revision)
+    }
 }
 
 #[async_trait]
@@ -75,6 +90,7 @@ impl WatchSource for Responses {
         let events: Vec<_> = response.events.into_iter().map(event).collect();
         // A watch from the revision of a compaction gets no previous values for that revision.
         if let Some(requested) = self.previous_from
+            && self.may_be_compacted_at(requested)
             && events.iter().any(|event| {
                 event.revision() == requested && !event.is_create() && event.previous.is_none()
             })

@@ -1,18 +1,22 @@
 //! Tests of flushes into the body, on a full disk too.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use aspen_core::{Revision, Value};
+use aspen_core::{Revision, Value, runtime};
 use rusqlite::Connection;
 
 use super::support::{GROUP, entry, key, open, options, position, put, transaction};
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::checksums::wal;
 use crate::state::sqlite::flush::write::write_frozen;
 use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
 use crate::state::sqlite::read::view::BodyView;
 use crate::state::sqlite::snapshot::install::finish;
-use crate::state::{AppliedState, Live, StateError, StateMachine};
+use crate::state::{
+    AppliedState, Checksums, Live, SqliteStateMachine, StateError, StateMachine, StateOptions,
+};
 
 fn frozen(keys: u32) -> FrozenLayer {
     let mut layer = Layer::default();
@@ -94,4 +98,21 @@ async fn a_flush_on_request_ends_while_the_head_fills_faster_than_it_is_flushed(
         () = write => panic!("the flushes have waited for the end of the writes"),
         () = flush => {}
     }
+}
+
+#[tokio::test]
+async fn the_write_ahead_log_shrinks_after_a_burst_and_is_not_part_of_the_size() {
+    let (dir, options) =
+        (tempfile::tempdir().unwrap(), StateOptions { flush_interval_ms: 20, ..options() });
+    let machine = SqliteStateMachine::open_with(dir.path(), GROUP, options, Checksums::On).unwrap();
+    let burst = (0..10).map(|number| put(number, &"v".repeat(100_000))).collect();
+    machine.apply(vec![entry(1, vec![transaction(burst)])]).await.unwrap();
+    machine.flush().await.unwrap();
+    let shrunk = async {
+        while wal::path_of(&machine.core.body().1).metadata().unwrap().len() > 100_000 {
+            runtime::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    runtime::timeout(Duration::from_secs(60), shrunk).await.unwrap();
+    assert!((1_000_000..1_200_000).contains(&machine.size().used_bytes), "{:?}", machine.size());
 }
