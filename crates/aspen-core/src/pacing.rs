@@ -55,6 +55,7 @@ struct Schedule {
     rate: Rate,
     /// The bytes per second that [`Rate::Adaptive`] allows at the moment.
     adaptive: Option<u64>,
+    floor: u64,
     next_step: Instant,
     has_worked: bool,
 }
@@ -63,7 +64,13 @@ impl Throttle {
     /// Returns a throttle that knows no latencies, so that only [`Rate::Fixed`] limits it.
     pub fn unlimited() -> Arc<Self> {
         let (rate, next_step) = (Rate::Adaptive, runtime::now());
-        Arc::new(Self(Mutex::new(Schedule { rate, adaptive: None, next_step, has_worked: false })))
+        Arc::new(Self(Mutex::new(Schedule {
+            rate,
+            adaptive: None,
+            floor: 0,
+            next_step,
+            has_worked: false,
+        })))
     }
 
     /// Returns a throttle at [`Rate::Adaptive`]. It is unlimited if the store reports no latencies.
@@ -87,13 +94,18 @@ impl Throttle {
         self.0.lock().rate = rate;
     }
 
+    /// Raises the lowest adaptive rate, in bytes per second.
+    pub fn set_floor(&self, floor: u64) {
+        self.0.lock().floor = floor;
+    }
+
     /// Returns the current limit in bytes per second.
     pub fn bytes_per_s(&self) -> Option<u64> {
         let schedule = self.0.lock();
         match schedule.rate {
             Rate::Unlimited => None,
             Rate::Fixed(mb_per_s) => Some(u64::from(mb_per_s.get()) * 1_000_000),
-            Rate::Adaptive => schedule.adaptive,
+            Rate::Adaptive => schedule.adaptive.map(|rate| rate.max(schedule.floor)),
         }
     }
 

@@ -173,6 +173,22 @@ where
     })
 }
 
+/// Like [`spawn_blocking`], for long work at the priority of [`spawn_background_worker`].
+///
+/// # Errors
+/// When the work panicked, or its thread cannot be created.
+pub async fn spawn_background<F, T>(work: F) -> io::Result<T>
+where
+    F: FnOnce() -> T + Send + 'static,
+    T: Send + 'static,
+{
+    // A thread of the pool could not get its priority back.
+    #[cfg(not(madsim))]
+    return spawn_blocking(|| real::on_background_thread(work)).await?;
+    #[cfg(madsim)]
+    spawn_blocking(work).await
+}
+
 /// Runs blocking `work` while a separate thread repeats `chore` at an interval, until the work is
 /// done. Under simulation only the work runs.
 pub fn beside<T>(every: Duration, chore: impl Fn() + Sync, work: impl FnOnce() -> T) -> T {

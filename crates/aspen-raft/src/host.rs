@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use aspen_core::request::health::Ailment;
 use aspen_core::request::integrity::Quarantine;
-use aspen_core::{GroupId, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, runtime};
+use aspen_core::{
+    GroupId, KeyValueStore, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, runtime,
+};
 use aspen_storage::{GroupLog, StateMachine};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -28,6 +30,7 @@ use crate::opening::ReplicaBuilder;
 use crate::options::RaftOptions;
 use crate::peers::heartbeats;
 use crate::peers::shared_timer::SharedTimer;
+use crate::peers::snapshot_pacing::SnapshotPacing;
 
 /// How often a host checks whether a group has failed.
 const LOOK_FOR_FAILURES: Duration = Duration::from_secs(1);
@@ -42,6 +45,7 @@ pub struct RaftHost {
     options: Arc<RaftOptions>,
     timer: SharedTimer,
     lease_homes: SharedLeaseHomes,
+    pub(crate) pacing: SnapshotPacing,
     counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
     /// The open ones, by id.
@@ -63,6 +67,7 @@ impl RaftHost {
             options: Arc::new(options),
             timer: SharedTimer::start(),
             lease_homes: SharedLeaseHomes::default(),
+            pacing: SnapshotPacing::default(),
             counters: Arc::default(),
             groups: RwLock::default(),
             quarantined: RwLock::default(),
@@ -111,6 +116,7 @@ impl RaftHost {
             options,
             timer: self.timer,
             lease_homes: self.lease_homes.clone(),
+            pacing: self.pacing.clone(),
             counters: self.counters.clone(),
             vitals: self.vitals.clone(),
             log: Arc::new(TimedLog { log, group, vitals: self.vitals.clone() }),
@@ -120,6 +126,11 @@ impl RaftHost {
         self.groups.write().insert(group, opened.clone());
         self.end_quarantine(group);
         Ok(opened)
+    }
+
+    /// Makes snapshot transfers yield to a store's clients. Only the first call has an effect.
+    pub fn yield_to(&self, store: Weak<dyn KeyValueStore>) {
+        let _ = self.pacing.0.set(store);
     }
 
     /// Says where leases end whose keys are in several groups. Without it, each group ends its own;

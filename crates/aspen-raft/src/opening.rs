@@ -25,6 +25,7 @@ use crate::peers::election_clock::LastHeard;
 use crate::peers::follower_acks::AcksByFollower;
 use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::shared_timer::SharedTimer;
+use crate::peers::snapshot_pacing::SnapshotPacing;
 use crate::peers::vote_holdoff::{self, VoteHoldoff};
 use crate::peers::watch_interest::WatchInterest;
 use crate::reads::sole_member::SharedIndex;
@@ -44,6 +45,7 @@ pub(crate) struct ReplicaBuilder {
     pub(crate) options: Arc<RaftOptions>,
     pub(crate) timer: SharedTimer,
     pub(crate) lease_homes: SharedLeaseHomes,
+    pub(crate) pacing: SnapshotPacing,
     pub(crate) counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
     pub(crate) log: Arc<dyn GroupLog>,
@@ -68,6 +70,7 @@ impl ReplicaBuilder {
             options: self.options.clone(),
             watch_interest: watch_interest.clone(),
             retained_log: retained_log.clone(),
+            pacing: self.pacing.clone(),
             log_conflicts: log_conflicts.clone(),
             log_end: log_end.clone(),
             acks_by_follower: AcksByFollower::default(),

@@ -11,6 +11,7 @@ pub(crate) mod message;
 pub(crate) mod message_checks;
 pub(crate) mod requests;
 pub(crate) mod shared_timer;
+pub(crate) mod snapshot_pacing;
 pub(crate) mod snapshot_receiver;
 pub(crate) mod snapshot_sender;
 pub(crate) mod vote_holdoff;

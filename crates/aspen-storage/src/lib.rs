@@ -50,10 +50,12 @@
 //!
 //! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
+mod early_writeback;
 pub mod log;
 pub mod state;
 mod sync_mark;
 
+pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,
     MemoryLogStore, RedbLogStore,

@@ -81,6 +81,17 @@ pub(super) fn beside<T>(every: Duration, chore: impl Fn() + Sync, work: impl FnO
     })
 }
 
+pub(super) fn on_background_thread<T: Send>(work: impl FnOnce() -> T + Send) -> std::io::Result<T> {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("background".to_owned());
+        let thread = thread.spawn_scoped(scope, || {
+            lower_priority();
+            work()
+        });
+        thread?.join().map_err(|_| std::io::Error::other("background work panicked"))
+    })
+}
+
 /// How much lower the priority of background work is, in steps of nice(2); ten of them are a tenth
 /// of the weight. More keeps it further out of the way of requests; less lets it keep up better on
 /// cores that are never idle.

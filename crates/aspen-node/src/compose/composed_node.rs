@@ -48,6 +48,7 @@ impl ComposedNode {
         let all_shards_sql = AllShardsSql::new(client.clone());
         service.set_all_shards(Arc::downgrade(&all_shards_sql));
         let client = Arc::new(client);
+        core.host.yield_to(Arc::downgrade(&client) as Weak<dyn aspen_core::KeyValueStore>);
         core.client.get_or_init(|| Arc::downgrade(&client));
         Self {
             core,

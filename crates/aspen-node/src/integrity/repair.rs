@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, Transport, runtime};
-use aspen_raft::SnapshotFetch;
+use aspen_raft::{RaftHost, SnapshotFetch};
 use aspen_storage::state::StateRebuild;
 
 use crate::compose::{GroupSource, open_group};
@@ -82,7 +82,7 @@ async fn repair(core: &Core, group: GroupId) -> io::Result<()> {
     };
     sources.retain(|node| *node != core.node);
     sources.sort_by_key(|node| !core.links.peer_online(*node));
-    rebuild_state(&*core.source, &core.transport, group, &sources).await?;
+    rebuild_on(Some(&core.host), &*core.source, &core.transport, group, &sources).await?;
     let shards = registry.placements().filter(|it| it.replicas.contains(&core.node)).count();
     let opened =
         open_group(&core.host, &*core.source, group, shards).await.map_err(io::Error::other)?;
@@ -106,6 +106,17 @@ pub async fn rebuild_state(
     group: GroupId,
     nodes: &[NodeId],
 ) -> io::Result<()> {
+    rebuild_on(None, source, transport, group, nodes).await
+}
+
+/// With a `host`, the download yields to clients.
+async fn rebuild_on(
+    host: Option<&RaftHost>,
+    source: &dyn GroupSource,
+    transport: &Arc<dyn Transport>,
+    group: GroupId,
+    nodes: &[NodeId],
+) -> io::Result<()> {
     if nodes.is_empty() {
         return Err(io::Error::other(NO_OTHER_REPLICA));
     }
@@ -119,6 +130,7 @@ pub async fn rebuild_state(
         return Err(io::Error::other(DISPUTED));
     }
     let fetch = SnapshotFetch::new(transport.clone(), group, log, rebuild.snapshot_path());
+    let fetch = host.into_iter().fold(fetch, SnapshotFetch::paced_like);
     let mut failures = Vec::new();
     for node in nodes {
         if let Err(error) = fetch.from_node(*node).await {
@@ -126,7 +138,7 @@ pub async fn rebuild_state(
             continue;
         }
         let checksums = source.checksums();
-        runtime::spawn_blocking(move || rebuild.install(checksums)).await??;
+        runtime::spawn_background(move || rebuild.install(checksums)).await??;
         tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
         return Ok(());
     }

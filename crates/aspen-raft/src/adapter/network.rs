@@ -37,6 +37,7 @@ use crate::peers::message::{
     VoteReply,
 };
 use crate::peers::message_checks::{check_answer, check_answered_vote};
+use crate::peers::snapshot_pacing::SnapshotPacing;
 use crate::peers::snapshot_sender::SnapshotSender;
 use crate::peers::watch_interest::WatchInterest;
 use crate::upkeep::retained_log::RetainedLog;
@@ -74,6 +75,7 @@ pub(crate) struct PeerFactory {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) options: Arc<RaftOptions>,
     pub(crate) watch_interest: Arc<WatchInterest>,
+    pub(crate) pacing: SnapshotPacing,
     pub(crate) retained_log: Arc<RetainedLog>,
     pub(crate) log_conflicts: Arc<LogConflicts>,
     pub(crate) log_end: Arc<LogEnd>,
@@ -102,6 +104,7 @@ impl PeerFactory {
             notices: None,
             watch_interest: self.watch_interest.clone(),
             retained_log: self.retained_log.clone(),
+            pacing: self.pacing.clone(),
             log_conflicts: self.log_conflicts.clone(),
             follower_acks,
             log_end: self.log_end.clone(),
@@ -136,6 +139,7 @@ pub(crate) struct Peer {
     /// Started when the follower first has watch interest.
     notices: Option<CommitNotices>,
     watch_interest: Arc<WatchInterest>,
+    pacing: SnapshotPacing,
     retained_log: Arc<RetainedLog>,
     log_conflicts: Arc<LogConflicts>,
     follower_acks: Arc<FollowerAcks>,
@@ -309,7 +313,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let answered = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            sent = sender.send(vote, snapshot) => sent?,
+            sent = sender.send(vote, snapshot, &self.pacing) => sent?,
         };
         // openraft counts an installed snapshot as an acknowledgement of the entries in it.
         if answered == vote {

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::{GroupId, LogIndex, NodeId, Transport, runtime};
-use aspen_storage::GroupLog;
 use aspen_storage::state::SnapshotReader;
+use aspen_storage::{GroupLog, start_writeback};
 use futures_util::future::BoxFuture;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
@@ -20,8 +20,10 @@ use super::{POLL_INTERVAL, call};
 use crate::adapter::log::LogAdapter;
 use crate::adapter::types::{LogId, Vote};
 use crate::adapter::wire;
+use crate::host::RaftHost;
 use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
 use crate::peers::message::MessageKind;
+use crate::peers::snapshot_pacing::SnapshotPacing;
 
 /// Fetches a snapshot for a replica that is closed. Nothing else may use its log meanwhile.
 pub struct SnapshotFetch {
@@ -29,6 +31,7 @@ pub struct SnapshotFetch {
     group: GroupId,
     log: Arc<dyn GroupLog>,
     path: PathBuf,
+    pacing: SnapshotPacing,
 }
 
 impl SnapshotFetch {
@@ -39,7 +42,13 @@ impl SnapshotFetch {
         log: Arc<dyn GroupLog>,
         path: PathBuf,
     ) -> Self {
-        Self { transport, group, log, path }
+        Self { transport, group, log, path, pacing: SnapshotPacing::default() }
+    }
+
+    /// Makes the download [yield to clients](RaftHost::yield_to) as the host's transfers do.
+    #[must_use]
+    pub fn paced_like(self, host: &RaftHost) -> Self {
+        Self { pacing: host.pacing.clone(), ..self }
     }
 
     /// Downloads and verifies a node's snapshot, and prepares the log to continue from it. The
@@ -53,7 +62,7 @@ impl SnapshotFetch {
             self.download(node, least).await?;
             let path = self.path.clone();
             let header =
-                match runtime::spawn_blocking(move || SnapshotReader::verify(&path)).await? {
+                match runtime::spawn_background(move || SnapshotReader::verify(&path)).await? {
                     Ok(header) => header,
                     Err(error) => {
                         let discarded = self.ask(node, RepairMessage::Discard).await;
@@ -77,13 +86,18 @@ impl SnapshotFetch {
         };
         let path = self.path.clone();
         let file = &Arc::new(runtime::spawn_blocking(move || create(&path)).await??);
+        let throttle = &self.pacing.throttle(len_bytes).await;
         let fetch = |Range { start: offset, end }| async move {
+            throttle.wait(CHUNK_BYTES_MAX).await;
             let chunk = match self.ask(node, RepairMessage::Read { index, offset }).await? {
                 RepairReply::Chunk(chunk) if chunk.len() as u64 == end - offset => chunk,
                 _ => return Err(unexpected()),
             };
             let file = file.clone();
-            runtime::spawn_blocking(move || file.write_all_at(&chunk, offset)).await?
+            let write = move || {
+                file.write_all_at(&chunk, offset).map(|()| start_writeback(&file, offset..end))
+            };
+            runtime::spawn_blocking(write).await?
         };
         transfer_chunks(len_bytes, CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, fetch).await
     }

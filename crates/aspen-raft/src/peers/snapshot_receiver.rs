@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use aspen_core::{GroupId, PeerRejection, runtime};
-use aspen_storage::StateError;
 use aspen_storage::state::SnapshotReader;
+use aspen_storage::{StateError, start_writeback};
 
 use crate::adapter::snapshot_data::{ReceivedFile, SnapshotData, meta_of};
 use crate::adapter::types::{Snapshot, SnapshotMeta, Vote};
@@ -88,6 +88,7 @@ impl SnapshotReceiver {
         }
         let written = runtime::spawn_blocking(move || {
             incoming.file.write_all_at(&chunk.bytes, chunk.offset)?;
+            start_writeback(&incoming.file, chunk.offset..chunk.offset + len);
             incoming.received_bytes += len;
             Ok::<_, std::io::Error>(incoming)
         });
@@ -109,7 +110,7 @@ impl SnapshotReceiver {
             return Err(malformed("the transfer is not complete"));
         }
         let target = path.0.clone();
-        let synced = runtime::spawn_blocking(move || {
+        let synced = runtime::spawn_background(move || {
             file.sync_all()?;
             Ok::<_, std::io::Error>(SnapshotReader::verify(&target))
         });

@@ -4,7 +4,9 @@ use std::fs::File;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use aspen_core::pacing::{Rate, Throttle};
 use aspen_core::{Lane, LogIndex, runtime};
 use aspen_storage::state::SnapshotReader;
 use aspen_storage::{SnapshotFile, StateError, StateMachine};
@@ -19,10 +21,14 @@ use crate::options::RaftOptions;
 use crate::peers::chunk_window::{CHUNK_BYTES_MAX, CHUNKS_IN_FLIGHT_MAX, transfer_chunks};
 use crate::peers::message::{MessageKind, SnapshotBegin, SnapshotChunk, SnapshotFinish};
 use crate::peers::message_checks::check_answered_vote;
+use crate::peers::snapshot_pacing::SnapshotPacing;
 use crate::upkeep::retained_log::RetainedLog;
 
 /// A simulation may cut even a small file into this many chunks.
 const SIMULATED_CHUNKS: u64 = 12;
+
+/// The size of the chunks is fixed at the start, and must allow for a higher rate later.
+const PACED_CHUNK_BYTES_MIN: usize = 128 * 1024;
 
 type SendResult<T> = Result<T, StreamingError<TypeConfig>>;
 
@@ -48,7 +54,12 @@ impl SnapshotSender {
     ///
     /// The file may be newer than the snapshot that openraft asked for. The follower is told what
     /// the file covers; openraft assumes only what it asked for, which is less.
-    pub(crate) async fn send(self, vote: Vote, snapshot: Snapshot) -> SendResult<Vote> {
+    pub(crate) async fn send(
+        self,
+        vote: Vote,
+        snapshot: Snapshot,
+        pacing: &SnapshotPacing,
+    ) -> SendResult<Vote> {
         let state = match snapshot.snapshot {
             SnapshotData::Local(state) => state,
             SnapshotData::Received(_) => {
@@ -64,7 +75,8 @@ impl SnapshotSender {
         self.retained_log.retain_after(self.link.target(), needed);
         let file = valid_file(&*state, covered).await.map_err(storage_error)?;
         self.begin(vote, &file).await?;
-        self.send_chunks(&file, needed).await?;
+        let throttle = pacing.throttle(file.len_bytes).await;
+        self.send_chunks(&file, needed, &throttle).await?;
         let answered = self.finish(&vote).await?;
         self.link.counters().count_snapshot_sent(file.len_bytes);
         Ok(answered)
@@ -81,11 +93,16 @@ impl SnapshotSender {
         self.ask(MessageKind::SnapshotBegin, &question).await
     }
 
-    async fn send_chunks(&self, file: &SnapshotFile, needed: Option<LogIndex>) -> SendResult<()> {
+    async fn send_chunks(
+        &self,
+        file: &SnapshotFile,
+        needed: Option<LogIndex>,
+        throttle: &Throttle,
+    ) -> SendResult<()> {
         let path = file.path.clone();
         let opened = runtime::spawn_blocking(move || File::open(path)).await;
         let source = &Arc::new(opened.flatten().map_err(storage_error)?);
-        let mut chunk_bytes = CHUNK_BYTES_MAX;
+        let mut chunk_bytes = throttle.step_bytes().clamp(PACED_CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
         if runtime::buggify("raft-snapshot-small-chunk") {
             chunk_bytes = chunk_bytes.min((file.len_bytes / SIMULATED_CHUNKS) as usize + 1);
         }
@@ -96,6 +113,10 @@ impl SnapshotSender {
             if chunk.end == file.len_bytes && runtime::buggify("raft-snapshot-interrupted") {
                 return Err(storage_error("interrupted"));
             }
+            if self.retained_log.is_half_full.load(Relaxed) {
+                throttle.set(Rate::Unlimited);
+            }
+            throttle.wait(chunk_bytes).await;
             let bytes = read_chunk(source.clone(), chunk).await.map_err(storage_error)?;
             let question = SnapshotChunk { transfer: self.transfer, offset, bytes };
             self.ask::<_, ()>(MessageKind::SnapshotChunk, &question).await?;
@@ -139,7 +160,7 @@ async fn valid_file(
 ) -> Result<SnapshotFile, StateError> {
     let file = file_covering(state, least).await?;
     let path = file.path.clone();
-    let verified = runtime::spawn_blocking(move || SnapshotReader::verify(&path)).await;
+    let verified = runtime::spawn_background(move || SnapshotReader::verify(&path)).await;
     match verified.map_err(|error| StateError::Io(error.to_string()))? {
         Ok(_) => Ok(file),
         Err(error) => {

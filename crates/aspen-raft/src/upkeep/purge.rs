@@ -1,5 +1,6 @@
 //! Purging of log entries that the durable state covers.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use aspen_core::{LogIndex, runtime};
@@ -64,10 +65,11 @@ fn purge_target(replica: &Replica) -> Option<LogIndex> {
 ///
 /// [`RaftOptions::log_bytes_for_members`]: crate::options::RaftOptions::log_bytes_for_members
 fn limit_to_unneeded(replica: &Replica, target: LogIndex) -> Option<LogIndex> {
+    let (len_bytes, max) = (replica.log.state().len_bytes, replica.options.log_bytes_for_members());
+    replica.retained_log.is_half_full.store(len_bytes > max / 2, Relaxed);
     let Some(covered) = replica.retained_log.covered_by_all(&replica.metrics()) else {
         return Some(target);
     };
-    let (len_bytes, max) = (replica.log.state().len_bytes, replica.options.log_bytes_for_members());
     if len_bytes > max {
         let members = replica.retained_log.release();
         tracing::warn!(

@@ -6,6 +6,7 @@
 //! until the member has caught up, unless it becomes too long or the member stops answering.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
@@ -20,7 +21,11 @@ const STALLED_MAX: Duration = Duration::from_secs(150);
 
 /// The members that this replica has sent a snapshot, until they have caught up.
 #[derive(Debug, Default)]
-pub(crate) struct RetainedLog(Mutex<BTreeMap<NodeId, CatchUp>>);
+pub(crate) struct RetainedLog {
+    members: Mutex<BTreeMap<NodeId, CatchUp>>,
+    /// Whether it has reached half of its limit, so that transfers must stop yielding to clients.
+    pub(crate) is_half_full: AtomicBool,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct CatchUp {
@@ -33,12 +38,12 @@ impl RetainedLog {
     /// Retains the log after `covered` for a member that is being sent a snapshot up to there. To
     /// be called again with each chunk.
     pub(crate) fn retain_after(&self, member: NodeId, covered: Option<LogIndex>) {
-        self.0.lock().insert(member, CatchUp { covered, progress_at: runtime::now() });
+        self.members.lock().insert(member, CatchUp { covered, progress_at: runtime::now() });
     }
 
     /// The last entry that none of these members needs; `None` when no member is catching up.
     pub(crate) fn covered_by_all(&self, metrics: &GroupMetrics) -> Option<Option<LogIndex>> {
-        let mut members = self.0.lock();
+        let mut members = self.members.lock();
         if members.is_empty() {
             return None;
         }
@@ -57,6 +62,6 @@ impl RetainedLog {
 
     /// Retains nothing any more; returns the members for which it did.
     pub(crate) fn release(&self) -> Vec<NodeId> {
-        std::mem::take(&mut *self.0.lock()).into_keys().collect()
+        std::mem::take(&mut *self.members.lock()).into_keys().collect()
     }
 }

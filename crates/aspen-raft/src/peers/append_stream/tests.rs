@@ -62,6 +62,7 @@ async fn pair(log_end: u64) -> (Peer, Arc<Follower>) {
         options: Arc::new(RaftOptions::default()),
         watch_interest: Arc::default(),
         retained_log: Arc::default(),
+        pacing: Default::default(),
         log_conflicts: Arc::default(),
         log_end: Arc::default(),
         acks_by_follower: AcksByFollower::default(),

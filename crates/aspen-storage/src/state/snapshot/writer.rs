@@ -140,12 +140,13 @@ impl SnapshotWriter {
         let mut compressed = std::mem::take(&mut self.compressed);
         let len = lz4_flex::block::compress_into(&self.raw, &mut compressed)
             .map_err(|error| StateError::Io(format!("snapshot block: {error}")))?;
-        let block = &compressed[..len];
+        let (block, start) = (&compressed[..len], self.len_bytes);
         for field in [self.raw.len(), len, crc32fast::hash(block) as usize] {
             let field = u32::try_from(field).expect("block fields are 32-bit by the block limit");
             self.emit(&field.to_le_bytes())?;
         }
         self.emit(block)?;
+        crate::start_writeback(&self.file, start..self.len_bytes);
         self.compressed = compressed;
         self.raw.clear();
         Ok(())

@@ -226,7 +226,7 @@ impl StateMachine for SqliteStateMachine {
         self.flush().await?;
         let core = self.core.clone();
         let build = move || snapshot::build::build(&core).map_err(|error| core.note_error(error));
-        runtime::spawn_blocking(build).await.unwrap_or_else(broken_task)
+        runtime::spawn_background(build).await.unwrap_or_else(broken_task)
     }
 
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {

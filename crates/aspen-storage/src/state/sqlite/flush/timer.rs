@@ -33,7 +33,9 @@ async fn run(
         if now.closed {
             return;
         }
-        let wait = if now.failing { retry } else { interval };
+        // Groups that were written together would otherwise keep flushing together.
+        let jitter = interval / 400 * (runtime::random_u64() % 100) as u32;
+        let wait = if now.failing { retry } else { interval - jitter };
         let changed = |it: &FlushProgress| it.closed || (it.failing && !now.failing);
         match runtime::timeout(wait, progress.wait_for(changed)).await {
             Ok(Ok(_)) => continue,

@@ -35,6 +35,9 @@ use crate::state::{
     AppliedState, GroupState, LeaseTerms, PartTable, SnapshotReader, StateError, TransactionTable,
 };
 
+/// How many bytes of rows are loaded before their pages are sent to the disk.
+const WRITEBACK_BYTES: usize = 512 * 1024;
+
 /// Installs a snapshot; runs on the flush thread, so that no flush is under way.
 pub(crate) fn install(
     core: &StateCore,
@@ -97,7 +100,9 @@ pub(crate) fn load(
         ..Registers::default()
     };
     let loader = Loader::new(&connection, reader.format(), registers)?;
-    loader.rows(&mut reader)?.store(&connection)?;
+    // It outlives the connection, whose locks would end with it.
+    let file = File::open(building).map_err(|error| from_io(building, &error))?;
+    loader.rows(&mut reader, &file)?.store(&connection)?;
     load_leases(&connection, header.lease_grants)?;
     FaultPoint::InstallLoaded.reach();
     finish(connection, building)?;
@@ -234,8 +239,15 @@ impl<'c> Loader<'c> {
     }
 
     /// Loads every row. What belongs to the registers comes back in them.
-    fn rows(mut self, reader: &mut SnapshotReader) -> Result<Registers, StateError> {
+    fn rows(mut self, reader: &mut SnapshotReader, file: &File) -> Result<Registers, StateError> {
+        let (mut unwritten, mut written) = (0, 0);
         while let Some(row) = reader.next_row()? {
+            unwritten += row.len();
+            if unwritten >= WRITEBACK_BYTES {
+                let len = file.metadata().map_or(written, |file| file.len());
+                crate::start_writeback(file, written..len);
+                (unwritten, written) = (0, len);
+            }
             let row = SnapshotRow::decode(row)?;
             if row.section() < self.section {
                 return Err(malformed("out of order"));

@@ -1,0 +1,16 @@
+//! Early writeback of large files. Written all at once by their final sync, they would delay the
+//! syncs of the Raft log.
+
+use std::fs::File;
+use std::ops::Range;
+
+/// Starts writing a part of a file to the disk. It does not wait, and makes nothing durable.
+#[doc(hidden)]
+pub fn start_writeback(file: &File, bytes: Range<u64>) {
+    // Linux writes the dirty pages of the range, and drops only the clean ones.
+    #[cfg(all(target_os = "linux", not(madsim)))]
+    if let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
+        let _ = rustix::fs::fadvise(file, bytes.start, Some(len), rustix::fs::Advice::DontNeed);
+    }
+    let _ = (file, bytes);
+}
