@@ -27,6 +27,9 @@ const REVISIONS_AHEAD: u64 = 50_000;
 /// How many KiB of keys and values are on their way to the shards.
 const ROOM_KIB: u32 = 16 * 1024;
 
+/// What an entry counts beside its bytes. Small ones would otherwise take far more memory.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
+
 /// What a step takes of that at least, so that small ones are not too many.
 const STEP_KIB_MIN: u32 = 64;
 
@@ -158,7 +161,8 @@ impl Loader {
         self.reach(entries.iter().map(LoadEntry::revision).max().unwrap_or_default()).await?;
         let store = self.shard(shard)?.clone();
         let step = LoadStep::Add { load: self.load, leases: Vec::new(), entries };
-        let kib = u32::try_from(step.len_bytes() / 1024).unwrap_or(ROOM_KIB);
+        let kib = u32::try_from((step.len_bytes() + step.len() * ENTRY_OVERHEAD_BYTES) / 1024)
+            .unwrap_or(ROOM_KIB);
         let room = self.room.clone().acquire_many_owned(kib.clamp(STEP_KIB_MIN, ROOM_KIB)).await;
         let room = room.map_err(|error| BackupError::Bug(error.to_string()))?;
         self.check()?;

@@ -83,7 +83,10 @@ pub(crate) struct Core {
     pub(crate) gateway: OnceLock<GatewayRecord>,
     /// What this node knows of the backup job; `None` if it has no destination.
     pub(crate) backup_job: Mutex<Option<BackupJob>>,
-    /// What is wrong with that gateway's certificates.
+    /// The spans without restore points that the job has found while it ran here.
+    #[cfg(not(madsim))]
+    pub(crate) backup_gaps: std::sync::atomic::AtomicU64,
+    /// What is wrong with the gateway's certificates.
     pub(crate) certificate_problem: Mutex<Option<String>>,
     /// How long the shards keep their history.
     pub(crate) history: Duration,

@@ -14,7 +14,7 @@ use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::runtime::Handle;
 
 use crate::download::Download;
-use crate::error::describe;
+use crate::error::{describe, is_response};
 use crate::upload::PartUpload;
 
 const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,11 +83,11 @@ impl Bucket {
             let (began, mut backoff) = (runtime::now(), Backoff::new(100, 3_000));
             let mut warn_after = began;
             loop {
-                let error = match request(bucket.store.clone(), input.clone()).await {
-                    Ok(response) => {
-                        bucket.has_responded.store(true, Ordering::Relaxed);
-                        return Ok(response);
-                    }
+                let result = request(bucket.store.clone(), input.clone()).await;
+                let has_responded = result.as_ref().err().is_none_or(is_response);
+                bucket.has_responded.fetch_or(has_responded, Ordering::Relaxed);
+                let error = match result {
+                    Ok(response) => return Ok(response),
                     Err(error) => describe(&error),
                 };
                 let now = runtime::now();

@@ -5,12 +5,18 @@ use std::io::{self, ErrorKind};
 
 use object_store::Error;
 
+/// object_store does not export the type that holds the status.
+const STATUS_MARKER: &str = "status code: ";
+
+pub(crate) fn is_response(error: &Error) -> bool {
+    error.to_string().contains(STATUS_MARKER)
+}
+
 /// Returns an error whose kind is `Other` if and only if a retry may help.
 pub(crate) fn describe(error: &Error) -> io::Error {
-    // object_store does not export the type that holds the status.
     let text = error.to_string();
     let after = |marker| text.split_once(marker).map(|(_, rest)| rest);
-    let status = after("status code: ").and_then(|rest| rest.get(..3)?.parse::<u16>().ok());
+    let status = after(STATUS_MARKER).and_then(|rest| rest.get(..3)?.parse::<u16>().ok());
     let code = after("<Code>").and_then(|rest| rest.split(|c: char| !c.is_alphanumeric()).next());
     let (kind, advice) = match (status, code) {
         (_, Some("NoSuchBucket")) => (ErrorKind::NotFound, "the bucket does not exist"),
@@ -22,6 +28,7 @@ pub(crate) fn describe(error: &Error) -> io::Error {
             ErrorKind::PermissionDenied,
             "access is denied; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their rights",
         ),
+        (Some(416), _) => (ErrorKind::UnexpectedEof, "the object is empty"),
         (Some(304 | 412), _) => (ErrorKind::AlreadyExists, "another writer has written the object"),
         (Some(408 | 409 | 429 | 500 | 502..), _)
         | (None, Some(_))

@@ -34,6 +34,11 @@ pub const RETRY_FOR_DEFAULT: Duration = Duration::from_secs(600);
 /// If the URL or an `AWS_*` variable is invalid, or there is no tokio runtime.
 pub fn locate(path: &Path, retry_for: Duration) -> Result<Location, InvalidRequest> {
     let Some(rest) = path.to_str().and_then(|text| text.strip_prefix(SCHEME)) else {
+        if looks_like_url(&path.to_string_lossy()) {
+            let detail =
+                "a URL must start with s3://; for a local path of that name, put ./ before it";
+            return Err(InvalidRequest::new(detail));
+        }
         return Ok(Location::local(path));
     };
     let (name, key) = rest.split_once('/').unwrap_or((rest, ""));
@@ -47,4 +52,12 @@ pub fn locate(path: &Path, retry_for: Duration) -> Result<Location, InvalidReque
     }
     let bucket = Bucket::from_env(name, retry_for)?;
     Ok(Location::remote(&format!("{SCHEME}{name}/{key}"), Arc::new(bucket)))
+}
+
+/// A mistyped URL must not become a backup on the machine that it was meant to outlive.
+fn looks_like_url(text: &str) -> bool {
+    text.split_once(":/").is_some_and(|(scheme, rest)| {
+        let is_scheme = scheme.len() > 1 && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        scheme.eq_ignore_ascii_case("s3") || (is_scheme && rest.starts_with('/'))
+    })
 }

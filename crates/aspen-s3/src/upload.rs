@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
+use std::time::Duration;
 
 use aspen_backup::Upload;
 use aspen_core::runtime;
@@ -17,6 +18,10 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 /// S3's limit, which allows objects of 156 GiB.
 const UPLOAD_PARTS_MAX: usize = 10_000;
 const PARTS_IN_FLIGHT: usize = 2;
+
+/// A put that takes this much longer than it would at 1 MB/s is sent again, with the full timeout.
+/// One request that hangs would otherwise hold up a continuous backup for minutes.
+const FIRST_PUT_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct PartUpload {
     bucket: Bucket,
@@ -76,7 +81,12 @@ impl PartUpload {
         let put = |mode: PutMode| {
             let object = (self.key.clone(), bytes.clone(), mode);
             self.bucket.start(object, |store, (key, bytes, mode)| async move {
-                store.put_opts(&key, bytes, mode.into()).await.map(drop)
+                let put = || store.put_opts(&key, bytes.clone(), mode.clone().into());
+                let transfer = Duration::from_micros(bytes.content_length() as u64);
+                match runtime::timeout(FIRST_PUT_TIMEOUT + transfer, put()).await {
+                    Ok(done) => done.map(drop),
+                    Err(_) => put().await.map(drop),
+                }
             })
         };
         if self.is_exclusive {

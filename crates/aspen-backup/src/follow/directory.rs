@@ -1,9 +1,9 @@
 //! The directory of a continuous backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 
 use aspen_core::InvalidRequest;
@@ -71,7 +71,7 @@ impl<F> Listing<F> {
     fn of(
         files: Vec<(u64, Location)>,
         mut open: impl FnMut(u64, &Location) -> Result<Option<F>, BackupError>,
-    ) -> Self {
+    ) -> Result<Self, BackupError> {
         let mut listing = Self { usable: Vec::new(), unusable: Vec::new() };
         for (number, path) in files {
             let (problem, is_stub) = match open(number, &path) {
@@ -80,12 +80,17 @@ impl<F> Listing<F> {
                     continue;
                 }
                 Ok(None) => (format!("{}: its header is truncated", path.display()), true),
+                Err(error) if path.is_remote() && is_denied(&error) => return Err(error),
                 Err(error) => (error.detail(), false),
             };
             listing.unusable.push(UnusableFile { path, number, problem, is_stub });
         }
-        listing
+        Ok(listing)
     }
+}
+
+fn is_denied(error: &BackupError) -> bool {
+    matches!(error, BackupError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
 }
 
 /// A segment with its place.
@@ -172,6 +177,18 @@ impl FollowDirectory {
         Ok(())
     }
 
+    /// Returns the first of a base and its segments that is not in the directory.
+    pub(crate) fn find_missing(
+        &self,
+        base: Location,
+        segments: Range<u64>,
+    ) -> Result<Option<Location>, BackupError> {
+        let found: BTreeSet<_> =
+            self.path.list()?.iter().map(|name| self.path.path().join(name)).collect();
+        let mut needed = [base].into_iter().chain(segments.map(|number| self.segment_path(number)));
+        Ok(needed.find(|file| !found.contains(file.path())))
+    }
+
     /// Where a base goes.
     pub(crate) fn base_path(&self, header: &BackupHeader) -> Location {
         let id = data_encoding::HEXLOWER.encode(&header.id[..4]);
@@ -189,11 +206,11 @@ impl FollowDirectory {
         if let Some(window_ms) = &self.window_ms {
             files.retain(|(taken_ms, _)| window_ms.contains(taken_ms));
         }
-        Ok(Listing::of(files, |_, path| {
+        Listing::of(files, |_, path| {
             let (reader, len_bytes) = open_base(path)?;
             let (header, manifest) = (reader.header().clone(), reader.manifest().cloned());
             Ok(Some(BaseFile { header, manifest, len_bytes, path: path.clone() }))
-        }))
+        })
     }
 
     /// Lists the segments. A copy of an earlier one is unusable.
@@ -203,7 +220,7 @@ impl FollowDirectory {
             narrow(&mut files, window_ms);
         }
         let mut seen = BTreeMap::new();
-        Ok(Listing::of(files, |number, path| {
+        Listing::of(files, |number, path| {
             let Some(header) = SegmentReader::open(path)?.map(|reader| reader.header) else {
                 return Ok(None);
             };
@@ -214,7 +231,7 @@ impl FollowDirectory {
                 return Err(BackupError::Damaged(copy).in_file(path));
             }
             Ok(Some(SegmentFile { path: path.to_owned(), number, header }))
-        }))
+        })
     }
 
     fn segment_files(&self) -> Result<Vec<(u64, Location)>, BackupError> {

@@ -1,6 +1,7 @@
 //! The task that keeps a continuous backup up to date.
 
 use std::convert::Infallible;
+use std::ops::Range;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
@@ -16,7 +17,7 @@ use super::segment::{Revisions, includes};
 use super::{
     BackupPlan, FollowStatus, GAP_MS, PastMoment, PastState, in_background, metrics, prune,
 };
-use crate::{BackupError, Moment, StoreShards};
+use crate::{BackupError, Location, Moment, StoreShards};
 
 /// How often a moment is recorded that can be restored. More often locks the store more often for
 /// a moment, if it is written to constantly.
@@ -44,6 +45,11 @@ const REMOTE_UPKEEP_EVERY: Duration = Duration::from_secs(3_600);
 /// exclusive.
 const REMOTE_SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
 
+/// How often object storage is checked for lost files, while segments are being added.
+const REMOTE_CHECK_EVERY: Duration = Duration::from_secs(300);
+
+const COMPACTED: &str = "changes were compacted before they were recorded";
+
 /// Records until the first error. `status` carries the counters on to the next call.
 pub(super) async fn record(
     store: &StoreShards,
@@ -55,10 +61,15 @@ pub(super) async fn record(
     let mut follower = Follower::begin(store, plan, status).await?;
     loop {
         match follower.step().await {
-            Ok(Some(status)) => observe(status),
-            Ok(None) => {}
-            Err(error) if error.is_compacted() => follower.begin_again().await?,
-            Err(error) => return Err(error),
+            Ok(status) => status.into_iter().for_each(&mut *observe),
+            Err(error @ BackupError::Io { .. }) => return Err(error),
+            Err(error) => {
+                follower.upload_last_cuts().await?;
+                if !error.is_compacted() {
+                    return Err(error);
+                }
+                follower.begin_again(COMPACTED).await?;
+            }
         }
     }
 }
@@ -67,11 +78,12 @@ pub(super) async fn record(
 type NewBase<'a> = BoxFuture<'a, Result<BaseFile, BackupError>>;
 
 /// What the files of a chain are good for.
-#[derive(Clone, Copy, PartialEq, Eq)]
 enum Chain {
     Intact,
     /// No base leads to its newest changes.
     Broken,
+    /// A file has disappeared, for example by a bucket's lifecycle rule.
+    Lost(Location),
 }
 
 struct Follower<'a> {
@@ -91,12 +103,15 @@ struct Follower<'a> {
     asked: Option<BoxFuture<'a, Result<Option<Point>, BackupError>>>,
     /// A consistent state of which changes are yet to come.
     expected: Option<Point>,
-    /// Until the first cut after a resumption, the time and the position at which the files ended.
-    resumed_from: Option<(u64, Revisions)>,
+    /// The time and the position of the last cut in this chain.
+    last_cut: Option<(u64, Revisions)>,
     /// The last cut in object storage, and when its upload began.
     uploaded: Option<(Point, Instant)>,
     next_cut: Instant,
     next_prune: Instant,
+    /// The segments that the last base is known to need, up to those seen in the last check.
+    checked_segments: Range<u64>,
+    last_check: Instant,
     status: &'a mut FollowStatus,
 }
 
@@ -112,11 +127,11 @@ impl<'a> Follower<'a> {
             match Feed::after(store, recorder.position.clone()).await {
                 Ok(changes) => {
                     let mut follower = Self::new(store, plan, status, recorder, changes);
-                    follower.resumed_from = Some((last_ms, follower.recorder.position.clone()));
+                    follower.last_cut = Some((last_ms, follower.recorder.position.clone()));
                     follower.find_base().await?;
                     return Ok(follower);
                 }
-                Err(WatchError::Compacted { .. }) => count_gap(status),
+                Err(WatchError::Compacted { .. }) => count_gap(status, COMPACTED),
                 Err(error) => return Err(error.into()),
             }
         }
@@ -145,10 +160,12 @@ impl<'a> Follower<'a> {
             chore: None,
             asked: None,
             expected: None,
-            resumed_from: None,
+            last_cut: None,
             uploaded: None,
             next_cut: now,
             next_prune: now,
+            checked_segments: 0..0,
+            last_check: now,
             status,
         }
     }
@@ -167,18 +184,15 @@ impl<'a> Follower<'a> {
             for base in directory.near(u64::MAX)?.bases()?.usable.into_iter().rev() {
                 let taken_ms = base.header.taken_ms;
                 let segments = directory.within(taken_ms..=taken_ms).segments()?.usable;
-                if first_segment(&segments, &base).map(|first| segments[first].header.chain)
-                    == chain
-                {
-                    return Ok(Some(base));
+                let first = first_segment(&segments, &base).map(|first| &segments[first]);
+                if let Some(first) = first.filter(|first| Some(first.header.chain) == chain) {
+                    return Ok(Some((base, first.number)));
                 }
             }
             Ok(None)
         });
-        self.last_base = found.await?;
-        if self.last_base.is_none() {
-            return Ok(());
-        }
+        let Some((base, first)) = found.await? else { return Ok(()) };
+        (self.last_base, self.checked_segments) = (Some(base), first..first);
         let path = self.plan.directory.clone();
         self.chore =
             Some(in_background(move || match PastState::search(&path, &PastMoment::Latest) {
@@ -205,8 +219,12 @@ impl<'a> Follower<'a> {
             Some(written) = OptionFuture::from(self.base.as_mut()) => self.base_written(written)?,
             Some(chain) = OptionFuture::from(self.chore.as_mut()) => {
                 self.chore = None;
-                if chain? == Chain::Broken {
-                    self.last_base = None;
+                match chain? {
+                    Chain::Intact => {}
+                    Chain::Broken => self.last_base = None,
+                    Chain::Lost(file) => {
+                        self.begin_again(&format!("{} is missing", file.display())).await?;
+                    }
                 }
             }
             Some(found) = OptionFuture::from(self.asked.as_mut()) => self.found(found)?,
@@ -242,17 +260,17 @@ impl<'a> Follower<'a> {
         self.recorder.add(update.shard, revision, events).await
     }
 
-    /// Begins a new chain, because changes were missed.
-    async fn begin_again(&mut self) -> Result<(), BackupError> {
+    /// Begins a new chain, because changes were missed or lost.
+    async fn begin_again(&mut self, reason: &str) -> Result<(), BackupError> {
         self.base = None;
         discard_unfinished(self.plan).await?;
         let (mut recorder, changes, base) = new_chain(self.store, self.plan).await?;
         recorder.recorded_bytes = self.recorder.recorded_bytes;
         (self.recorder, self.changes, self.base) = (recorder, changes, Some(base));
         (self.asked, self.expected, self.last_base) = (None, None, None);
-        (self.resumed_from, self.uploaded) = (None, None);
+        (self.last_cut, self.uploaded) = (None, None);
         self.recorded_at_base = self.recorder.recorded_bytes;
-        count_gap(self.status);
+        count_gap(self.status, reason);
         Ok(())
     }
 
@@ -272,14 +290,20 @@ impl<'a> Follower<'a> {
         let is_restorable = self.save(point).await?;
         self.next_cut = runtime::now() + CUT_EVERY;
         self.prune_if_due();
+        self.check_files_if_due();
         self.start_base_if_due();
         Ok(is_restorable.then_some(&*self.status))
     }
 
     /// The store's history has no times, so changes that are recorded late have no restore points.
     fn count_downtime(&mut self, point: &Point) {
-        let Some((last_ms, position)) = self.resumed_from.take() else { return };
-        let was_down = self.status.time_ms == 0 || point.time_ms.saturating_sub(last_ms) > GAP_MS;
+        let is_first = self.status.time_ms == 0;
+        let Some((last_ms, position)) =
+            self.last_cut.replace((point.time_ms, point.revisions.clone()))
+        else {
+            return;
+        };
+        let was_down = is_first || point.time_ms.saturating_sub(last_ms) > GAP_MS;
         if was_down && position != point.revisions {
             let since = super::utc(last_ms);
             tracing::warn!(since, "the missed changes can be restored by position, not by time");
@@ -313,6 +337,35 @@ impl<'a> Follower<'a> {
             in_background(move || metrics::write(&files, &status)).await?;
         }
         Ok(has_base)
+    }
+
+    /// Saves the restore points since the last upload, which would be lost with this recorder.
+    async fn upload_last_cuts(&mut self) -> Result<(), BackupError> {
+        let is_uploading = self.plan.directory.is_remote() && self.last_base.is_some();
+        if is_uploading && self.recorder.ends_with_cut {
+            self.recorder.next_segment().await?;
+        }
+        Ok(())
+    }
+
+    fn check_files_if_due(&mut self) {
+        let (files, end) = (self.plan.files(), self.recorder.segments_end());
+        let usual = if !files.path().is_remote() {
+            PRUNE_EVERY
+        } else if end == self.checked_segments.end {
+            REMOTE_UPKEEP_EVERY
+        } else {
+            REMOTE_CHECK_EVERY
+        };
+        let every =
+            self.plan.base_every_ms.map_or(usual, |ms| usual.min(Duration::from_millis(ms)));
+        let is_due = self.chore.is_none() && self.last_check.elapsed() >= every;
+        let Some(base) = self.last_base.as_ref().filter(|_| is_due) else { return };
+        (self.checked_segments.end, self.last_check) = (end, runtime::now());
+        let (base, segments) = (base.path.clone(), self.checked_segments.clone());
+        let check =
+            move || Ok(files.find_missing(base, segments)?.map_or(Chain::Intact, Chain::Lost));
+        self.chore = Some(in_background(check));
     }
 
     fn prune_if_due(&mut self) {
@@ -356,7 +409,8 @@ impl<'a> Follower<'a> {
         self.base = None;
         match written {
             Ok(base) => {
-                self.last_base = Some(base);
+                let first = self.recorder.segments_end() - u64::from(!base.path.is_remote());
+                (self.last_base, self.checked_segments) = (Some(base), first..first);
                 if self.plan.directory.is_remote() {
                     self.next_prune = runtime::now();
                 }
@@ -371,8 +425,8 @@ impl<'a> Follower<'a> {
     }
 }
 
-fn count_gap(status: &mut FollowStatus) {
-    tracing::warn!("changes were compacted before they were recorded; writing a new base");
+fn count_gap(status: &mut FollowStatus, reason: &str) {
+    tracing::warn!("{reason}; writing a new base");
     status.gaps += 1;
 }
 

@@ -168,7 +168,13 @@ impl PastState {
         let Some((last, problem)) = last else {
             problems.extend(catalog.first_segment_without_base());
             if problems.is_empty() {
-                let detail = format!("{} holds no state that is old enough", directory.display());
+                let has_files = directory.list()?.iter().any(|name| name.ends_with(".backup"));
+                let holds = if has_files && catalog.bases.usable.is_empty() {
+                    "single backups; name one of its files"
+                } else {
+                    "no state that is old enough"
+                };
+                let detail = format!("{} holds {holds}", directory.display());
                 return Err(InvalidRequest::new(detail).into());
             }
             let problems = problems.join("; ");
@@ -199,6 +205,11 @@ impl PastState {
     /// Returns the cluster's credentials, unless the backup omits them.
     pub fn credentials(&self) -> Option<&Credentials> {
         self.credentials.as_deref()
+    }
+
+    /// Returns the etcd keyspace's own state, if version 0.1.2 has recorded it separately.
+    pub fn separate_etcd(&self) -> Option<&Self> {
+        self.separate_etcd.as_deref()
     }
 
     /// Drops the credentials, so that the keys can be restored into a store that has none.

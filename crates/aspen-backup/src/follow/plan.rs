@@ -107,8 +107,8 @@ impl BackupPlan {
         }
     }
 
-    /// Adds a full backup, unless the newest one has the same state. Returns the time of that
-    /// state in Unix milliseconds.
+    /// Adds a full backup, unless the newest one is intact and has the same state. Returns the
+    /// time of that state in Unix milliseconds.
     ///
     /// # Errors
     /// If the store cannot be read or the directory cannot be written.
@@ -128,7 +128,11 @@ impl BackupPlan {
         let is_current = |base: &BaseFile| {
             base.header.revisions == moment.header.revisions && base.manifest == moment.manifest
         };
-        if !bases.usable.last().is_some_and(is_current) {
+        let current = bases.usable.last().cloned().filter(is_current);
+        let is_intact = |base: BaseFile| {
+            base.verify().inspect_err(|error| tracing::warn!(%error, "replacing a backup")).is_ok()
+        };
+        if !in_background(move || Ok(current.is_some_and(is_intact))).await? {
             let base = self.files().base_path(&moment.header);
             base.write_backup(store, &moment, &self.progress).await?;
         }

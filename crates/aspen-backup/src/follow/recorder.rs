@@ -33,6 +33,8 @@ pub(crate) struct Recorder {
     /// How long the segment is, and how much of it is not synced, in bytes.
     pub(crate) len_bytes: u64,
     unsynced_bytes: u64,
+    /// Whether the last frame that this recorder has added to the segment is a cut.
+    pub(crate) ends_with_cut: bool,
     /// What each shard has changed since the last frame, and up to which revision that is complete.
     waiting: BTreeMap<ShardId, (Revision, Vec<WatchChange>)>,
     waiting_bytes: usize,
@@ -149,10 +151,16 @@ impl Recorder {
             segment,
             len_bytes: 0,
             unsynced_bytes: 0,
+            ends_with_cut: false,
             waiting: BTreeMap::new(),
             waiting_bytes: 0,
             recorded_bytes: 0,
         }
+    }
+
+    /// Returns the number of the first segment that is not in the directory yet.
+    pub(crate) fn segments_end(&self) -> u64 {
+        self.segment.number + u64::from(!self.segment.path.is_remote())
     }
 
     /// Adds everything that a revision of a shard changed.
@@ -206,6 +214,7 @@ impl Recorder {
     async fn create_segment(&mut self) -> Result<(), BackupError> {
         let header = beginning(&self.segment.header, format_of(&self.directory, &self.store))?;
         (self.len_bytes, self.credentials) = (header.len() as u64, None);
+        self.ends_with_cut = false;
         let path = self.segment.path.clone();
         self.file = Some(in_background(move || SegmentWriter::create(&path, &header)).await?);
         Ok(())
@@ -269,6 +278,7 @@ impl Recorder {
         self.file = Some(written.await.flatten().map_err(self.segment.path.failed("write"))?);
         self.unsynced_bytes = if syncs { 0 } else { self.unsynced_bytes + bytes };
         records.iter().for_each(|record| record.advance(&mut self.position));
+        self.ends_with_cut = is_cut;
         self.len_bytes += bytes;
         self.recorded_bytes += bytes;
         Ok(())

@@ -119,6 +119,8 @@ async fn changes_arrive_in_time_and_an_idle_store_causes_no_requests() {
             run(&store, Step::SetMany(round)).await;
             storage.has_everything_after(12, &store).await;
         }
+        // The last uploads are checked once.
+        runtime::sleep(Duration::from_secs(300)).await;
         let before = storage.0.lock().requests;
         runtime::sleep(Duration::from_secs(600)).await;
         assert_eq!(storage.0.lock().requests, before);
@@ -144,5 +146,40 @@ async fn changes_arrive_in_time_and_an_idle_store_causes_no_requests() {
     tokio::select! {
         () = storage.follow(&store) => {}
         done = runtime::timeout(Duration::from_secs(3_000), scenario) => done.unwrap(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_continuous_backup_starts_again_after_its_objects_have_disappeared() {
+    let (store, storage) = (Shards::new(2), Storage::default());
+    let scenario = async {
+        for round in 0..2 {
+            run(&store, Step::SetMany(round)).await;
+            while !storage.0.lock().objects.keys().any(|name| name.contains("base-")) {
+                runtime::sleep(Duration::from_millis(10)).await;
+            }
+            runtime::sleep(Duration::from_secs(12)).await;
+            let state = PastState::locate(&storage.location(), &PastMoment::Latest, &store.shards);
+            state.unwrap().verify().unwrap();
+            storage.0.lock().objects.clear();
+        }
+    };
+    tokio::select! {
+        () = storage.follow(&store) => {}
+        done = runtime::timeout(Duration::from_secs(3_000), scenario) => done.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn an_unchanged_store_is_backed_up_again_only_if_its_last_backup_is_damaged() {
+    let (store, storage) = (Shards::new(1), Storage::default());
+    run(&store, Step::SetMany(1)).await;
+    let plan = BackupPlan::new(storage.location(), Default::default());
+    for (is_damaged, backups) in [(false, 1), (false, 1), (true, 2)] {
+        if is_damaged {
+            storage.0.lock().objects.values_mut().for_each(|bytes| bytes.truncate(bytes.len() - 1));
+        }
+        plan.back_up_once(&store.shards).await.unwrap();
+        assert_eq!(storage.0.lock().objects.len(), backups);
     }
 }

@@ -123,7 +123,7 @@ fn describe_parts(has_manifest: bool, credentials: Option<&Credentials>, options
     let remark = match credentials {
         _ if options.range != KeyRange::all() => return,
         Some(saved) if saved.tickets.is_empty() => return,
-        Some(_) => "restored named tickets get new secrets; see `aspen ticket reissue --all`",
+        Some(_) => "after a full restore, `aspen ticket reissue --all` prints the named tickets",
         None if has_manifest => "this backup omits credentials; the cluster keeps its own",
         None => {
             "this backup has an older format: it has no credentials, and cannot show whether it is \

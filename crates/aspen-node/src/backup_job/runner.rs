@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use aspen_backup::{BackupError, BackupPlan, FollowStatus, StoreShards};
@@ -78,7 +79,12 @@ impl JobRunner {
             runtime::sleep(CHECK_EVERY).await;
         }
         let Some(period_ms) = self.period_ms else {
-            let mut observe = |status: &FollowStatus| self.reached(status.time_ms);
+            let mut counted = 0;
+            let mut observe = |status: &FollowStatus| {
+                let gaps = status.gaps - std::mem::replace(&mut counted, status.gaps);
+                self.core.backup_gaps.fetch_add(gaps, Relaxed);
+                self.reached(status.time_ms);
+            };
             return self.watched(self.plan.follow(&store().await?, &mut observe)).await;
         };
         loop {

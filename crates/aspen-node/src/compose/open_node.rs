@@ -164,6 +164,8 @@ impl OpenNode {
             zone: self.settings.zone,
             placement: PlacementState::new(self.settings.placement),
             resize: ResizeProgress::default(),
+            #[cfg(not(madsim))]
+            backup_gaps: Default::default(),
             growth_notice: Default::default(),
             foreground: Default::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),

@@ -1,14 +1,21 @@
 //! Metrics of the cluster's backup job. They have values only on nodes with a destination.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use aspen_core::runtime;
 
 use super::prometheus::Family;
 use crate::core::Core;
 
-pub(super) fn families(core: &Core) -> [Family; 2] {
+pub(super) fn families(core: &Core) -> [Family; 3] {
     let (job, now_ms) = (core.backup_job.lock().clone(), runtime::unix_time_ms());
     let since = |time_ms: u64| (Vec::new(), now_ms.saturating_sub(time_ms) as f64 / 1_000.0);
     [
+        Family::counters(
+            "aspen_backup_gaps",
+            "Spans without restore points that the job has found on this node.",
+            job.as_ref().map(|_| (Vec::new(), core.backup_gaps.load(Relaxed))),
+        ),
         Family::gauges(
             "aspen_backup_age_seconds",
             "Age of the latest restorable point.",

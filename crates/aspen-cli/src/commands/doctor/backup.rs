@@ -27,6 +27,9 @@ pub(super) fn job(sample: &ClusterSample) -> Option<Finding> {
 
 /// Returns a finding unless the backup has recorded a moment lately. Blocks on the disk.
 pub(super) fn examine(directory: &Path) -> io::Result<Option<Finding>> {
+    if directory.starts_with("s3:") {
+        return Err(io::Error::other("for object storage, use `aspen backup inspect`"));
+    }
     std::fs::read_dir(directory)?;
     let age_ms = last_recorded_ms(directory).map(|it| runtime::unix_time_ms().saturating_sub(it));
     // Version 0.1.2 records the etcd keyspace separately.

@@ -42,13 +42,14 @@ pub(super) async fn restore_at(
     for problem in state.warnings() {
         eprintln!("aspen: warning: {problem}; this restore does not need that file");
     }
-    let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
+    let shown = state.separate_etcd().filter(|_| args.etcd).unwrap_or(&state);
+    let (time, at) = (utc_ms(shown.time_ms), position(&shown.revisions));
     // The latest state changes while the backup runs.
     let is_moving = moment == PastMoment::Latest && state.has_manifest();
     let again = if is_moving { format!("give --at {time}") } else { "run this again".to_owned() };
     let name = if matches!(moment, PastMoment::Position(_)) { &at } else { &time };
     eprintln!("aspen: restoring the state of {name}; after an interruption, {again}");
-    if let Some(difference) = difference(&moment, &state) {
+    if let Some(difference) = difference(&moment, shown) {
         eprintln!("aspen: {difference}");
     }
     super::describe_parts(state.has_manifest(), state.credentials(), options);
@@ -59,7 +60,7 @@ pub(super) async fn restore_at(
         PastMoment::Time(time_ms) => Some(time_ms),
         PastMoment::Latest | PastMoment::Position(_) => None,
     };
-    Ok((summary, RestoredMoment { time_ms: state.time_ms, position: at, requested_ms }))
+    Ok((summary, RestoredMoment { time_ms: shown.time_ms, position: at, requested_ms }))
 }
 
 /// Describes how the state differs from the requested moment.
