@@ -82,6 +82,7 @@ pub struct Gateway {
     pub(crate) hub: Hub,
     pub(crate) counts: CountCache,
     pub(crate) memory: Budget,
+    pub(crate) large_watch_message: tokio::sync::Mutex<()>,
     #[cfg_attr(
         any(madsim, not(feature = "server")),
         allow(dead_code, reason = "for the listener")
@@ -109,6 +110,7 @@ impl Gateway {
             hub,
             counts,
             memory,
+            large_watch_message: tokio::sync::Mutex::default(),
             snapshots,
             floor,
             is_leader_lost,

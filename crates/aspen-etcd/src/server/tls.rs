@@ -155,6 +155,8 @@ impl Files {
             PrivateKeyDer::from_pem_file(&self.key).map_err(not_pem(&self.key, "private key"))?;
         let chain = certificates(&self.cert)?;
         let own = chain.first().and_then(|own| Certificate::parse(own));
+        let issuers: Vec<_> =
+            chain.iter().skip(1).filter_map(|der| Certificate::parse(der)).collect();
         let key = CertifiedKey::from_der(chain, key, &crypto::ring::default_provider())
             .map_err(|error| {
                 let key = self.key.display();
@@ -162,7 +164,11 @@ impl Files {
             })
             .map_err(unusable(&self.cert))?;
         let own = own.ok_or("the certificate is malformed").map_err(unusable(&self.cert))?;
-        Ok(Identity { key: key.into(), validity: own.validity })
+        let validity = issuers.iter().fold(own.validity, |all, issuer| Validity {
+            from_s: all.from_s.max(issuer.validity.from_s),
+            until_s: all.until_s.min(issuer.validity.until_s),
+        });
+        Ok(Identity { key: key.into(), validity })
     }
 
     fn trust(&self) -> io::Result<Option<Arc<Trust>>> {

@@ -12,6 +12,9 @@ use crate::proto::{Event, EventType, KeyValue, signed};
 /// A message ends with the revision in which it reaches this size.
 const MESSAGE_BYTES: usize = 1024 * 1024;
 
+/// Larger messages are built one at a time. Together, they could all run out of memory halfway.
+const LARGE_MESSAGE_BYTES: usize = 8 * MESSAGE_BYTES;
+
 /// How many previous values are read at once.
 const LOOKUPS_MAX: usize = 32;
 
@@ -23,6 +26,19 @@ impl Watch {
         span: (Revision, Revision),
     ) -> Result<(Vec<Event>, Revision)> {
         require(span.0 >= self.compacted, Error::COMPACTED)?;
+        if let Some(read) = self.read_within(gateway, span, LARGE_MESSAGE_BYTES).await? {
+            return Ok(read);
+        }
+        let _alone = gateway.large_watch_message.lock().await;
+        Box::pin(self.read_within(gateway, span, usize::MAX)).await?.ok_or(Error::TOO_MANY_REQUESTS)
+    }
+
+    async fn read_within(
+        &self,
+        gateway: &Gateway,
+        span: (Revision, Revision),
+        bytes_max: usize,
+    ) -> Result<Option<(Vec<Event>, Revision)>> {
         let mut pages = ChangePages::new(&self.range, span);
         let (mut events, mut memory, mut last) = (Vec::new(), gateway.memory.open(), span.0);
         while let Some(mut changes) = pages.next(&*gateway.backend).await? {
@@ -33,7 +49,10 @@ impl Watch {
                 }
                 for change in chunk {
                     if memory.amount() >= MESSAGE_BYTES && change.revision() > last {
-                        return Ok((events, last));
+                        return Ok(Some((events, last)));
+                    }
+                    if memory.amount() > bytes_max {
+                        return Ok(None);
                     }
                     memory.add(size_of::<Event>() + change.len_bytes())?;
                     last = change.revision();
@@ -41,7 +60,7 @@ impl Watch {
                 }
             }
         }
-        Ok((events, pages.position.revision))
+        Ok(Some((events, pages.position.revision)))
     }
 }
 

@@ -19,6 +19,8 @@ use crate::replica::Replica;
 /// How long a replica may take to reach the round's entry, or stay silent during its scan.
 const REPLICA_PATIENCE: Duration = Duration::from_secs(20);
 
+const FLUSH_PATIENCE: Duration = Duration::from_secs(120);
+
 pub(crate) async fn compare(
     group: &Group,
     pace: Pace,
@@ -28,6 +30,9 @@ pub(crate) async fn compare(
     if !replica.is_leader() {
         return Err(WriteError::not_applied(WriteFailure::NotLeader(replica.not_leader())));
     }
+    // The round's entry holds up writes until a running flush has ended, which takes long after a
+    // large delete. If this fails, the digest reports why.
+    let _ = runtime::timeout(FLUSH_PATIENCE, replica.state.flush()).await;
     let (metrics, round) = (replica.metrics(), runtime::random_u64());
     let members = || metrics.voters.iter().chain(&metrics.learners).copied();
     let expect = DigestMessage::Expect { round, pace, version: StateDigest::VERSION };
