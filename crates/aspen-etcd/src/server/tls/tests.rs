@@ -95,3 +95,13 @@ async fn expiry_is_reported_and_never_replaces_a_valid_certificate() {
     write("trusted", &[EXPIRED]);
     assert!(problem().await.unwrap().contains("trusted expired"));
 }
+
+#[tokio::test]
+async fn the_expiry_of_an_intermediate_is_reported() {
+    let (dir, middle) =
+        (tempfile::tempdir().unwrap(), issue("middle", None, &[AUTHORITY, EXPIRED]));
+    let ((own, issuer), path) = (issue("own", Some(&middle), &[]), dir.path().join("own"));
+    std::fs::write(&path, own.pem() + &middle.0.pem() + &issuer.key().serialize_pem()).unwrap();
+    let tls = Tls::load(path.clone(), path, None).await.unwrap();
+    assert!(tls.expiry().await.problem.unwrap().contains("expired at 2001-01-01"));
+}
