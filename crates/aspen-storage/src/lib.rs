@@ -61,6 +61,6 @@ pub use log::{
 pub use state::{
     AppliedState, Change, Changes, ChangesRequest, Entry, EntryPayload, Lease, LeaseChange,
     LeaseFeed, LeaseNews, LeaseTable, LeaseTerms, LeasedKeys, MemoryDisk, MemorySql,
-    MemoryStateMachine, MemoryTables, Position, QueriedShards, ShardedSql, SnapshotFile,
-    SqliteStateMachine, StateError, StateMachine, StateOptions, Tables,
+    MemoryStateMachine, MemoryTables, NamedTable, Position, QueriedShards, ReadSnapshot,
+    ShardedSql, SnapshotFile, SqliteStateMachine, StateError, StateMachine, StateOptions, Tables,
 };

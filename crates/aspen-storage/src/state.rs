@@ -41,10 +41,10 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, QueriedShards,
-    READERS_MAX, STATE_FORMAT, ShardedSql, SqliteStateMachine, StateDigest, StateOptions,
-    StateRebuild, StoredPosition, check_dir, check_state, is_disputed, stored_position,
-    stored_revision,
+    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, NamedTable,
+    QueriedShards, READERS_MAX, ReadSnapshot, STATE_FORMAT, ShardedSql, SqliteStateMachine,
+    StateDigest, StateOptions, StateRebuild, StoredPosition, check_dir, check_state, is_disputed,
+    stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

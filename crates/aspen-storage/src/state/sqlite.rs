@@ -53,7 +53,7 @@ pub use body::stored_position::{StoredPosition, stored_position, stored_revision
 pub use digest::{DigestScan, StateDigest};
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub(crate) use query::Versions;
-pub use query::{MemorySql, QueriedShards, ShardedSql};
+pub use query::{MemorySql, NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use rebuild::StateRebuild;
 
 use self::apply::applier::{Applier, ApplyJob};

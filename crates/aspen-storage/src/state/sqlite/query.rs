@@ -31,7 +31,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use self::memory::MemorySql;
 pub(crate) use self::memory::Versions;
-pub use self::sharded::{QueriedShards, ShardedSql};
+pub use self::sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 
 use self::stop::StopSignal;
 use super::{FlushJob, SqliteStateMachine, stopped};

@@ -184,6 +184,7 @@ fn refusal(views: &Views, asked: &AuthContext<'_>) -> Option<String> {
             let readable = VIEWS.contains(&table_name)
                 || TABLE_FUNCTIONS.contains(&table_name)
                 || views.is_inner(table_name)
+|| views.named.iter().any(|name| name == table_name)
                 // SQLite reports a table expression of which no column is used this way.
                 || column_name.is_empty() && !views.is_table(table_name);
             (!readable && !by_us).then(|| {

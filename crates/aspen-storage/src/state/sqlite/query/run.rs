@@ -10,7 +10,7 @@ use bytes::Bytes;
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, OpenFlags, Row, Statement};
+use rusqlite::{Connection, Error, OpenFlags, Row, Statement};
 
 use super::allowed::{self, Refused};
 use super::errors::{query_error, store_error};
@@ -101,6 +101,23 @@ pub(super) fn answer(
     Ok(rows.finish())
 }
 
+/// Returns the first table that a query names and the connection lacks. Does not run the query.
+pub(super) fn missing_table(
+    mut connection: Connection,
+    views: Views,
+    query: &str,
+    stop: &StopSignal,
+) -> rusqlite::Result<Option<String>> {
+    // Some pragmas take effect when they are prepared.
+    guard(&mut connection, views, &Refused::default(), stop)?;
+    Ok(match connection.prepare(query) {
+        Err(Error::SqliteFailure(_, Some(msg)) | Error::SqlInputError { msg, .. }) => {
+            msg.strip_prefix("no such table: ").map(str::to_owned)
+        }
+        _ => None,
+    })
+}
+
 /// A connection that cannot write, with the views and nothing else of its own.
 fn open(path: &Path) -> Result<(Connection, Views), StateError> {
     let connection = vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
@@ -174,7 +191,7 @@ fn values(row: &Row<'_>, columns: usize) -> rusqlite::Result<SqlRow> {
     (0..columns).map(value).collect::<rusqlite::Result<_>>().map(SqlRow)
 }
 
-fn value(value: ValueRef<'_>) -> SqlValue {
+pub(super) fn value(value: ValueRef<'_>) -> SqlValue {
     match value {
         ValueRef::Null => SqlValue::Null,
         ValueRef::Integer(number) => SqlValue::Integer(number),

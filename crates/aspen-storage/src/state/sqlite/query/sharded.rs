@@ -9,6 +9,7 @@
 mod cache;
 mod cursor;
 mod history;
+mod named;
 mod one_shard;
 mod pages;
 mod plan;
@@ -29,6 +30,7 @@ use aspen_core::{
 use async_trait::async_trait;
 use rusqlite::{Connection, OpenFlags};
 
+pub use self::named::{NamedTable, ReadSnapshot};
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use self::shard_name::ShardName;
@@ -88,7 +90,40 @@ impl ShardedSql {
             return Err(SqlError::Unsupported(detail.to_owned()));
         }
         let limit_ms = request.timeout_ms;
-        self.permits.run_blocking(limit_ms, move |stop| run(&shards, &request, stop)).await
+        let work = move |stop: &StopSignal| {
+            run(&shards, &request, stop, Scope::FirstRange, &|session, has_shard_column| {
+                run_once(session, has_shard_column, &request, stop)
+            })
+        };
+        self.permits.run_blocking(limit_ms, work).await
+    }
+
+    /// Runs a query that has failed with `error` again, with the tables that `open` finds for the
+    /// names that are not views. All of them are read in one snapshot.
+    ///
+    /// # Errors
+    /// `error` if the query names no such table; otherwise as [`ShardedSql::run`].
+    pub async fn retry_with_tables(
+        &self,
+        shards: Arc<dyn QueriedShards>,
+        request: SqlRequest,
+        error: SqlError,
+        open: impl Fn(&str, ReadSnapshot<'_>) -> Result<Option<Box<dyn NamedTable>>, SqlError>
+        + Send
+        + 'static,
+    ) -> Result<SqlReply, SqlError> {
+        request.validate()?;
+        if cfg!(madsim) {
+            return Err(error);
+        }
+        let limit_ms = request.timeout_ms;
+        let work = move |stop: &StopSignal| {
+            run(&shards, &request, stop, Scope::AllKeys, &|session, has_shard_column| {
+                named::run_once(session, has_shard_column, &request, &open)?
+                    .ok_or_else(|| error.clone())
+            })
+        };
+        self.permits.run_blocking(limit_ms, work).await
     }
 }
 
@@ -96,15 +131,17 @@ fn run(
     shards: &Arc<dyn QueriedShards>,
     request: &SqlRequest,
     stop: &StopSignal,
+    mut scope: Scope,
+    attempt: &impl Fn(&Arc<QuerySession>, bool) -> Result<SqlReply, SqlError>,
 ) -> Result<SqlReply, SqlError> {
-    let (mut scope, mut pushdown) = (Scope::FirstRange, Pushdown::of(&request.query));
+    let mut pushdown = Pushdown::of(&request.query);
     let mut has_shard_column = ShardName::in_query(&request.query) != ShardName::AliasOrColumn;
     let mut overtaken = 0;
     // The scope widens at most once, and an optimization that is turned off stays off.
     loop {
         let consistency = request.consistency;
         let session = QuerySession::new(shards.clone(), consistency, stop.clone(), pushdown, scope);
-        let result = run_once(&session, has_shard_column, request, stop);
+        let result = attempt(&session, has_shard_column);
         match session.take_failure() {
             None if !has_shard_column && matches!(result, Err(SqlError::InvalidSql(_))) => {
                 has_shard_column = true;

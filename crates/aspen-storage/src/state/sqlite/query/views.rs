@@ -21,6 +21,8 @@ pub(super) struct Views {
     suffix: String,
     /// All other names that SQLite would resolve, in lower case.
     tables: BTreeSet<String>,
+    /// The named tables that the query may read.
+    pub(super) named: Vec<String>,
     /// Whether the query uses any column of any table.
     uses_columns: Arc<AtomicBool>,
 }
@@ -65,7 +67,12 @@ pub(super) fn none(connection: &Connection) -> rusqlite::Result<Views> {
         .query_map([], |row| row.get(0))?
         .collect::<rusqlite::Result<_>>()?;
     let drawn = runtime::random_bytes::<16>().map(|byte| format!("{byte:02x}")).concat();
-    Ok(Views { suffix: format!("_{drawn}"), tables, uses_columns: Arc::default() })
+    Ok(Views {
+        suffix: format!("_{drawn}"),
+        tables,
+        named: Vec::new(),
+        uses_columns: Arc::default(),
+    })
 }
 
 /// Keys and values are bytes. As blobs they would equal no text, so `kv` calls them text, whose

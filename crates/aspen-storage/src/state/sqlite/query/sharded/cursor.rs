@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 use std::sync::Arc;
 
-use aspen_core::{ReadError, Revision, SqlError};
+use aspen_core::{KeyValue, ReadError, Revision, SqlError};
 use rusqlite::Error;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
@@ -32,6 +32,29 @@ impl ShardCursor {
     pub(super) fn new(table: Table, session: Arc<QuerySession>) -> Self {
         let base = sqlite3_vtab_cursor::default();
         Self { base, table, session, rows: Rows::Counted(0), row: None, recording: None }
+    }
+
+    /// Moves to the first row of a new search.
+    pub(super) fn start(&mut self, number: c_int, wanted: Wanted) -> rusqlite::Result<()> {
+        let recording = Recording::new(self.table, number, wanted.clone());
+        let cached = self.session.cache.lock().get(&recording);
+        if let Some(rows) = cached {
+            (self.rows, self.recording) = (Rows::Listed(rows, 0), None);
+            return self.next();
+        }
+        // What an earlier search has not read is not needed any more.
+        (self.rows, self.recording) = (Rows::Counted(0), Some(recording));
+        let rows = Rows::read(&self.session, self.table, TablePlan::of_number(number), wanted);
+        self.rows = rows.map_err(|failure| self.session.fail(failure))?;
+        self.next()
+    }
+
+    /// Returns the entry of the current row.
+    pub(super) fn entry(&self) -> Option<&KeyValue> {
+        match &self.row {
+            Some(Row::Version { version, .. }) => Some(&version.entry),
+            _ => None,
+        }
     }
 
     fn key_type(&self) -> KeyType {
@@ -120,17 +143,7 @@ unsafe impl VTabCursor for ShardCursor {
                 .fail(Failure::Replan(Pushdown { lookups: false, ..pushdown })));
         }
         let wanted = Wanted::by(conditions(), self.key_type());
-        let recording = Recording::new(self.table, number, wanted.clone());
-        let cached = self.session.cache.lock().get(&recording);
-        if let Some(rows) = cached {
-            (self.rows, self.recording) = (Rows::Listed(rows, 0), None);
-            return self.next();
-        }
-        // What an earlier search has not read is not needed any more.
-        (self.rows, self.recording) = (Rows::Counted(0), Some(recording));
-        let rows = Rows::read(&self.session, self.table, TablePlan::of_number(number), wanted);
-        self.rows = rows.map_err(|failure| self.session.fail(failure))?;
-        self.next()
+        self.start(number, wanted)
     }
 
     fn next(&mut self) -> rusqlite::Result<()> {

@@ -149,6 +149,8 @@ impl Condition {
     }
 }
 
+/// The number of the plan that reads whole entries in key order.
+pub(super) const FORWARD: c_int = 0;
 const REVERSE: c_int = 1;
 const KEYS_ONLY: c_int = 2;
 const COUNT_ONLY: c_int = 4;

@@ -24,6 +24,8 @@ pub(super) struct Pushdown {
     pub(super) counts: bool,
     /// Whether comparisons with text are known not to have numeric affinity.
     pub(super) text_stays_text: bool,
+    /// Whether anything can have numeric affinity. The columns of named tables never do.
+    pub(super) has_numeric_affinity: bool,
 }
 
 impl Pushdown {
@@ -37,6 +39,7 @@ impl Pushdown {
             lookups: !(has("COLLATE") && has("IN")),
             counts: true,
             text_stays_text: !MIXING_KEYWORDS.into_iter().any(has),
+            has_numeric_affinity: ["CAST", "KV", "ROWID", "OID"].into_iter().any(has),
         }
     }
 
