@@ -17,6 +17,7 @@
 //! (`docs/format.md`).
 
 mod barrier;
+mod contenders;
 mod coordinator;
 mod counter;
 mod double_barrier;
@@ -36,6 +37,7 @@ mod wait_queue;
 mod waiting;
 
 pub use barrier::Barrier;
+pub use contenders::{Contender, ContenderKind};
 pub use coordinator::{COORDINATION_PREFIX_BYTES_MAX, Coordinator};
 pub use counter::Counter;
 pub use double_barrier::{DOUBLE_BARRIER_MEMBERS_MAX, DoubleBarrier, DoubleBarrierGuard};
@@ -47,6 +49,7 @@ pub use keyspace::COORDINATION_NAME_BYTES_MAX;
 pub use lock::{Lock, LockHolder};
 pub use queue::{
     DeadLetter, Message, MessageId, QUEUE_IN_FLIGHT_MAX, Queue, QueueOptions, QueueStatus,
+    ReadyMessage,
 };
 pub use rate_limiter::{RATE_PERMITS_MAX, RateDecision, RateLimit, RateLimiter};
 pub use read_write_lock::ReadWriteLock;

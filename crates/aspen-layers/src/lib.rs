@@ -43,6 +43,8 @@
 //!   touch their contents.
 //! * [`coordination`]: locks with fencing tokens, elections, barriers, semaphores, counters,
 //!   sequences, queues and rate limiters.
+//! * [`table`]: untyped access to the typed tables of `aspen-db`.
+//! * [`sql`]: collections and typed tables as SQL tables.
 //!
 //! Data models, each behind a feature that is enabled by default:
 //!
@@ -74,9 +76,15 @@ pub mod coordination;
 pub mod directory;
 mod error_conversions;
 mod models;
+mod names;
 mod namespace;
+mod removal_progress;
+pub mod sql;
 pub mod subspace;
+pub mod table;
 pub mod tuple;
+#[cfg(all(feature = "documents", feature = "time-series"))]
+pub mod unfinished;
 
 #[cfg(feature = "documents")]
 pub use models::document;
@@ -85,6 +93,7 @@ pub use models::time_series;
 #[cfg(feature = "indexes")]
 pub use models::{index, query};
 pub use namespace::Namespace;
+pub use removal_progress::RemovalProgress;
 
 /// The README of the package, whose examples are compiled and run as tests.
 #[cfg(doctest)]

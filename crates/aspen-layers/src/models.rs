@@ -9,5 +9,7 @@ pub mod query;
 #[cfg(feature = "time-series")]
 pub mod time_series;
 
+#[cfg(feature = "indexes")]
+pub(crate) mod document_layout;
 #[cfg(any(feature = "indexes", feature = "time-series"))]
 mod removal_mark;

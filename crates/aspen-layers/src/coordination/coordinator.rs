@@ -9,12 +9,14 @@ use aspen_txn::Database;
 use bytes::Bytes;
 
 use super::keyspace::Keyspace;
+use super::queue::QueueHeads;
 use super::{
-    Barrier, Counter, DOUBLE_BARRIER_MEMBERS_MAX, DoubleBarrier, Election, Lock, Queue,
-    QueueOptions, RateLimit, RateLimiter, ReadWriteLock, SEMAPHORE_PERMITS_MAX, SEQUENCE_BLOCK_MAX,
-    Semaphore, Sequence,
+    Barrier, CoordinationError, Counter, DOUBLE_BARRIER_MEMBERS_MAX, DoubleBarrier, Election, Lock,
+    Queue, QueueOptions, RateLimit, RateLimiter, ReadWriteLock, SEMAPHORE_PERMITS_MAX,
+    SEQUENCE_BLOCK_MAX, Semaphore, Sequence,
 };
 use crate::Namespace;
+use crate::names::list_names;
 
 /// The maximum length of a coordinator's prefix, in bytes. Even with the longest name, it leaves
 /// room for the rest of a key.
@@ -54,6 +56,7 @@ pub struct Coordinator {
     pub(super) identity: Value,
     /// Has a receiver for each lease that is not given up yet.
     pub(super) open_leases: Arc<watch::Sender<()>>,
+    pub(super) queue_heads: Arc<QueueHeads>,
 }
 
 impl Coordinator {
@@ -76,6 +79,7 @@ impl Coordinator {
             ttl: TTL_DEFAULT,
             identity: Value::default(),
             open_leases: Arc::new(watch::Sender::new(())),
+            queue_heads: Arc::default(),
         }
     }
 
@@ -232,7 +236,24 @@ impl Coordinator {
         Ok(self.keyspace(kind, name)?.partition())
     }
 
-    fn keyspace(&self, kind: &str, name: impl AsRef<[u8]>) -> Result<Keyspace, InvalidRequest> {
+    /// Returns the names of the queues that hold messages or dead letters, in order.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn queue_names(&self) -> Result<Vec<Bytes>, CoordinationError> {
+        self.names("queue").await
+    }
+
+    pub(super) async fn names(&self, kind: &str) -> Result<Vec<Bytes>, CoordinationError> {
+        let prefix = [&self.prefix, kind.as_bytes(), b"/"].concat();
+        Ok(list_names(&**self.database.store(), prefix.into(), 0).await?)
+    }
+
+    pub(super) fn keyspace(
+        &self,
+        kind: &str,
+        name: impl AsRef<[u8]>,
+    ) -> Result<Keyspace, InvalidRequest> {
         Keyspace::new(self.clone(), &self.prefix, kind, name.as_ref())
     }
 }

@@ -1,6 +1,8 @@
 //! Message queues with at-least-once delivery.
 
 mod claim;
+mod head;
+mod inspect;
 mod keys;
 mod message;
 mod options;
@@ -13,9 +15,12 @@ use aspen_txn::{RangeQuery, Transaction, TransactionError};
 
 use self::claim::{ClaimOutcome, MessageClaims};
 use super::CoordinationError;
+use super::coordinator::milliseconds;
 use super::keyspace::Keyspace;
 use super::waiting::with_timeout;
 
+pub(super) use head::QueueHeads;
+pub use inspect::ReadyMessage;
 pub use message::{DeadLetter, Message, MessageId};
 pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
 
@@ -59,6 +64,7 @@ impl Queue {
     /// # Errors
     /// See [`CoordinationError`]. If `may_have_applied` is true, the message may be in the queue.
     pub async fn enqueue(&self, body: Value) -> Result<MessageId, CoordinationError> {
+        let ready = keys::ready_now()?;
         let committed = self
             .keyspace
             .coordinator
@@ -67,7 +73,7 @@ impl Queue {
                 let (key, position) = self.keyspace.unstamped_key(keys::BODY);
                 tx.set_versionstamped(key, body.clone(), position)?;
                 let (key, position) = self.keyspace.unstamped_key(keys::READY);
-                tx.set_versionstamped(key, Value::default(), position)?;
+                tx.set_versionstamped(key, ready.clone(), position)?;
                 Ok::<_, TransactionError>(())
             })
             .await?;
@@ -113,14 +119,21 @@ impl Queue {
             match claims.claim().await? {
                 ClaimOutcome::Message(message) => return Ok(*message),
                 ClaimOutcome::DeadLetter => {}
-                ClaimOutcome::Empty(revision) => {
+                ClaimOutcome::Empty(scan) => {
                     let available = self.keyspace.availability();
                     let changed =
-                        self.keyspace.wait_for_change(available, WatchFilter::All, revision);
-                    match deadline.map(|at| at.saturating_duration_since(runtime::now())) {
-                        Some(Duration::ZERO) => return Err(CoordinationError::DeadlinePassed),
-                        Some(left) => with_timeout(left, changed).await?,
-                        None => changed.await?,
+                        self.keyspace.wait_for_change(available, WatchFilter::All, scan.revision);
+                    let Some(until) = deadline.into_iter().chain(scan.rescan_at).min() else {
+                        changed.await?;
+                        continue;
+                    };
+                    let waited = match until.saturating_duration_since(runtime::now()) {
+                        Duration::ZERO => Err(CoordinationError::DeadlinePassed),
+                        left => with_timeout(left, changed).await,
+                    };
+                    match waited {
+                        Err(CoordinationError::DeadlinePassed) if deadline != Some(until) => {}
+                        waited => waited?,
                     }
                 }
             }
@@ -199,6 +212,37 @@ impl Queue {
         self.remove_dead_letter(id, true).await
     }
 
+    /// Puts all dead letters back into the queue, in batches. Returns their number.
+    ///
+    /// # Errors
+    /// See [`CoordinationError`]. Earlier batches stay in the queue.
+    pub async fn revive_all(&self) -> Result<u64, CoordinationError> {
+        let (mut revived, mut left) =
+            (0, Some(RangeQuery::new(self.keyspace.range(&[keys::DEAD]))));
+        while let Some(query) = left {
+            let run = self.keyspace.coordinator.database.run(async |tx| {
+                let page = tx.get_range(query.clone()).await?;
+                for (key, _) in &page.entries {
+                    let Some(id) = self.keyspace.message_of(key) else { continue };
+                    tx.delete(key.clone())?;
+                    self.make_ready(&tx, id)?;
+                }
+                Ok::<_, CoordinationError>(page)
+            });
+            let page = run.await?;
+            revived += page.entries.len() as u64;
+            left = page.next;
+        }
+        Ok(revived)
+    }
+
+    fn make_ready(&self, tx: &Transaction, id: MessageId) -> Result<(), CoordinationError> {
+        tx.set(self.keyspace.message_key(keys::READY, id), keys::ready_now()?)?;
+        // The mark must outlive every head that was remembered before it.
+        let ttl_ms = milliseconds(2 * head::RESCAN_INTERVAL);
+        Ok(tx.set_with_ttl(self.keyspace.revival_mark(), Value::default(), ttl_ms)?)
+    }
+
     /// Removes a dead letter. Returns false if no dead letter has this id.
     ///
     /// # Errors
@@ -218,9 +262,10 @@ impl Queue {
                 return Ok(false);
             }
             tx.delete(dead.clone())?;
-            match revive {
-                true => tx.set(self.keyspace.message_key(keys::READY, id), Value::default())?,
-                false => tx.delete(self.keyspace.message_key(keys::BODY, id))?,
+            if revive {
+                self.make_ready(&tx, id)?;
+            } else {
+                tx.delete(self.keyspace.message_key(keys::BODY, id))?;
             }
             Ok::<_, CoordinationError>(true)
         });

@@ -11,7 +11,7 @@ use super::waiting::with_timeout;
 use super::{CoordinationError, Guard};
 
 /// The wait queues of readers and of writers; revisions order both together.
-const READERS: KeyKind = b'r';
+pub(super) const READERS: KeyKind = b'r';
 const WRITERS: KeyKind = b'w';
 
 /// A lock that can be held by many readers or one writer. It is granted in arrival order: a reader

@@ -121,7 +121,7 @@ impl Node {
         self.keys.range()
     }
 
-    fn layer_key(&self) -> Result<Key, PackError> {
+    pub(super) fn layer_key(&self) -> Result<Key, PackError> {
         self.keys.pack(&(b"layer",))
     }
 }

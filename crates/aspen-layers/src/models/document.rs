@@ -57,6 +57,7 @@ mod path;
 mod schema;
 mod shape;
 mod stored;
+pub mod tabular;
 mod typed;
 
 pub use collection::Collection;

@@ -106,5 +106,6 @@ pub use stored_record::COLLECTION_RECORD_BYTES_MAX;
 
 pub(crate) use collection::CollectionInner;
 pub(crate) use entry::{IndexEntry, display_key, field_values};
-pub(crate) use keys::{Keys, packed, unpacked};
+pub(crate) use keys::{Keys, packed, partition_of, unpacked};
 pub(crate) use statistics_cache::PlannerStatistics;
+pub(crate) use stored_record::FirstPart;

@@ -20,4 +20,5 @@ mod coordination;
 mod coordination_over_shards;
 mod documents;
 mod index;
+mod long_operations;
 mod time_series;

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use aspen_core::runtime::{self, Backoff};
+use aspen_core::runtime::{self, Backoff, Instant};
 use aspen_core::{
     Consistency, KeyValue, Operation, ReadError, ReadRequest, Rejection, Revision,
     SCAN_RESULTS_MAX, ScanRequest, Value, WriteError, WriteFailure,
 };
 use aspen_txn::TransactionBuilder;
+use futures_util::future::try_join;
 
+use super::head::QueueHead;
 use super::message::{Message, MessageId};
 use super::{QUEUE_IN_FLIGHT_MAX, QueueOptions, keys};
 use crate::boxed::boxed;
@@ -29,8 +31,16 @@ pub(super) enum ClaimOutcome {
     Message(Box<Message>),
     /// One was delivered too often and has become a dead letter; try again.
     DeadLetter,
-    /// There was none at this revision.
-    Empty(Revision),
+    /// There was none.
+    Empty(QueueScan),
+}
+
+/// A search for available messages.
+#[derive(Clone, Copy)]
+pub(super) struct QueueScan {
+    pub(super) revision: Revision,
+    /// The time of the next scan from the start, unless this was one.
+    pub(super) rescan_at: Option<Instant>,
 }
 
 /// A message that no consumer has.
@@ -69,17 +79,17 @@ impl MessageClaims<'_> {
         &self,
         candidates: usize,
     ) -> Result<Option<ClaimOutcome>, CoordinationError> {
-        let Some((mut available, revision)) = self.available(candidates).await? else {
+        let Some((mut available, scan)) = self.available(candidates).await? else {
             return Ok(None);
         };
         if available.is_empty() {
-            return Ok(Some(ClaimOutcome::Empty(revision)));
+            return Ok(Some(ClaimOutcome::Empty(scan)));
         }
         let chosen = runtime::random_u64() as usize % available.len().min(candidates);
         let chosen = available.swap_remove(chosen);
         match chosen.attempts >= self.options.attempts_max {
             true => self.make_dead_letter(&chosen).await,
-            false => self.take(&chosen, revision).await,
+            false => self.take(&chosen, scan.revision).await,
         }
     }
 
@@ -88,31 +98,56 @@ impl MessageClaims<'_> {
     async fn available(
         &self,
         candidates: usize,
-    ) -> Result<Option<(Vec<AvailableMessage>, Revision)>, CoordinationError> {
-        let delivered =
-            ScanRequest { limit: SCAN_RESULTS_MAX, ..ScanRequest::new(self.keyspace.in_flight()) };
-        let page = self.keyspace.scan(delivered).await?;
-        let claimed: BTreeSet<MessageId> = self.ids_of(&page.entries, keys::CLAIM).collect();
-        let in_flight = self.ids_of(&page.entries, keys::IN_FLIGHT).count();
-        let mut available: Vec<AvailableMessage> =
-            page.entries.into_iter().filter_map(|it| self.delivered(it)).collect();
+    ) -> Result<Option<(Vec<AvailableMessage>, QueueScan)>, CoordinationError> {
+        let (heads, mark) = (&self.keyspace.coordinator.queue_heads, self.keyspace.revival_mark());
+        let known = heads.get(&mark);
+        let head = known.unwrap_or_else(QueueHead::start);
+        let mut range = self.keyspace.messages_from(keys::IN_FLIGHT, head.in_flight);
+        range.end = Some(mark.successor());
+        let mut page = self
+            .keyspace
+            .scan(ScanRequest { limit: SCAN_RESULTS_MAX, ..ScanRequest::new(range) })
+            .await?;
+        let revival = page.entries.pop_if(|last| last.key == mark).map(|mark| mark.mod_revision);
+        if known.is_some() && revival != head.revival {
+            heads.forget(&mark);
+            return Ok(None);
+        }
+        let revision = page.revision;
+        let mut available: Vec<_> =
+            page.entries.into_iter().filter_map(|entry| self.delivered(entry)).collect();
+        let oldest = available.first().map(|message| message.id);
+        let reads =
+            try_join(self.claimed(oldest, revision), self.ready(head.ready, candidates, revision));
+        let (Some(claimed), Some(ready)) = reads.await? else { return Ok(None) };
+
+        let next = ready.first().map_or(MessageId::new(revision), |message| message.id);
+        let in_flight = oldest.map_or(next, |oldest| oldest.min(next));
+        heads.set(mark, QueueHead { in_flight, ready: next, revival, ..head });
+
+        let has_room = available.len() < QUEUE_IN_FLIGHT_MAX;
         available.retain(|message| !claimed.contains(&message.id));
-        if in_flight < QUEUE_IN_FLIGHT_MAX && available.len() < candidates {
-            let Some(ready) = self.ready(candidates, page.revision).await? else { return Ok(None) };
+        if has_room {
             available.extend(ready);
         }
-        Ok(Some((available, page.revision)))
+        Ok(Some((available, QueueScan { revision, rescan_at: known.map(|head| head.expires) })))
     }
 
-    /// The ids of the messages that have a key of one kind.
-    fn ids_of<'b>(
-        &'b self,
-        entries: &'b [KeyValue],
-        kind: u8,
-    ) -> impl Iterator<Item = MessageId> + 'b {
-        let range = self.keyspace.range(&[kind]);
-        let of_kind = entries.iter().filter(move |it| range.contains(it.key.as_bytes()));
-        of_kind.filter_map(|entry| self.keyspace.message_of(&entry.key))
+    /// Returns the ids of the claimed messages, given the oldest message in flight.
+    async fn claimed(
+        &self,
+        oldest: Option<MessageId>,
+        revision: Revision,
+    ) -> Result<Option<BTreeSet<MessageId>>, CoordinationError> {
+        let Some(oldest) = oldest else { return Ok(Some(BTreeSet::new())) };
+        let request = ScanRequest {
+            limit: SCAN_RESULTS_MAX,
+            consistency: Consistency::AtRevision(revision),
+            ..ScanRequest::new(self.keyspace.messages_from(keys::CLAIM, oldest))
+        };
+        let id = |entry: &KeyValue| self.keyspace.message_of(&entry.key);
+        let page = readable(self.keyspace.store().scan(request).await)?;
+        Ok(page.map(|page| page.entries.iter().filter_map(id).collect()))
     }
 
     /// The message of a key, if it is one in flight.
@@ -129,13 +164,14 @@ impl MessageClaims<'_> {
 
     async fn ready(
         &self,
+        first: MessageId,
         limit: usize,
         revision: Revision,
     ) -> Result<Option<Vec<AvailableMessage>>, CoordinationError> {
         let request = ScanRequest {
             limit: u32::try_from(limit).unwrap_or(SCAN_RESULTS_MAX),
             consistency: Consistency::AtRevision(revision),
-            ..ScanRequest::new(self.keyspace.range(&[keys::READY]))
+            ..ScanRequest::new(self.keyspace.messages_from(keys::READY, first))
         };
         let Some(page) = readable(self.keyspace.store().scan(request).await)? else {
             return Ok(None);

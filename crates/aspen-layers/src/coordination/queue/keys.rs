@@ -4,13 +4,13 @@
 //!
 //! ```text
 //! body                        its bytes, until it is acknowledged or discarded
-//! ready                       it waits to be delivered
+//! ready (since)               it waits to be delivered
 //! in flight (attempts)        it was delivered so often
 //! in flight + claim (receipt) … and is invisible to others; the claim has a TTL
 //! dead (attempts)             it is a dead letter
 //! ```
 
-use aspen_core::{InvalidRequest, Key, KeyRange, Value, Versionstamp};
+use aspen_core::{InvalidRequest, Key, KeyRange, Value, Versionstamp, runtime};
 
 use super::MessageId;
 use crate::coordination::keyspace::Keyspace;
@@ -35,9 +35,14 @@ impl Keyspace {
         self.stamp_revision(key).map(MessageId::new)
     }
 
-    /// The keys of messages in flight and of claims.
-    pub(super) fn in_flight(&self) -> KeyRange {
-        KeyRange::half_open(self.range(&[IN_FLIGHT]).start, self.range(&[READY]).start)
+    /// Returns the keys of one kind, starting at a message.
+    pub(super) fn messages_from(&self, kind: u8, first: MessageId) -> KeyRange {
+        KeyRange { start: self.message_key(kind, first).into_bytes(), ..self.range(&[kind]) }
+    }
+
+    /// Returns the key that each revival writes. It directly follows the messages in flight.
+    pub(super) fn revival_mark(&self) -> Key {
+        self.key(&[&[CLAIM]])
     }
 
     /// The keys that change when a message becomes available: its claim ends, or it is ready.
@@ -54,4 +59,14 @@ pub(super) fn number(number: u32) -> Result<Value, InvalidRequest> {
 /// The number that a value is.
 pub(super) fn number_of(value: &Value) -> u32 {
     value.as_bytes().try_into().map_or(0, u32::from_le_bytes)
+}
+
+/// Returns the value of a message that becomes ready now.
+pub(super) fn ready_now() -> Result<Value, InvalidRequest> {
+    Ok(Value::new(runtime::unix_time_ms().to_le_bytes().to_vec())?)
+}
+
+/// Returns the Unix time in the value of a ready message. Clients before 0.1.3 store none.
+pub(super) fn ready_since_ms(value: &Value) -> Option<u64> {
+    value.as_bytes().try_into().ok().map(u64::from_le_bytes)
 }

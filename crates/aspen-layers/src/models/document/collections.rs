@@ -1,14 +1,13 @@
 //! Document collections in directories, by their paths.
 
+use aspen_core::KeyRange;
 use aspen_txn::{Database, RangeQuery, Transaction};
 
 use super::{Collection, CollectionOptions, DocumentError};
-use crate::Namespace;
 use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
-
-/// The layer id of a directory that holds a collection.
-const LAYER: &[u8] = b"aspen-documents";
+use crate::models::document_layout::LAYER;
+use crate::{Namespace, RemovalProgress};
 
 /// The most keys that one transaction of a drop removes.
 const DROP_KEYS: u32 = 5_000;
@@ -17,12 +16,19 @@ const DROP_KEYS: u32 = 5_000;
 #[derive(Clone, Debug, Default)]
 pub struct Collections {
     directories: DirectoryLayer,
+    progress: RemovalProgress,
 }
 
 impl Collections {
     /// The collections in a directory layer; the default is the one of [`DirectoryLayer::new`].
     pub fn new(directories: DirectoryLayer) -> Self {
-        Self { directories }
+        Self { directories, progress: RemovalProgress::default() }
+    }
+
+    /// Reports the keys that drops delete to `progress`.
+    #[must_use]
+    pub fn with_progress(self, progress: RemovalProgress) -> Self {
+        Self { progress, ..self }
     }
 
     /// Returns the collections of a namespace.
@@ -162,10 +168,17 @@ impl Collections {
         let close = async |tx: Transaction| {
             let directory = self.directory(&tx, &path).await?;
             self.check_alone(&tx, &path).await?;
-            Collection::close_in(&tx, directory.subspace()).await
+            Collection::close_in(&tx, directory.subspace()).await?;
+            Ok::<_, DocumentError>(directory)
         };
-        database.run(close).await?;
-        while !database.run(async |tx| self.drop_step(&tx, &path).await).await? {}
+        let directory = database.run(close).await?;
+        let mut rest = Some(directory.subspace().all());
+        while let Some(range) = rest {
+            let step = async |tx: Transaction| self.drop_step(&tx, &directory, &range).await;
+            let (deleted, next) = database.run(step).await?;
+            self.progress.add(deleted);
+            rest = next;
+        }
         Ok(())
     }
 
@@ -203,24 +216,33 @@ impl Collections {
         Ok(())
     }
 
-    /// Removes the next keys of a collection, and finally its directory; returns whether it is
-    /// done.
+    /// Removes the first keys of `range`, and finally the directory. Returns their number and the
+    /// rest of the range: deleted keys stay in the history, so rescanning them would be quadratic.
     #[boxed]
-    async fn drop_step(&self, tx: &Transaction, path: &[String]) -> Result<bool, DocumentError> {
-        let directory = self.directory(tx, path).await?;
+    async fn drop_step(
+        &self,
+        tx: &Transaction,
+        directory: &Directory,
+        range: &KeyRange,
+    ) -> Result<(usize, Option<KeyRange>), DocumentError> {
+        let path = directory.path();
+        // Another client may have finished the drop and reused the name.
+        if self.directory(tx, path).await?.subspace() != directory.subspace() {
+            return Ok((0, None));
+        }
         // A page is also limited to some megabytes.
-        let query = RangeQuery::new(directory.subspace().all()).page(DROP_KEYS);
-        let page = tx.get_range(query).await?;
-        for (key, _) in page.entries {
-            tx.delete(key)?;
+        let page = tx.get_range(RangeQuery::new(range.clone()).page(DROP_KEYS)).await?;
+        for (key, _) in &page.entries {
+            tx.delete(key.clone())?;
         }
         if page.next.is_some() {
-            return Ok(false);
+            let start = page.entries.last().map_or(range.start.clone(), |(key, _)| key.successor());
+            return Ok((page.entries.len(), Some(KeyRange { start, end: range.end.clone() })));
         }
         // Another client may have created a collection below it since the first step.
         self.check_alone(tx, path).await?;
         self.directories.remove(tx, path).await?;
-        Ok(true)
+        Ok((page.entries.len(), None))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Index operations of document collections: add, build, drop, check, repair.
 
 use super::{Collection, DocumentError, DocumentIndex};
+use crate::RemovalProgress;
 use crate::index::{CheckReport, IndexState, IndexStatistics, Progress};
 
 impl Collection {
@@ -19,7 +20,32 @@ impl Collection {
         })
         .await?;
         // Removes the entries of a replaced index.
-        Ok(self.opened().records.clear_dropped().await?)
+        Ok(self.opened().records.clear_dropped(&RemovalProgress::default()).await?)
+    }
+
+    /// Adds an index and builds it, as [`Collection::add_index`] and [`Collection::build_index`]
+    /// do. If interrupted, call it again to resume the build.
+    ///
+    /// # Errors
+    /// As those two. If the existing documents violate a unique index or exceed a limit, the index
+    /// is dropped again, so that it does not reject later writes.
+    pub async fn create_index(
+        &self,
+        index: DocumentIndex,
+        observe: impl FnMut(Progress),
+    ) -> Result<Progress, DocumentError> {
+        let name = index.name.clone();
+        if !self.refresh().await?.metadata.options.indexes.contains(&index) {
+            self.add_index(index).await?;
+        }
+        let built = self.build_index(&name, observe).await;
+        if let Err(
+            DocumentError::NotUnique { .. } | DocumentError::Invalid(_) | DocumentError::Pack(_),
+        ) = built
+        {
+            self.drop_index(&name).await?;
+        }
+        built
     }
 
     /// Builds an index online, without blocking writes. The step size adapts to the store's load,
@@ -35,6 +61,8 @@ impl Collection {
         mut observe: impl FnMut(Progress),
     ) -> Result<Progress, DocumentError> {
         let opened = self.refresh().await?;
+        // The replacement of an index may have been interrupted.
+        Box::pin(opened.records.clear_dropped(&RemovalProgress::default())).await?;
         let mut build = opened.records.index_build(name);
         while Box::pin(build.step()).await? {
             observe(build.progress().await?);
@@ -57,12 +85,33 @@ impl Collection {
         self.build_index(name, observe).await
     }
 
-    /// Drops an index with its entries. After an interruption the remaining entries are removed
-    /// when the next index is dropped or added.
+    /// Drops an index with its entries. If interrupted, call it again to resume.
     ///
     /// # Errors
     /// [`crate::index::IndexError::NoSuchIndex`].
     pub async fn drop_index(&self, name: &str) -> Result<(), DocumentError> {
+        self.drop_index_with_progress(name, &RemovalProgress::default()).await
+    }
+
+    /// Like [`Collection::drop_index`], but reports the deleted entries to `progress`.
+    ///
+    /// # Errors
+    /// As [`Collection::drop_index`].
+    pub async fn drop_index_with_progress(
+        &self,
+        name: &str,
+        progress: &RemovalProgress,
+    ) -> Result<(), DocumentError> {
+        let states = self.index_states().await?;
+        let is_resumed = states.contains(&(name.to_owned(), IndexState::Dropping))
+            && self.options().indexes.iter().all(|index| index.name != name);
+        if !is_resumed {
+            self.remove_definition(name).await?;
+        }
+        Ok(self.opened().records.clear_dropped(progress).await?)
+    }
+
+    async fn remove_definition(&self, name: &str) -> Result<(), DocumentError> {
         self.change_options(|options| {
             let before = options.indexes.len();
             options.indexes.retain(|index| index.name != name);
@@ -71,8 +120,13 @@ impl Collection {
                 false => Err(DocumentError::no_index(name)),
             }
         })
-        .await?;
-        Ok(self.opened().records.clear_dropped().await?)
+        .await
+    }
+
+    /// Returns the states of all indexes, including those that are being dropped.
+    pub(crate) async fn index_states(&self) -> Result<Vec<(String, IndexState)>, DocumentError> {
+        let opened = self.refresh().await?;
+        Ok(opened.records.states(&opened.records.snapshot().await?).await?)
     }
 
     /// The indexes and their states, in the order in which they were added.

@@ -9,10 +9,8 @@ use super::codec::DocumentCodec;
 use super::schema::Schema;
 use super::{DocumentError, DocumentIndex, name_of};
 use crate::index::{CollectionDefinition, Placement};
+use crate::models::document_layout::{FORMAT, metadata_key, placement};
 use crate::subspace::Subspace;
-
-/// The version of the stored format.
-const FORMAT: u32 = 1;
 
 /// The options of a collection: schema, placement and indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -71,7 +69,7 @@ impl Metadata {
     /// The key of the metadata: in the partition of the collection's prefix, whatever its
     /// placement.
     pub(crate) fn key(subspace: &Subspace) -> Result<Key, DocumentError> {
-        Ok(subspace.in_one_partition().nested(&(0,))?.pack(&("documents",))?)
+        Ok(metadata_key(subspace)?)
     }
 
     /// Reads the metadata.
@@ -105,10 +103,7 @@ impl Metadata {
         if format != FORMAT {
             return Err(damaged(format!("unsupported format {format}, expected {FORMAT}")));
         }
-        let placement = match partitions {
-            0 => Placement::Global,
-            partitions => Placement::Local { partitions },
-        };
+        let placement = placement(partitions);
         Ok(Self { generation, options: CollectionOptions { schema, placement, indexes } })
     }
 

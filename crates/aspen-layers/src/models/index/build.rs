@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::{Key, runtime};
 use aspen_txn::{Transaction, TransactionError};
 use futures_util::future;
 
@@ -11,6 +11,7 @@ use super::pace::Pace;
 use super::progress::StoredProgress;
 use super::statistics::decode_count;
 use super::{Codec, Collection, IndexError, IndexState, Progress, Reader};
+use crate::RemovalProgress;
 
 /// An incremental build of one index. Each step is a transaction that also stores the progress. A
 /// build can be dropped between steps or during one, and another can resume it at any later time.
@@ -24,6 +25,8 @@ pub struct IndexBuild<C: Codec> {
     failures: u32,
     /// The next step, prepared while the previous one was committed.
     ahead: Option<PreparedStep>,
+    /// The last outdated entry that was removed.
+    cleared: Option<Key>,
 }
 
 /// A step that is ready to be committed.
@@ -43,6 +46,7 @@ impl<C: Codec> Collection<C> {
             partition: 0,
             failures: 0,
             ahead: None,
+            cleared: None,
         }
     }
 
@@ -70,7 +74,7 @@ impl<C: Codec> Collection<C> {
                 self.build(&name).await?;
             }
         }
-        self.clear_dropped().await
+        self.clear_dropped(&RemovalProgress::default()).await
     }
 
     /// Rebuilds an index: disables it, removes its entries, and indexes every record. Queries do
@@ -134,9 +138,14 @@ impl<C: Codec> IndexBuild<C> {
 
     async fn done(&mut self, step: StepOutcome, took: Duration) {
         self.failures = 0;
+        if let StepOutcome::Cleared(_, last) = &step {
+            self.cleared = Some(last.clone());
+        }
         match step {
             StepOutcome::Readable => self.partition += 1,
-            StepOutcome::Worked(worked) | StepOutcome::Indexed(worked, _) => {
+            StepOutcome::Cleared(worked, _)
+            | StepOutcome::Worked(worked)
+            | StepOutcome::Indexed(worked, _) => {
                 let rest = self.pace.done(worked, took);
                 if !rest.is_zero() {
                     // It would be out of date after the pause.
@@ -192,7 +201,12 @@ impl<C: Codec> IndexBuild<C> {
     async fn prepare(&self, progress: Option<StoredProgress>) -> Result<PreparedStep, IndexError> {
         let inner = &self.collection.inner;
         let tx = inner.database.begin();
-        let build_step = BuildStep { inner, tx: &tx, keys: &inner.keys[self.partition] };
+        let build_step = BuildStep {
+            inner,
+            tx: &tx,
+            keys: &inner.keys[self.partition],
+            cleared: self.cleared.as_ref(),
+        };
         match build_step.prepare(&self.name, progress, self.pace.size()).await {
             Ok(step) => Ok(PreparedStep { tx, step }),
             Err(error) => {

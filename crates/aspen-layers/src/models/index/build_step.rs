@@ -24,7 +24,9 @@ const _: () =
 
 /// The outcome of a step once it is committed.
 pub(crate) enum StepOutcome {
-    /// The number of removed entries, or of indexed records if no more are left.
+    /// The number of removed entries, and the last of them.
+    Cleared(usize, Key),
+    /// The number of indexed records, if no more are left.
     Worked(usize),
     /// The number of indexed records, and the progress after which more are left.
     Indexed(usize, StoredProgress),
@@ -37,6 +39,8 @@ pub(crate) struct BuildStep<'a, C: Codec> {
     pub(crate) inner: &'a CollectionInner<C>,
     pub(crate) tx: &'a Transaction,
     pub(crate) keys: &'a Keys,
+    /// The last entry that the previous step removed.
+    pub(crate) cleared: Option<&'a Key>,
 }
 
 impl<C: Codec> BuildStep<'_, C> {
@@ -58,10 +62,12 @@ impl<C: Codec> BuildStep<'_, C> {
         let (worked, next) = match index.state {
             IndexState::Readable => return Ok(StepOutcome::Readable),
             IndexState::Dropping => return Err(missing()),
-            IndexState::Disabled => match clear(self.tx, self.keys, index.number, size).await? {
-                0 => (0, IndexState::Building),
-                cleared => return Ok(StepOutcome::Worked(cleared)),
-            },
+            IndexState::Disabled => {
+                match clear(self.tx, self.keys, index.number, self.cleared, size).await? {
+                    None => (0, IndexState::Building),
+                    Some((count, last)) => return Ok(StepOutcome::Cleared(count, last)),
+                }
+            }
             IndexState::Building => match self.index(&index, progress, size).await? {
                 (records, None) => (records, IndexState::Readable),
                 (records, Some(progress)) => return Ok(StepOutcome::Indexed(records, progress)),
@@ -141,25 +147,29 @@ impl<C: Codec> BuildStep<'_, C> {
     }
 }
 
-/// Removes some entries of an index that writes do not update; returns how many. 0 means that none
-/// are left, and that the stored progress is removed too.
+/// Removes some entries of an index that writes do not update, starting after the last one removed.
+/// Returns their number and the last of them. `None` means that no entries are left, and that the
+/// stored progress is removed too.
 pub(crate) async fn clear(
     tx: &Transaction,
     keys: &Keys,
     index: u32,
+    after: Option<&Key>,
     size: usize,
-) -> Result<usize, IndexError> {
-    let range = keys.entries(index)?.range();
-    let page = u32::try_from(size).unwrap_or(u32::MAX);
-    let page = tx.snapshot().get_range(RangeQuery::new(range.clone()).page(page)).await?;
-    match page.entries.last() {
-        Some((last, _)) => {
-            let end = Some(last.successor());
-            tx.delete_range(KeyRange { start: range.start, end })?;
+) -> Result<Option<(usize, Key)>, IndexError> {
+    let all = keys.entries(index)?.range();
+    let rest = after.filter(|key| all.contains(key.as_bytes())).map(|key| rest_after(&all, key));
+    // The final pass covers the whole index, which may have been enabled between two steps.
+    for range in rest.into_iter().chain([all]) {
+        let query = RangeQuery::new(range.clone()).page(u32::try_from(size).unwrap_or(u32::MAX));
+        let page = tx.snapshot().get_range(query).await?;
+        if let Some((last, _)) = page.entries.last() {
+            tx.delete_range(KeyRange { start: range.start, end: Some(last.successor()) })?;
+            return Ok(Some((page.entries.len(), last.clone())));
         }
-        None => tx.delete(keys.progress(index)?)?,
     }
-    Ok(page.entries.len())
+    tx.delete(keys.progress(index)?)?;
+    Ok(None)
 }
 
 /// The index with this name.

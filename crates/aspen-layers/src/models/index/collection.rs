@@ -8,7 +8,7 @@ use aspen_txn::{Database, RangeQuery, Snapshot, Transaction};
 use super::catalog::{Catalog, StoredIndex};
 use super::catalog_cache::CatalogCache;
 use super::entry::display_key;
-use super::keys::{Keys, packed, range_of};
+use super::keys::{Keys, partition_of, range_of};
 use super::statistics_cache::StatisticsCache;
 use super::stored_record::FirstPart;
 use super::write::PartitionWrite;
@@ -273,11 +273,7 @@ impl<C: Codec> Collection<C> {
 impl<C: Codec> CollectionInner<C> {
     /// The partition of a record.
     pub(crate) fn partition_of(&self, key: &C::Key) -> Result<usize, IndexError> {
-        match self.keys.len() {
-            1 => Ok(0),
-            // The hash and its use are part of the format.
-            count => Ok((seahash::hash(&packed(key)?) % count as u64) as usize),
-        }
+        partition_of(key, self.keys.len())
     }
 
     /// The key under which a record is stored.

@@ -137,6 +137,15 @@ pub(crate) fn next_index(last: u32) -> u32 {
     next
 }
 
+/// Returns the partition of a record.
+pub(crate) fn partition_of<K: PackTuple>(key: &K, partitions: usize) -> Result<usize, IndexError> {
+    match partitions {
+        1 => Ok(0),
+        // The hash and its use are part of the format.
+        count => Ok((seahash::hash(&packed(key)?) % count as u64) as usize),
+    }
+}
+
 /// The bytes of a tuple.
 pub(crate) fn packed<T: PackTuple + ?Sized>(tuple: &T) -> Result<Bytes, IndexError> {
     Ok(crate::tuple::pack(tuple)?.into())

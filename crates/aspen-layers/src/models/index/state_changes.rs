@@ -8,6 +8,7 @@ use super::catalog::Catalog;
 use super::keys::Keys;
 use super::pace::Pace;
 use super::{Codec, Collection, IndexError, IndexState, Reader};
+use crate::RemovalProgress;
 use crate::models::removal_mark::set_removal_mark;
 
 impl<C: Codec> Collection<C> {
@@ -27,7 +28,7 @@ impl<C: Codec> Collection<C> {
     /// [`IndexError::NoSuchIndex`]; transaction errors.
     pub async fn drop_index(&self, name: &str) -> Result<(), IndexError> {
         self.set_state(name, IndexState::Dropping).await?;
-        self.clear_dropped().await
+        self.clear_dropped(&RemovalProgress::default()).await
     }
 
     async fn set_state(&self, name: &str, state: IndexState) -> Result<(), IndexError> {
@@ -57,13 +58,13 @@ impl<C: Codec> Collection<C> {
     }
 
     /// Removes the remaining entries of dropped indexes.
-    pub(crate) async fn clear_dropped(&self) -> Result<(), IndexError> {
+    pub(crate) async fn clear_dropped(&self, progress: &RemovalProgress) -> Result<(), IndexError> {
         let reader = Reader::from(&self.inner.database.begin());
         let catalogs = self.inner.catalogs(&reader).await?;
         for (catalog, keys) in catalogs.iter().zip(self.inner.keys.iter()) {
             let dropping = catalog.indexes.iter().filter(|it| it.state == IndexState::Dropping);
             for index in dropping {
-                self.clear_all(keys, index.number).await?;
+                self.clear_all(keys, index.number, progress).await?;
                 self.inner
                     .database
                     .run(async |tx| remove_from_catalog(&tx, keys, index.number).await)
@@ -73,16 +74,20 @@ impl<C: Codec> Collection<C> {
         Ok(())
     }
 
-    async fn clear_all(&self, keys: &Keys, index: u32) -> Result<(), IndexError> {
-        let mut pace = Pace::default();
+    async fn clear_all(
+        &self,
+        keys: &Keys,
+        index: u32,
+        progress: &RemovalProgress,
+    ) -> Result<(), IndexError> {
+        let (mut pace, mut after) = (Pace::default(), None);
         loop {
             let began = runtime::now();
             let size = pace.size();
-            let cleared =
-                self.inner.database.run(async |tx| clear(&tx, keys, index, size).await).await?;
-            if cleared == 0 {
-                return Ok(());
-            }
+            let step = async |tx: Transaction| clear(&tx, keys, index, after.as_ref(), size).await;
+            let Some((cleared, last)) = self.inner.database.run(step).await? else { return Ok(()) };
+            after = Some(last);
+            progress.add(cleared);
             runtime::sleep(pace.done(cleared, runtime::now().duration_since(began))).await;
         }
     }

@@ -27,7 +27,7 @@ const IN_PARTS: u8 = 1;
 pub(crate) struct FirstPart {
     /// The number of further parts.
     pub(crate) parts: u32,
-    bytes: Bytes,
+    pub(crate) bytes: Bytes,
 }
 
 impl FirstPart {

@@ -81,6 +81,11 @@ impl RegistryKeys {
         SeriesKeys { prefix: prefix.into() }
     }
 
+    /// The key that exists while expired points are being deleted.
+    pub(crate) fn expiring(&self) -> Result<Key, TimeSeriesError> {
+        key(&self.prefix, b'e', &[])
+    }
+
     /// The key that exists once the collection is removed: no series is added any more.
     pub(crate) fn removed(&self) -> Result<Key, TimeSeriesError> {
         key(&self.prefix, b'x', &[])

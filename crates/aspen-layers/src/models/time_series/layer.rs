@@ -1,6 +1,6 @@
 //! The time series layer, which creates, opens and removes collections.
 
-use aspen_core::{InvalidRequest, Value, codec, runtime};
+use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, RunOptions, TRANSACTION_AGE_MS_MAX, Transaction};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -10,8 +10,8 @@ use super::keys::{CatalogKeys, RegistryKeys, id_in};
 use super::registry::SeriesRegistry;
 use super::rollup::corrupt;
 use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
-use crate::Namespace;
 use crate::boxed::boxed;
+use crate::{Namespace, RemovalProgress};
 
 /// The longest name of a collection, in bytes.
 pub const COLLECTION_NAME_BYTES_MAX: usize = 256;
@@ -52,6 +52,7 @@ pub(crate) struct CatalogEntry {
 pub struct TimeSeriesLayer {
     database: Database,
     prefix: Bytes,
+    progress: RemovalProgress,
 }
 
 impl TimeSeriesLayer {
@@ -64,7 +65,17 @@ impl TimeSeriesLayer {
             ..database.options().clone()
         };
         let database = database.with_options(options).unwrap_or_else(|_| database.clone());
-        Self { database, prefix: Bytes::from_static(PREFIX_DEFAULT) }
+        Self {
+            database,
+            prefix: Bytes::from_static(PREFIX_DEFAULT),
+            progress: RemovalProgress::default(),
+        }
+    }
+
+    /// Reports the keys that removals, drops and retention delete to `progress`.
+    #[must_use]
+    pub fn with_progress(self, progress: RemovalProgress) -> Self {
+        Self { progress, ..self }
     }
 
     /// Uses the default prefix within a namespace, instead of the current prefix.
@@ -170,7 +181,7 @@ impl TimeSeriesLayer {
     pub async fn remove(&self, name: &str) -> Result<(), TimeSeriesError> {
         let body = async |tx: Transaction| {
             let Some(entry) = self.entry(&tx, name).await? else { return Ok(false) };
-            tx.set(self.catalog().removing(entry.id)?, Value::default())?;
+            tx.set(self.catalog().removing(entry.id)?, Value::try_from(name)?)?;
             tx.delete(self.catalog().collection(name)?)?;
             Ok::<_, TimeSeriesError>(true)
         };
@@ -185,19 +196,26 @@ impl TimeSeriesLayer {
     /// Removes the rest of collections that are being removed; returns whether there were any.
     #[boxed]
     async fn finish_removals(&self) -> Result<bool, TimeSeriesError> {
-        let removing = RangeQuery::new(self.catalog().all_removing());
-        let body = async |tx: Transaction| {
-            Ok::<_, TimeSeriesError>(tx.get_range(removing.clone()).await?.entries)
-        };
-        let removing = self.database.run(body).await?;
+        let removing = self.removals().await?;
         for (key, _) in &removing {
             let id = id_in(key).ok_or_else(|| corrupt("the catalog", "a key without an id"))?;
             let keys = RegistryKeys::new(&self.prefix, id);
-            SeriesRegistry::new(self.database.clone(), keys, "").clear().await?;
+            SeriesRegistry::new(self.database.clone(), keys, "", self.progress.clone())
+                .clear()
+                .await?;
             let body = async |tx: Transaction| Ok::<_, TimeSeriesError>(tx.delete(key.clone())?);
             self.database.run(body).await?;
         }
         Ok(!removing.is_empty())
+    }
+
+    /// Returns the marks of unfinished removals. Since 0.1.3, each holds its collection's name.
+    pub(crate) async fn removals(&self) -> Result<Vec<(Key, Value)>, TimeSeriesError> {
+        let removing = RangeQuery::new(self.catalog().all_removing());
+        let body = async |tx: Transaction| {
+            Ok::<_, TimeSeriesError>(tx.get_range(removing.clone()).await?.entries)
+        };
+        self.database.run(body).await
     }
 
     fn catalog(&self) -> CatalogKeys {
@@ -206,7 +224,8 @@ impl TimeSeriesLayer {
 
     fn handle(&self, name: &str, entry: &CatalogEntry) -> TimeSeries {
         let keys = RegistryKeys::new(&self.prefix, entry.id);
-        let registry = SeriesRegistry::new(self.database.clone(), keys, name);
+        let registry =
+            SeriesRegistry::new(self.database.clone(), keys, name, self.progress.clone());
         TimeSeries::new(self.clone(), registry, entry.clone())
     }
 

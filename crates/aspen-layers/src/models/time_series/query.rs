@@ -1,5 +1,6 @@
 //! Queries over series, and their results.
 
+mod calendar;
 mod plan;
 mod run;
 
@@ -46,6 +47,8 @@ pub struct Query {
     pub(crate) from_ns: i64,
     pub(crate) to_ns: i64,
     pub(crate) window_ns: Option<i64>,
+    /// The width of calendar windows. `window_ns` is then a day, of which they are multiples.
+    pub(crate) window_months: Option<u16>,
     pub(crate) aggregates: Vec<Aggregate>,
     pub(crate) grouping: Grouping,
     pub(crate) rollups: bool,
@@ -60,6 +63,7 @@ impl Query {
             from_ns,
             to_ns,
             window_ns: None,
+            window_months: None,
             aggregates: vec![Aggregate::Average],
             grouping: Grouping::All,
             rollups: true,
@@ -70,7 +74,13 @@ impl Query {
     /// multiples of the width since the Unix epoch; the first and last are clipped to the query's
     /// time range.
     pub fn windows(self, width_ns: i64) -> Self {
-        Self { window_ns: Some(width_ns), ..self }
+        Self { window_ns: Some(width_ns), window_months: None, ..self }
+    }
+
+    /// Computes one result per window of this many calendar months in UTC: 3 gives quarters, and 12
+    /// years. Windows are aligned to January of the year 0, and clipped to the query's time range.
+    pub fn calendar_months(self, months: u16) -> Self {
+        Self { window_ns: Some(calendar::DAY_NS), window_months: Some(months), ..self }
     }
 
     /// The aggregates to compute, instead of the average.
@@ -106,6 +116,9 @@ impl Query {
         if self.window_ns.is_some_and(|width| !(1..=WINDOW_NS_MAX).contains(&width)) {
             let detail = format!("a window must be 1 to {WINDOW_NS_MAX} ns wide (WINDOW_NS_MAX)");
             return Err(InvalidRequest::new(detail));
+        }
+        if self.window_months == Some(0) {
+            return Err(InvalidRequest::new("a calendar window must have at least one month"));
         }
         let count = self.aggregates.len();
         if count == 0 {

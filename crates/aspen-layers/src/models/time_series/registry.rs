@@ -11,6 +11,7 @@ use super::layer::{encoded, missing};
 use super::rollup::corrupt;
 use super::series::SeriesId;
 use super::{Matcher, Selector, Series, TimeSeriesError};
+use crate::RemovalProgress;
 use crate::boxed::boxed;
 use crate::models::removal_mark::set_removal_mark;
 use crate::tuple::{Element, Tuple};
@@ -36,11 +37,17 @@ pub(crate) struct SeriesRegistry {
     pub(crate) database: Database,
     keys: RegistryKeys,
     name: String,
+    pub(crate) progress: RemovalProgress,
 }
 
 impl SeriesRegistry {
-    pub(crate) fn new(database: Database, keys: RegistryKeys, name: &str) -> Self {
-        Self { database, keys, name: name.to_owned() }
+    pub(crate) fn new(
+        database: Database,
+        keys: RegistryKeys,
+        name: &str,
+        progress: RemovalProgress,
+    ) -> Self {
+        Self { database, keys, name: name.to_owned(), progress }
     }
 
     /// The collection's name.
@@ -273,8 +280,15 @@ impl SeriesRegistry {
 
     /// Ids of dropped series whose points may still be there.
     #[boxed]
-    pub(crate) async fn dropped(&self) -> Result<Vec<SeriesId>, TimeSeriesError> {
-        let query = RangeQuery::new(self.keys.all_dropping());
+    pub(crate) async fn dropped(
+        &self,
+        after: Option<SeriesId>,
+    ) -> Result<Vec<SeriesId>, TimeSeriesError> {
+        let mut range = self.keys.all_dropping();
+        if let Some(after) = after {
+            range.start = self.keys.dropping(after)?.successor();
+        }
+        let query = RangeQuery::new(range);
         let body = async |tx: Transaction| {
             Ok::<_, TimeSeriesError>(tx.get_range(query.clone()).await?.entries)
         };
@@ -289,6 +303,25 @@ impl SeriesRegistry {
         let key = self.keys.dropping(id)?;
         let body = async |tx: Transaction| Ok::<_, TimeSeriesError>(tx.delete(key.clone())?);
         self.database.run(body).await
+    }
+
+    /// Records whether expired points are being deleted.
+    #[boxed]
+    pub(crate) async fn set_expiring(&self, is_expiring: bool) -> Result<(), TimeSeriesError> {
+        let key = self.keys.expiring()?;
+        let body = async |tx: Transaction| {
+            if is_expiring {
+                set_removal_mark(&tx, key.clone(), Value::default())
+            } else {
+                tx.delete(key.clone())
+            }
+        };
+        Ok(self.database.run(body).await?)
+    }
+
+    #[cfg(feature = "documents")]
+    pub(crate) async fn is_expiring(&self) -> Result<bool, TimeSeriesError> {
+        Ok(self.database.begin().get(&self.keys.expiring()?).await?.is_some())
     }
 
     /// Marks the collection as removed, so that no series is registered any more.

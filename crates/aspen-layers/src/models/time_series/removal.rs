@@ -45,10 +45,14 @@ impl TimeSeries {
     pub async fn expire(&self, now_ns: i64) -> Result<Expired, TimeSeriesError> {
         self.registry.purge_dropped().await?;
         let floors = RetentionFloors::of(&self.current_options().await?, now_ns);
+        self.registry.set_expiring(true).await?;
         let (mut expired, mut after) = (Expired::default(), None);
         loop {
             let page = self.registry.page_after(after).await?;
-            let Some((last, _)) = page.last() else { return Ok(expired) };
+            let Some((last, _)) = page.last() else {
+                self.registry.set_expiring(false).await?;
+                return Ok(expired);
+            };
             after = Some(*last);
             let deleted: Vec<u64> = stream::iter(page)
                 .map(|(id, _)| self.expire_series(id, &floors))
@@ -146,11 +150,12 @@ impl SeriesRegistry {
     #[boxed]
     pub(crate) async fn clear(&self) -> Result<(), TimeSeriesError> {
         self.close().await?;
+        self.set_expiring(false).await?;
+        let mut after = None;
         loop {
-            let page = self.page_after(None).await?;
-            if page.is_empty() {
-                return self.purge_dropped().await;
-            }
+            let page = self.page_after(after).await?;
+            let Some((last, _)) = page.last() else { return self.purge_dropped().await };
+            after = Some(*last);
             self.drop_series(&page).await?;
         }
     }
@@ -158,11 +163,11 @@ impl SeriesRegistry {
     /// Deletes the points and roll-ups of dropped series.
     #[boxed]
     pub(crate) async fn purge_dropped(&self) -> Result<(), TimeSeriesError> {
+        let mut after = None;
         loop {
-            let dropped = self.dropped().await?;
-            if dropped.is_empty() {
-                return Ok(());
-            }
+            let dropped = self.dropped(after).await?;
+            let Some(last) = dropped.last() else { return Ok(()) };
+            after = Some(*last);
             stream::iter(dropped)
                 .map(Ok)
                 .try_for_each_concurrent(SERIES_IN_FLIGHT, |id| self.purge(id))
@@ -186,7 +191,7 @@ impl SeriesRegistry {
 
     /// Deletes the keys of a range, in bounded batches; returns how many there were.
     #[boxed]
-    async fn delete(&self, range: KeyRange) -> Result<u64, TimeSeriesError> {
+    async fn delete(&self, mut range: KeyRange) -> Result<u64, TimeSeriesError> {
         let mut deleted = 0;
         loop {
             let batch = RangeQuery::new(range.clone()).limit(DELETED_AT_ONCE);
@@ -196,12 +201,13 @@ impl SeriesRegistry {
                 if let Some(first_and_last) = ends(&entries) {
                     tx.delete_range(first_and_last)?;
                 }
-                Ok::<_, TimeSeriesError>(entries.len() as u64)
+                Ok::<_, TimeSeriesError>(entries)
             };
-            match self.database.run(body).await? {
-                0 => return Ok(deleted),
-                count => deleted += count,
-            }
+            let entries = self.database.run(body).await?;
+            let Some((last, _)) = entries.last() else { return Ok(deleted) };
+            range.start = last.successor();
+            deleted += entries.len() as u64;
+            self.progress.add(entries.len());
         }
     }
 }

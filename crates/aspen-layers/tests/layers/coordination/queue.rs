@@ -84,6 +84,9 @@ async fn a_message_that_nobody_acknowledges_comes_again_and_ends_as_a_dead_lette
     assert_eq!((message.id(), message.body(), message.attempt()), (id, &body(7), 1));
     message.ack().await.unwrap();
     assert!(!queue.discard(id).await.unwrap());
+    // The revival mark expires.
+    runtime::sleep(Duration::from_secs(30)).await;
+    let_tasks_run().await;
     assert_eq!(process.keys().await, 0);
 }
 

@@ -6,6 +6,7 @@ use aspen_core::InvalidRequest;
 use aspen_txn::{RangeQuery, Transaction};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
+use super::calendar::window_start;
 use super::plan::{TimeSegment, plan};
 use super::{Group, Grouping, QUERY_WINDOWS_MAX, Query, Window};
 use crate::boxed::boxed;
@@ -126,6 +127,10 @@ impl SeriesReader<'_> {
     /// The window that a time lies in.
     fn window(&mut self, at_ns: i64) -> Result<&mut SeriesWindow, TimeSeriesError> {
         let start = self.query.window_ns.map_or(self.query.from_ns, |width| floor(at_ns, width));
+        let start = self
+            .query
+            .window_months
+            .map_or(start, |months| window_start(start, months).unwrap_or(i64::MIN));
         let len = self.windows.len() + 1;
         match self.windows.entry(start.max(self.query.from_ns)) {
             std::collections::btree_map::Entry::Vacant(_) if len > QUERY_WINDOWS_MAX => {

@@ -1,0 +1,221 @@
+//! Decides the type of each column from a sample of rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_core::InvalidRequest;
+
+use super::number::{finite, is_lossy};
+use super::schema::{TypedColumn, boolean, is_null};
+use super::{ColumnError, ColumnProblem, ColumnType, TABLE_COLUMNS_MAX, TableSchema, excerpt};
+
+/// Common spellings of a missing value.
+const MISSING: [&str; 10] = ["NA", "N/A", "#N/A", "NULL", "NaN", "None", "\\N", "-", "?", "."];
+
+/// Settings for what a sample leaves open.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct TypeOptions {
+    /// Types by column index, which override detection.
+    pub types: BTreeMap<usize, ColumnType>,
+    /// Cells that are null, in addition to the empty one.
+    pub nulls: Vec<String>,
+    /// The decimal mark, `.` or `,`.
+    pub decimal_mark: Option<char>,
+    /// Whether the table shows signs of a locale with decimal commas, such as semicolons.
+    pub is_localized: bool,
+}
+
+/// Collects evidence about the types of columns. Its size does not depend on the number of rows.
+#[derive(Debug)]
+pub struct TypeSurvey {
+    columns: Vec<(String, Evidence)>,
+    options: TypeOptions,
+}
+
+/// The kinds of cells in a column, most with their first example.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    numbers: u64,
+    booleans: u64,
+    words: u64,
+    word: Option<String>,
+    missing: Option<String>,
+    /// `21.5`.
+    point: Option<String>,
+    /// `21,5`.
+    comma: Option<String>,
+    /// `1.250`.
+    unclear_point: Option<String>,
+    /// `1,250`.
+    unclear_comma: Option<String>,
+    /// `555 123 456` or `10.100.200`, which need not be numbers at all.
+    grouped: Option<String>,
+    is_lossy: bool,
+    has_point: bool,
+    has_comma: bool,
+    has_exponent: bool,
+}
+
+impl TypeSurvey {
+    /// Starts a survey of columns with these names.
+    ///
+    /// # Errors
+    /// If a name is repeated, or there are more than [`TABLE_COLUMNS_MAX`].
+    pub fn new(names: Vec<String>, options: TypeOptions) -> Result<Self, InvalidRequest> {
+        InvalidRequest::check_limit("TABLE_COLUMNS_MAX", TABLE_COLUMNS_MAX, names.len())?;
+        let mut seen = BTreeSet::new();
+        if let Some(name) = names.iter().find(|name| !seen.insert(*name)) {
+            return Err(InvalidRequest::new(format!("two columns are named {name:?}")));
+        }
+        Ok(Self {
+            columns: names.into_iter().map(|name| (name, Evidence::default())).collect(),
+            options,
+        })
+    }
+
+    /// Adds a row to the sample.
+    pub fn add<'a>(&mut self, cells: impl Iterator<Item = &'a str>) {
+        for ((_, evidence), cell) in self.columns.iter_mut().zip(cells) {
+            if !is_null(cell, &self.options.nulls) {
+                evidence.add(cell);
+            }
+        }
+    }
+
+    /// Decides the types.
+    ///
+    /// # Errors
+    /// If a column is ambiguous.
+    pub fn finish(self) -> Result<TableSchema, ColumnError> {
+        let (usual, mut columns, mut notes) = (self.usual_mark(), Vec::new(), Vec::new());
+        for (index, (name, evidence)) in self.columns.iter().enumerate() {
+            let chosen = self.options.types.get(&index).copied();
+            let (mut kind, mut mark) = (chosen.unwrap_or_else(|| evidence.kind('.')), '.');
+            if self.is_numeric(index) {
+                if let Some(cell) = &evidence.missing {
+                    return Err(ColumnProblem::MissingValue.at(name, cell));
+                }
+                mark = self
+                    .options
+                    .decimal_mark
+                    .map_or_else(|| evidence.mark(usual, self.options.is_localized), Ok)
+                    .map_err(|cell| ColumnProblem::DecimalMark.at(name, cell))?;
+                kind = chosen.unwrap_or_else(|| evidence.kind(mark));
+                if self.options.decimal_mark.is_none()
+                    && (evidence.has_comma || mark == ',' && evidence.has_point)
+                {
+                    notes.push(format!(
+                        "column {name:?} has numbers with the decimal mark {mark:?}"
+                    ));
+                }
+            } else if let Some(word) = &evidence.word
+                && chosen.is_none()
+                && evidence.numbers > evidence.words
+            {
+                notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
+            }
+            columns.push(TypedColumn {
+                name: name.clone(),
+                kind,
+                mark,
+                is_chosen: chosen.is_some(),
+            });
+        }
+        Ok(TableSchema { columns, nulls: self.options.nulls, notes })
+    }
+
+    fn is_numeric(&self, index: usize) -> bool {
+        let chosen = self.options.types.get(&index).copied();
+        matches!(
+            chosen.unwrap_or_else(|| self.columns[index].1.kind('.')),
+            ColumnType::Integer | ColumnType::Float
+        )
+    }
+
+    /// Returns the decimal mark of the numeric columns that show one, if they agree.
+    fn usual_mark(&self) -> Option<char> {
+        let any = |shows: fn(&Evidence) -> bool| {
+            (0..self.columns.len())
+                .any(|index| self.is_numeric(index) && shows(&self.columns[index].1))
+        };
+        match (any(|column| column.point.is_some()), any(|column| column.comma.is_some())) {
+            (true, false) => Some('.'),
+            (false, true) => Some(','),
+            _ => None,
+        }
+    }
+}
+
+impl Evidence {
+    pub(super) fn add(&mut self, cell: &str) {
+        let cell = cell.trim();
+        // A column with this many words is text, and needs no note.
+        if cell.is_empty() || self.words > self.numbers + 1_000 || self.add_number(cell) {
+            return;
+        }
+        if boolean(cell).is_some() {
+            self.booleans += 1;
+        } else if MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(cell)) {
+            self.missing.get_or_insert_with(|| excerpt(cell));
+        } else {
+            self.words += 1;
+            self.word.get_or_insert_with(|| excerpt(cell));
+        }
+    }
+
+    /// Adds a cell if it is a number.
+    fn add_number(&mut self, cell: &str) -> bool {
+        let point = finite(cell, '.');
+        // Once a cell has needed a decimal point, it only matters whether the others fit.
+        let comma = if self.point.is_some() && point.is_some() { point } else { finite(cell, ',') };
+        let Some(number) = point.or(comma) else { return false };
+        let has_comma = cell.contains(',');
+        self.numbers += 1;
+        self.is_lossy |= is_lossy(cell, number);
+        self.has_point |= cell.contains('.');
+        self.has_comma |= has_comma;
+        self.has_exponent |= cell.contains(['e', 'E']);
+        let example = match (point, comma) {
+            (_, None) => &mut self.point,
+            (None, _) if has_comma => &mut self.comma,
+            _ if point.is_none() || cell.contains(' ') => &mut self.grouped,
+            _ if point == comma => return true,
+            _ if has_comma => &mut self.unclear_comma,
+            _ => &mut self.unclear_point,
+        };
+        example.get_or_insert_with(|| excerpt(cell));
+        true
+    }
+
+    pub(super) fn kind(&self, mark: char) -> ColumnType {
+        let has_fraction = if mark == ',' { self.has_comma } else { self.has_point };
+        match (self.numbers, self.booleans, self.words) {
+            (0, 1.., 0) if self.missing.is_none() => ColumnType::Boolean,
+            _ if self.is_lossy => ColumnType::Text,
+            (1.., 0, 0) if has_fraction || self.has_exponent => ColumnType::Float,
+            (1.., 0, 0) => ColumnType::Integer,
+            _ => ColumnType::Text,
+        }
+    }
+
+    /// Returns the column's decimal mark, or a cell that is ambiguous.
+    fn mark(&self, usual: Option<char>, is_localized: bool) -> Result<char, &String> {
+        match (&self.point, &self.comma, &self.grouped) {
+            (_, Some(cell), _) => usual.ok_or(cell),
+            (Some(_), ..) => Ok('.'),
+            (.., Some(cell)) => Err(cell),
+            // Without semicolons, cells like `1,2` in another column may be lists.
+            _ if usual == Some(',') && !is_localized => {
+                self.unclear_point.as_ref().map_or(Ok(','), Err)
+            }
+            _ => {
+                let unclear = self
+                    .unclear_point
+                    .as_ref()
+                    .filter(|_| is_localized)
+                    .or(self.unclear_comma.as_ref());
+                unclear.map_or(Ok(usual.unwrap_or('.')), |cell| usual.ok_or(cell))
+            }
+        }
+    }
+}

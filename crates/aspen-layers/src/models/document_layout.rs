@@ -1,0 +1,22 @@
+//! The parts of a document collection's layout that SQL reads without the `documents` feature.
+
+use aspen_core::Key;
+
+use crate::index::Placement;
+use crate::subspace::Subspace;
+use crate::tuple::PackError;
+
+/// The layer id of a directory that holds a collection.
+pub(crate) const LAYER: &[u8] = b"aspen-documents";
+
+/// The version of the stored format.
+pub(crate) const FORMAT: u32 = 1;
+
+pub(crate) fn metadata_key(subspace: &Subspace) -> Result<Key, PackError> {
+    subspace.in_one_partition().nested(&(0,))?.pack(&("documents",))
+}
+
+/// Decodes the number of partitions in the metadata.
+pub(crate) fn placement(partitions: u8) -> Placement {
+    if partitions == 0 { Placement::Global } else { Placement::Local { partitions } }
+}

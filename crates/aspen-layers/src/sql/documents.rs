@@ -1,0 +1,91 @@
+//! Reads a document collection for SQL.
+
+use std::sync::Arc;
+
+use aspen_core::{Key, KeyRange, KeyValue, SqlError, Value};
+use serde_json::Value as Json;
+
+use super::layer_table::{ReadRange, unreadable};
+use crate::Namespace;
+use crate::directory::DirectoryLayer;
+use crate::index::{COLLECTION_RECORD_BYTES_MAX, FirstPart, Keys, partition_of};
+use crate::models::document_layout::{FORMAT, LAYER, metadata_key, placement};
+
+pub(super) struct StoredDocuments {
+    partitions: Arc<[Keys]>,
+    metadata: Json,
+}
+
+impl StoredDocuments {
+    pub(super) fn open(
+        namespace: &Namespace,
+        name: &str,
+        read: ReadRange<'_>,
+    ) -> Result<Option<Self>, SqlError> {
+        let directories = DirectoryLayer::in_namespace(namespace);
+        let find = |path| directories.find_blocking(path, |key| get(key, read));
+        let mut found = find(name.split('/').map(str::to_owned).collect())?;
+        // One segment of a path may itself contain slashes.
+        if found.is_none() && name.contains('/') {
+            found = find(vec![name.to_owned()])?;
+        }
+        let Some(directory) = found.filter(|directory| directory.layer() == LAYER) else {
+            return Ok(None);
+        };
+        let Ok(key) = metadata_key(directory.subspace()) else { return Ok(None) };
+        // A collection that is being dropped has no metadata.
+        let Some(stored) = get(&key, read)? else { return Ok(None) };
+        let metadata: Json = serde_json::from_slice(stored.as_bytes()).map_err(unreadable(&key))?;
+        let count = metadata["partitions"].as_u64().and_then(|count| count.try_into().ok());
+        let count = count
+            .filter(|_| metadata["format"] == FORMAT)
+            .ok_or("unknown format")
+            .map_err(unreadable(&key))?;
+        let partitions =
+            Keys::of(directory.subspace(), placement(count)).map_err(unreadable(&key))?;
+        Ok(Some(Self { partitions, metadata }))
+    }
+
+    /// Returns the top-level fields that the schema or an index names.
+    pub(super) fn declared_fields(&self) -> Vec<String> {
+        let properties = self.metadata["schema"]["properties"].as_object().into_iter().flatten();
+        let indexes = self.metadata["indexes"].as_array().into_iter().flatten();
+        let paths = indexes.filter_map(|index| index["fields"].as_array()).flatten();
+        let indexed = paths.filter_map(|path| path.as_str()?.split(['.', '[', '@', '$']).next());
+        let mut names: Vec<_> = properties.map(|(name, _)| name.as_str()).chain(indexed).collect();
+        names.sort_unstable();
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    pub(super) fn ranges(&self) -> Vec<KeyRange> {
+        self.partitions.iter().map(|keys| keys.records.range()).collect()
+    }
+
+    pub(super) fn key(&self, id: &str) -> Option<Key> {
+        self.partitions[partition_of(&(id,), self.partitions.len()).ok()?].record(&(id,)).ok()
+    }
+
+    /// Returns the id and the JSON of a document.
+    pub(super) fn decode(
+        &self,
+        entry: &KeyValue,
+        read: ReadRange<'_>,
+    ) -> Result<(String, Vec<u8>), SqlError> {
+        let key = &entry.key;
+        let keys = self.partitions.iter().find(|keys| keys.records.contains(key));
+        let keys = keys.ok_or("it is outside the collection").map_err(unreadable(key))?;
+        let id: (String,) = keys.records.unpack(key).map_err(unreadable(key))?;
+        let first = FirstPart::decode(key, entry.value.clone()).map_err(unreadable(key))?;
+        let mut json = first.bytes.to_vec();
+        for number in 1..=first.parts {
+            let part = get(&keys.part(&id, number).map_err(unreadable(key))?, read)?;
+            let part = part.filter(|_| json.len() < COLLECTION_RECORD_BYTES_MAX);
+            json.extend(part.ok_or("its parts are damaged").map_err(unreadable(key))?.as_bytes());
+        }
+        Ok((id.0, json))
+    }
+}
+
+fn get(key: &Key, read: ReadRange<'_>) -> Result<Option<Value>, SqlError> {
+    Ok(read(KeyRange::single(key), 1)?.pop().map(|entry| entry.value))
+}

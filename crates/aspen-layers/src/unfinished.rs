@@ -1,0 +1,104 @@
+//! Long operations on documents and time series that are running or were interrupted.
+
+use aspen_txn::Database;
+
+use crate::document::{Collections, DocumentError};
+use crate::index::IndexState;
+use crate::time_series::{TimeSeriesError, TimeSeriesLayer};
+
+/// An operation that has started and not finished. Running it again finishes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Unfinished {
+    /// The kind of operation.
+    pub kind: UnfinishedKind,
+    /// The collection's name. It is empty for a time series removal started before 0.1.3.
+    pub collection: String,
+    /// The index, if the operation has one.
+    pub index: Option<String>,
+}
+
+/// The kind of an [`Unfinished`] operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnfinishedKind {
+    /// [`Collections::drop`].
+    DropCollection,
+    /// [`crate::document::Collection::build_index`].
+    BuildIndex,
+    /// [`crate::document::Collection::drop_index`].
+    DropIndex,
+    /// [`TimeSeriesLayer::remove`].
+    RemoveTimeSeries,
+    /// [`crate::time_series::TimeSeries::drop_series`].
+    DropSeries,
+    /// [`crate::time_series::TimeSeries::expire`].
+    Expire,
+}
+
+impl UnfinishedKind {
+    fn of(self, collection: impl Into<String>) -> Unfinished {
+        Unfinished { kind: self, collection: collection.into(), index: None }
+    }
+}
+
+impl Collections {
+    /// Lists the unfinished drops and index builds.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn unfinished(&self, database: &Database) -> Result<Vec<Unfinished>, DocumentError> {
+        let mut found = Vec::new();
+        for path in database.run(async |tx| self.list(&tx, Vec::<String>::new()).await).await? {
+            let states =
+                match async { self.open(database, &path).await?.index_states().await }.await {
+                    Err(DocumentError::NoCollection { .. }) => {
+                        found.push(UnfinishedKind::DropCollection.of(path.join("/")));
+                        continue;
+                    }
+                    states => states?,
+                };
+            for (name, state) in &states {
+                // The build of a replacement removes the old entries. A drop would remove both.
+                let is_defined = states
+                    .iter()
+                    .any(|(other, state)| other == name && *state != IndexState::Dropping);
+                let kind =
+                    if is_defined { UnfinishedKind::BuildIndex } else { UnfinishedKind::DropIndex };
+                let operation = Unfinished { index: Some(name.clone()), ..kind.of(path.join("/")) };
+                if *state != IndexState::Readable && !found.contains(&operation) {
+                    found.push(operation);
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+impl TimeSeriesLayer {
+    /// Lists the unfinished removals, drops and retention runs.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn unfinished(&self) -> Result<Vec<Unfinished>, TimeSeriesError> {
+        let mut found = Vec::new();
+        for (_, name) in self.removals().await? {
+            found.push(
+                UnfinishedKind::RemoveTimeSeries.of(String::from_utf8_lossy(name.as_bytes())),
+            );
+        }
+        for name in self.list().await? {
+            let registry = match self.open(&name).await {
+                Err(TimeSeriesError::Missing { .. }) => continue,
+                opened => opened?.registry,
+            };
+            if !registry.dropped(None).await?.is_empty() {
+                found.push(UnfinishedKind::DropSeries.of(&name));
+            }
+            if registry.is_expiring().await? {
+                found.push(UnfinishedKind::Expire.of(&name));
+            }
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,192 @@
+//! Long operations take linear time, are listed while unfinished, and finish when run again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::{
+    Key, KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage,
+    ScanRequest, ShardId, TransactionOutcome, Value, Versionstamp, WriteCommand, WriteError,
+    WriteFailure,
+};
+use aspen_layers::RemovalProgress;
+use aspen_layers::coordination::{Coordinator, QueueOptions};
+use aspen_layers::document::{
+    Collection, CollectionOptions, Collections, DocumentId, DocumentIndex,
+};
+use aspen_layers::time_series::{
+    Point, PointBatch, Selector, Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions,
+};
+use aspen_layers::unfinished::{Unfinished, UnfinishedKind};
+use aspen_txn::Database;
+use async_trait::async_trait;
+use parking_lot::Mutex;
+
+const DAY_NS: i64 = 86_400_000_000_000;
+
+/// Counts the deleted keys that scans step over, and can start to fail writes.
+#[derive(Default)]
+struct CountingStore {
+    store: Arc<MemoryStore>,
+    /// Every key that a scan has returned.
+    seen: Mutex<BTreeSet<Key>>,
+    skipped: Mutex<usize>,
+    writes_left: Mutex<Option<usize>>,
+}
+
+#[async_trait]
+impl KeyValueStore for CountingStore {
+    async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
+        self.store.read(request).await
+    }
+
+    async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        let page = self.store.scan(request.clone()).await?;
+        let mut seen = self.seen.lock();
+        if request.cursor.is_none() {
+            let is_before = |key: &&Key| page.entries.first().is_none_or(|first| **key < first.key);
+            *self.skipped.lock() +=
+                seen.range::<[u8], _>(request.range.bounds()).take_while(is_before).count();
+        }
+        seen.extend(page.entries.iter().map(|entry| entry.key.clone()));
+        Ok(page)
+    }
+
+    async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
+        if let Some(left) = &mut *self.writes_left.lock() {
+            *left = left
+                .checked_sub(1)
+                .ok_or(WriteError::not_applied(WriteFailure::Denied("stop".into())))?;
+        }
+        self.store.write(command).await
+    }
+
+    fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
+        self.store.sole_shard(range)
+    }
+}
+
+impl CountingStore {
+    fn take_skipped(&self) -> usize {
+        self.seen.lock().clear();
+        std::mem::take(&mut self.skipped.lock())
+    }
+
+    async fn interrupt<T, E>(&self, writes: usize, operation: impl Future<Output = Result<T, E>>) {
+        *self.writes_left.lock() = Some(writes);
+        assert!(operation.await.is_err());
+        *self.writes_left.lock() = None;
+    }
+}
+
+async fn documents(store: &Arc<CountingStore>, count: usize) -> Collection {
+    let database = Database::new(store.clone());
+    let options = CollectionOptions::default().index(DocumentIndex::new("n").field("n[*]"));
+    let collection = Collections::default().create(&database, ["c"], options).await.unwrap();
+    let document = serde_json::json!({"n": (0..100).collect::<Vec<_>>()});
+    for id in 0..count {
+        let id = DocumentId::new(id.to_string()).unwrap();
+        database.run(async |tx| collection.insert(&tx, &id, &document).await).await.unwrap();
+    }
+    collection
+}
+
+async fn points(layer: &TimeSeriesLayer, days: i64) -> TimeSeries {
+    let options = TimeSeriesOptions {
+        retention_ns: Some(DAY_NS),
+        rollups: Vec::new(),
+        ..TimeSeriesOptions::default()
+    };
+    let (series, mut batch) = (layer.create("m", options).await.unwrap(), PointBatch::new());
+    for day in 0..days {
+        batch
+            .push(&Series::new("t", [("a", "b")]).unwrap(), Point::new(day * DAY_NS, 1.0))
+            .unwrap();
+    }
+    series.ingest(batch).await.unwrap();
+    series
+}
+
+fn kinds(operations: Vec<Unfinished>) -> Vec<UnfinishedKind> {
+    operations.iter().map(|operation| operation.kind).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn removals_pass_deleted_keys_at_most_once() {
+    let (store, progress) = (Arc::<CountingStore>::default(), RemovalProgress::default());
+    let database = documents(&store, 60).await.database().clone();
+    Collections::default().with_progress(progress.clone()).drop(&database, ["c"]).await.unwrap();
+    assert_eq!(store.take_skipped(), 0);
+    assert!(progress.keys() >= 6_060);
+
+    let collection = documents(&store, 20).await;
+    collection.rebuild_index("n", |_| {}).await.unwrap();
+    assert_eq!(store.take_skipped(), 2_000);
+    collection.drop_index("n").await.unwrap();
+    assert_eq!(store.take_skipped(), 2_000);
+
+    let series = points(&TimeSeriesLayer::new(&database), 600).await;
+    assert_eq!(series.expire(1_000 * DAY_NS).await.unwrap().keys, 600);
+    assert_eq!(store.take_skipped(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_drops_are_listed_and_resume() {
+    let (store, collections) = (Arc::<CountingStore>::default(), Collections::default());
+    let collection = documents(&store, 5).await;
+    let database = collection.database();
+    let unfinished = async || kinds(collections.unfinished(database).await.unwrap());
+    for writes in 1..4 {
+        store.interrupt(writes, collection.drop_index("n")).await;
+        assert_eq!(unfinished().await, [UnfinishedKind::DropIndex]);
+        collection.drop_index("n").await.unwrap();
+        collection.create_index(DocumentIndex::new("n").field("n[*]"), |_| {}).await.unwrap();
+    }
+    store.interrupt(1, collections.drop(database, ["c"])).await;
+    assert_eq!(unfinished().await, [UnfinishedKind::DropCollection]);
+    collections.drop(database, ["c"]).await.unwrap();
+    assert_eq!(unfinished().await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_removals_of_points_are_listed_and_resume() {
+    let store = Arc::<CountingStore>::default();
+    let layer = TimeSeriesLayer::new(&Database::new(store.clone()));
+    let series = points(&layer, 5).await;
+    let unfinished = async || kinds(layer.unfinished().await.unwrap());
+    store.interrupt(2, series.expire(3 * DAY_NS)).await;
+    store.interrupt(1, series.drop_series(&Selector::metric("t"))).await;
+    assert_eq!(unfinished().await, [UnfinishedKind::DropSeries, UnfinishedKind::Expire]);
+    series.expire(3 * DAY_NS).await.unwrap();
+    assert_eq!(unfinished().await, []);
+    store.interrupt(1, layer.remove("m")).await;
+    assert_eq!(layer.unfinished().await.unwrap()[0].collection, "m");
+    layer.remove("").await.unwrap();
+    assert_eq!(unfinished().await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn consumers_skip_acknowledged_messages_but_find_unannounced_ones() {
+    let store = Arc::<CountingStore>::default();
+    let coordinator = Coordinator::over(store.clone(), store.store.clone(), store.store.clone());
+    let queue = || coordinator.queue("q", QueueOptions::default()).unwrap();
+    let first = queue().enqueue(Value::default()).await.unwrap();
+    for _ in 0..100 {
+        queue().enqueue(Value::default()).await.unwrap();
+        queue().dequeue().await.unwrap().ack().await.unwrap();
+    }
+    assert!(store.take_skipped() <= 100);
+    queue().dequeue().await.unwrap().ack().await.unwrap();
+
+    // An older client revives a message without the mark.
+    for kind in [4, 3] {
+        let key = [
+            &b"coordination/queue/q\0"[..],
+            &[kind],
+            Versionstamp::of(first.revision()).as_bytes(),
+        ]
+        .concat();
+        store.set(Key::new(key).unwrap(), Value::default()).await.unwrap();
+    }
+    assert_eq!(queue().dequeue_waiting(Duration::from_secs(60)).await.unwrap().id(), first);
+}
