@@ -63,10 +63,8 @@ impl Aspen {
             match existing.iter().find(|(other, _)| other.name == index.name) {
                 Some((other, _)) if *other != index => return Err(redefined(name, &index)),
                 Some((_, IndexState::Readable)) => continue,
-                Some(_) => {}
-                None => stored.add_index(index.clone()).await?,
-            }
-            stored.build_index(&index.name, |_| {}).await?;
+                _ => stored.create_index(index, |_| {}).await?,
+            };
         }
         Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
     }

@@ -1,6 +1,6 @@
 //! Read-only SQL.
 
-use aspen_core::{SQL_ROWS_MAX, SqlQuery, SqlRequest, SqlValue};
+use aspen_core::{SQL_ROWS_MAX, SqlRequest, SqlValue};
 
 use crate::{Aspen, Error, Result};
 
@@ -27,6 +27,7 @@ impl Aspen {
     /// Runs a read-only query in SQLite's dialect, on one consistent state.
     ///
     /// The view `kv` has a row for each key, with the columns `key` and `value` among others.
+    /// The collections and tables of this handle's namespace can be selected by name.
     /// Queries take no parameters, so do not build one from untrusted input.
     ///
     /// ```
@@ -45,7 +46,9 @@ impl Aspen {
     /// 4 MiB. For another timeout, pass an `SqlRequest` to [`Aspen::client`].
     pub async fn sql(&self, query: impl Into<String>) -> Result<Rows> {
         let request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
-        let reply = self.if_open()?.client().sql(request).await?;
+        let reply =
+            aspen_layers::sql::query(self.if_open()?.client(), &self.layers.namespace, request)
+                .await?;
         if reply.truncated {
             return Err(Error::invalid(format!(
                 "the query returns more than {SQL_ROWS_MAX} rows (SQL_ROWS_MAX); add a LIMIT"

@@ -15,6 +15,12 @@ use crate::{AsKey, Aspen, CompositeKey, KeyBounds, Result, Scan, TableKey, Trans
 use codec::TableCodec;
 
 impl Aspen {
+    /// Returns the names of the tables that have entries, in order.
+    pub async fn table_names(&self) -> Result<Vec<String>> {
+        Ok(aspen_layers::table::table_names(self.if_open()?.client(), &self.layers.namespace)
+            .await?)
+    }
+
     /// Returns the table with this name. Tables need not be created.
     pub fn table<K: TableKey, V>(&self, name: &str) -> Table<K, V> {
         Table { db: self.clone(), codec: Arc::new(TableCodec::new(&self.layers.namespace, name)) }

@@ -12,6 +12,7 @@ mod credentials;
 mod damage;
 mod data;
 mod keep_alives;
+mod layer_tables;
 mod named_ticket;
 mod node_reports;
 mod owners;

@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use aspen_core::{Key, KeyRange, Value};
 use aspen_layers::Namespace;
+use aspen_layers::table::TableKeys;
 use aspen_layers::tuple::{self, PackElement};
 use bytes::Bytes;
 use serde::Serialize;
@@ -24,10 +25,9 @@ pub(crate) struct TableCodec<K, V> {
 
 impl<K, V> TableCodec<K, V> {
     pub(super) fn new(namespace: &Namespace, name: &str) -> Self {
-        let escaped = name.replace('%', "%25").replace('/', "%2F").replace('\0', "%00");
         Self {
             name: name.to_owned(),
-            prefix: namespace.join(format!("table/{escaped}/")),
+            prefix: TableKeys::new(namespace, name).subspace().prefix().clone(),
             types: PhantomData,
         }
     }

@@ -6,12 +6,16 @@ use std::sync::Arc;
 use aspen_client::txn::CrossShardStore;
 use aspen_client::{Client, ShardClient};
 use aspen_core::{
-    KeyRange, KeyValueStore, ReadError, Rejection, Revision, ScanPage, ScanRequest, ShardId,
-    Shards, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError, WriteFailure,
+    Consistency, GroupId, KeyRange, KeyValueStore, ReadError, Rejection, Revision, ScanPage,
+    ScanRequest, ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError, WriteFailure,
 };
+use aspen_layers::Namespace;
+use aspen_layers::sql::take_namespace;
 use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
+
+use super::layer_tables;
 
 /// How often a query runs at most.
 const SQL_ATTEMPTS_MAX: usize = 5;
@@ -40,13 +44,60 @@ impl AllShardsSql {
         self.run(request).await
     }
 
-    async fn run(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+    async fn run(&self, mut request: SqlRequest) -> Result<SqlReply, SqlError> {
         let sharded = self.client.sharded().await?;
-        match sharded.only() {
-            Some(shard) => shard.sql(request).await,
-            None => self.sql.run(Arc::new(ClientShards::new(sharded)), request).await,
+        if let Some(shard) = sharded.only() {
+            return shard.sql(request).await;
         }
+        let namespace = take_namespace(&mut request)?;
+        let result = self.sql.run(Arc::new(ClientShards::new(sharded)), request.clone()).await;
+        self.retry_with_layers(None, namespace, request, result).await
     }
+
+    /// Runs a query again if it may have failed because it names a collection or a typed table.
+    /// Those span shards, so a query of one `group` sees them only if that is the only shard.
+    pub(super) async fn retry_with_layers(
+        &self,
+        group: Option<GroupId>,
+        namespace: Namespace,
+        request: SqlRequest,
+        result: Result<SqlReply, SqlError>,
+    ) -> Result<SqlReply, SqlError> {
+        // `NotAllowed` is the error for a collection that has the name of an internal table.
+        let Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) = result else {
+            return result;
+        };
+        if let Some(group) = group
+            && !self.is_only_shard(group).await
+        {
+            return Err(error);
+        }
+        let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
+        self.sql
+            .retry_with_tables(shards, request, error, move |name, read| {
+                layer_tables::open(&namespace, name, read)
+            })
+            .await
+    }
+
+    async fn is_only_known_shard(&self, group: GroupId) -> bool {
+        let only = self.client.sharded().await.ok().and_then(ShardedStore::only);
+        only.is_some_and(|shard| shard.group() == group)
+    }
+
+    async fn is_only_shard(&self, group: GroupId) -> bool {
+        if self.is_only_known_shard(group).await {
+            return true;
+        }
+        // The client learns of a resize only when a request is redirected.
+        let stale = ScanRequest { consistency: Consistency::Stale, ..probe() };
+        self.client.scan(stale).await.is_ok() && self.is_only_known_shard(group).await
+    }
+}
+
+/// Returns a cheap read.
+fn probe() -> ScanRequest {
+    ScanRequest::new(KeyRange::half_open("\0", "\0\0"))
 }
 
 /// The shards as a client knew them when a query began.
@@ -60,11 +111,6 @@ impl ClientShards {
         Self { sharded: sharded.clone(), whole: CrossShardStore::over(sharded) }
     }
 
-    fn shards(&self) -> Result<&dyn Shards, ReadError> {
-        let unknown = || ReadError::Bug("a store of several shards names none".to_owned());
-        self.whole.shards().ok_or_else(unknown)
-    }
-
     fn shard(&self, shard: ShardId) -> Result<&ShardClient, ReadError> {
         let missing = || ReadError::Bug(format!("there is no shard {shard}"));
         self.sharded.shard(shard).map(|it| &**it).ok_or_else(missing)
@@ -74,11 +120,16 @@ impl ClientShards {
 #[async_trait]
 impl QueriedShards for ClientShards {
     fn owners(&self, range: &KeyRange) -> Vec<ShardId> {
-        self.shards().map(|shards| shards.owners(range)).unwrap_or_default()
+        self.whole.shards().map_or_else(|| vec![ShardId::new(0)], |shards| shards.owners(range))
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
-        self.shards()?.snapshot(range).await.map_err(read_error)
+        if let Some(shards) = self.whole.shards() {
+            return shards.snapshot(range).await.map_err(read_error);
+        }
+        // Any linearizable read returns the revision of the only shard.
+        let only = ShardId::new(0);
+        Ok([(only, self.scan(only, probe()).await?.revision)].into())
     }
 
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {

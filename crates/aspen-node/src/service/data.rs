@@ -193,7 +193,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Lease(answer.map_err(|error| locate(&core.directory, error)))
         }
         ClientRequest::Sql { group, request } => {
-            ClientResponse::Sql(sql(core, group, request).await)
+            ClientResponse::Sql(Box::pin(sql_with_layers(service, group, request)).await)
         }
         ClientRequest::SqlAllShards { request } => {
             ClientResponse::Sql(sql_all_shards(service, request).await)
@@ -318,6 +318,17 @@ async fn lease(
         true => answer,
         false => closed_shard::check_read(core, &group, Consistency::Linearizable, answer),
     }
+}
+
+async fn sql_with_layers(
+    service: &Service,
+    id: GroupId,
+    mut request: SqlRequest,
+) -> Result<SqlReply, SqlError> {
+    let namespace = aspen_layers::sql::take_namespace(&mut request)?;
+    let result = sql(&service.core, id, request.clone()).await;
+    let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else { return result };
+    all_shards.retry_with_layers(Some(id), namespace, request, result).await
 }
 
 async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, SqlError> {

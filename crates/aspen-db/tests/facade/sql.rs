@@ -1,0 +1,204 @@
+//! SQL over collections and typed tables, compared with plain SQLite.
+
+use aspen_db::raw::layers::document::{Collection, CollectionOptions, Collections, DocumentId};
+use aspen_db::raw::layers::index::Placement;
+use aspen_db::{Aspen, SqlValue};
+use rusqlite::Connection;
+use rusqlite::types::Value;
+use serde_json::{Value as Json, json};
+
+async fn collection(
+    db: &Aspen,
+    name: &str,
+    placement: Placement,
+    documents: impl IntoIterator<Item = (impl ToString, Json)>,
+) -> Collection {
+    let collections = Collections::in_namespace(&"app/".parse().unwrap());
+    let options = CollectionOptions::default().placement(placement);
+    let created = collections.create(db.database(), name.split('/'), options).await.unwrap();
+    let documents: Vec<_> = documents
+        .into_iter()
+        .map(|(id, json)| (DocumentId::new(id.to_string()).unwrap(), json))
+        .collect();
+    db.database().run(async |tx| created.upsert_many(&tx, &documents).await).await.unwrap();
+    created
+}
+
+/// Fills both databases with values that affinity and collation can make equal.
+async fn fill(db: &Aspen) -> Connection {
+    let plain = Connection::open_in_memory().unwrap();
+    let tables = "CREATE TABLE a (id TEXT, x); CREATE TABLE b (id, x);
+        CREATE TABLE t (key, x); CREATE TABLE u (key, value)";
+    plain.execute_batch(tables).unwrap();
+    let insert = |table: &str, row: Json| {
+        plain
+            .execute(&format!("INSERT INTO {table} VALUES (?1 ->> 0, ?1 ->> 1)"), [row.to_string()])
+            .unwrap()
+    };
+    let ids = ["1", "01", "2", "2.0", "a", "A", "é", "-3", "1.5"];
+    let values = json!([1, "1", 2.0, "01", "a", null, true, ["a", 4], 1.5]);
+    let (mut a, mut b) = (Vec::new(), Vec::new());
+    for ((number, id), x) in (0_i64..).zip(ids).zip(values.as_array().unwrap()) {
+        a.push((id, json!({"x": x})));
+        b.push((number, json!({"id": number, "x": x})));
+        db.table::<i64, Json>("t").put(number - 3, &json!({"x": x})).await.unwrap();
+        db.table::<(String, i64), Json>("u").put((id, number), x).await.unwrap();
+        insert("a", json!([id, x]));
+        insert("b", json!([number, x]));
+        insert("t", json!([number - 3, x]));
+        insert("u", json!([[id, number], x]));
+    }
+    collection(db, "a", Placement::Global, a).await;
+    collection(db, "b", Placement::Local { partitions: 3 }, b).await;
+    plain
+}
+
+fn queries() -> Vec<String> {
+    let columns = [("a", "id"), ("a", "x"), ("b", "id"), ("t", "key"), ("u", "key")];
+    let conditions = [
+        "= 1",
+        "= '1'",
+        "= 2.0",
+        "= CAST(1 AS INTEGER)",
+        "= 'a' COLLATE NOCASE",
+        "= '[\"a\",4]'",
+        "IN (1, '1', 2.0, 1.5, 'a', NULL)",
+        "IN (SELECT x FROM b)",
+        "> 1",
+        "= 1 OR @ = 'a'",
+    ];
+    let mut queries = Vec::new();
+    for (table, column) in columns {
+        queries.push(format!("SELECT typeof({column}), count(*) FROM {table} GROUP BY 1"));
+        for condition in conditions {
+            queries.push(format!("SELECT * FROM {table} WHERE @ {condition}").replace('@', column));
+        }
+        for outer in ["o.id", "o.x", "+o.x", "CAST(o.id AS NUMERIC)"] {
+            let on = format!("i.{column} = {outer}");
+            for join in ["JOIN", "FULL JOIN"] {
+                queries.push(format!("SELECT * FROM a o {join} {table} i ON {on}"));
+            }
+            queries
+                .push(format!("SELECT id, (SELECT count(*) FROM {table} i WHERE {on}) FROM a o"));
+        }
+    }
+    queries.push("SELECT count(*) FROM a JOIN b USING (x) NATURAL JOIN t".to_owned());
+    queries
+}
+
+fn sorted(rows: &[Vec<SqlValue>]) -> Vec<String> {
+    let mut rows: Vec<_> = rows.iter().map(|row| format!("{row:?}")).collect();
+    rows.sort();
+    rows
+}
+
+fn expected(plain: &Connection, query: &str) -> Vec<Vec<SqlValue>> {
+    let value = |value| match value {
+        Value::Null => SqlValue::Null,
+        Value::Integer(integer) => SqlValue::Integer(integer),
+        Value::Real(real) => SqlValue::Real(real),
+        Value::Text(text) => SqlValue::Text(text),
+        Value::Blob(bytes) => SqlValue::Blob(bytes.into()),
+    };
+    let mut statement = plain.prepare(query).unwrap();
+    let columns = statement.column_count();
+    let rows =
+        statement.query_map([], |row| (0..columns).map(|at| row.get(at).map(value)).collect());
+    rows.unwrap().map(Result::unwrap).collect()
+}
+
+async fn open(shards: u16) -> Aspen {
+    Aspen::memory_with_shards(shards).await.unwrap().namespace("app/").unwrap()
+}
+
+async fn fails(db: &Aspen, query: &str, expected: &str) {
+    let message = db.sql(query).await.expect_err(query).to_string();
+    assert!(message.contains(expected), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queries_agree_with_plain_sqlite() {
+    for shards in [1, 4] {
+        let db = open(shards).await;
+        let plain = fill(&db).await;
+        for query in queries() {
+            let found = db.sql(&query).await.expect(&query);
+            assert_eq!(sorted(found.rows()), sorted(&expected(&plain, &query)), "{query}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_stay_text_and_views_keep_their_meaning() {
+    let db = open(1).await;
+    let document = json!({"a\" INT, \"b": 1, "id": 7, "doc": 2, "DOC": 3, "": 4});
+    for name in ["kv", "session", "a/\"b", "both"] {
+        collection(&db, name, Placement::default(), [("k", document.clone())]).await;
+    }
+    db.table::<u8, u8>("both").put(1, &2).await.unwrap();
+    assert_eq!(db.table_names().await.unwrap(), ["both"]);
+    for table in ["[collection:kv]", "Session", "[a/\"b]"] {
+        let found = db.sql(format!("SELECT *, _id, _doc ->> 'DOC' FROM {table}")).await.unwrap();
+        assert_eq!(found.columns()[0], "a\" INT, \"b");
+        assert_eq!(found.rows(), [[1.into(), 7.into(), 2.into(), "k".into(), 3.into()]]);
+    }
+    let joined = db.sql("SELECT DISTINCT t.value FROM kv, [table:both] t WHERE version = 1").await;
+    assert_eq!(joined.unwrap().rows(), [[2.into()]]);
+    fails(&db, "SELECT * FROM both", "ambiguous").await;
+    fails(&db, "SELECT \"typo\" FROM session, [table:both]", "no such column").await;
+    fails(&db, "SELECT * FROM session, sqlite_schema", "not allowed").await;
+    fails(&db.namespace("other/").unwrap(), "SELECT * FROM both", "no such table").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wide_and_large_documents_are_read() {
+    let db = open(2).await;
+    let mut document: Json = (0..1_500).map(|field| (format!("f{field}"), field)).collect();
+    document["f0"] = "x".repeat(1_500_000).into();
+    collection(&db, "c", Placement::Global, [("k", document)]).await;
+    assert_eq!(db.sql("SELECT f999 FROM c").await.unwrap().rows(), [[999.into()]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_condition_on_the_id_reads_no_other_row() {
+    let db = open(2).await;
+    let stored =
+        collection(&db, "c", Placement::Global, (0..120).map(|n| (n, json!({"n": n})))).await;
+    // Any query that reads this row fails.
+    db.put(stored.subspace().pack(&(1, "z")).unwrap().as_bytes(), "damaged").await.unwrap();
+    fails(&db, "SELECT n FROM c WHERE n = 7", "as a row").await;
+    for condition in ["= '7'", "= 7", "IN ('7', 'x')", "= (SELECT n FROM c WHERE id = 7) + 0"] {
+        let found = db.sql(format!("SELECT n FROM c WHERE id {condition}")).await.expect(condition);
+        assert_eq!(found.rows(), [[7.into()]]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_are_read_at_one_state() {
+    let db = open(4).await;
+    let tables = ["p", "q"].map(|name| db.table::<i64, i64>(name));
+    let write = async |round: i64| {
+        db.transact(async |tx| {
+            for key in 1..5 {
+                tx.table(&tables[0]).put(key, &round)?;
+                tx.table(&tables[1]).put(key, &-round)?;
+            }
+            Ok::<_, aspen_db::Error>(())
+        })
+        .await
+        .unwrap()
+    };
+    write(0).await;
+    let writes = async {
+        for round in 1.. {
+            write(round).await;
+        }
+    };
+    let reads = async {
+        for _ in 0..10 {
+            let sum = db.sql("SELECT sum(p.value + q.value) FROM p JOIN q USING (key)").await;
+            assert_eq!(sum.unwrap().rows(), [[0.into()]]);
+        }
+    };
+    tokio::select! { () = writes => {}, () = reads => {} }
+}
