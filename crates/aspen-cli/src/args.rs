@@ -10,8 +10,11 @@ pub(crate) mod file_format;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod operator;
+pub(crate) mod queue;
+mod row_format;
 pub(crate) mod shard;
 pub(crate) mod sql;
+pub(crate) mod table;
 pub(crate) mod ts;
 pub(crate) mod watch;
 
@@ -31,8 +34,11 @@ use self::document::{DocCommand, ExplainArgs, IndexCommand};
 use self::kv::KvCommand;
 use self::lease::LeaseArgs;
 use self::operator::{Discover, DoctorArgs, TopArgs};
+use self::queue::QueueCommand;
+use self::row_format::ChosenRowFormat;
 use self::shard::{OneShard, ShardCommand};
 use self::sql::SqlArgs;
+use self::table::TableCommand;
 use self::ts::TsCommand;
 use self::watch::WatchArgs;
 
@@ -52,15 +58,20 @@ join that trace.";
 #[derive(Debug, Parser)]
 #[command(name = "aspen", version = aspen_client::version::long_version())]
 #[command(after_help = EXIT_CODES, propagate_version = true)]
+#[command(mut_subcommands = |command| row_format::add_flag("", command))]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: GlobalArgs,
+    // Before `command`, which takes the matches that this reads.
+    #[command(flatten)]
+    pub(crate) format: ChosenRowFormat,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 /// The options of every command.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalArgs {
     /// The cluster's ticket (`aspen…`). It contains a secret, so treat it like a password.
     #[arg(long, global = true, env = "ASPEN_TICKET", hide_env_values = true)]
@@ -86,7 +97,7 @@ pub(crate) struct GlobalArgs {
         hide_env_values = true
     )]
     pub(crate) relay_url: Option<String>,
-    /// Keep locks, elections, documents and time series under this prefix (default:
+    /// Keep locks, elections, queues, tables, documents and time series under this prefix (default:
     /// ASPEN_NAMESPACE). A ticket that is limited to prefixes needs it. Keys are never prefixed.
     #[arg(long, global = true, value_name = "PREFIX")]
     pub(crate) namespace: Option<Namespace>,
@@ -117,7 +128,7 @@ pub(crate) enum Command {
         /// The transaction file, or `-` for standard input.
         file: PathBuf,
     },
-    /// Run a read-only SQL query over all keys.
+    /// Run a read-only SQL query over keys, collections and typed tables.
     #[command(after_help = self::sql::VIEWS)]
     Sql(SqlArgs),
     /// Store and query time series.
@@ -155,6 +166,18 @@ pub(crate) enum Command {
     Lock(LockArgs),
     /// Campaign in an election and lead until interrupted, or observe the leader.
     Elect(ElectArgs),
+    /// List the holders and waiters of locks.
+    Locks,
+    /// List the leaders and candidates of elections.
+    Elections,
+    /// Inspect queues, send messages and retry dead letters.
+    #[command(subcommand)]
+    Queue(QueueCommand),
+    /// List and scan typed tables.
+    #[command(subcommand)]
+    Table(TableCommand),
+    /// List unfinished drops, index builds and retention runs, and the commands that finish them.
+    Operations,
     /// Monitor nodes, groups, shards and keys in the terminal.
     Top(TopArgs),
     /// Diagnose a cluster or a data directory and suggest fixes.
@@ -208,6 +231,8 @@ impl Cli {
         let uses_layers = match &self.command {
             Command::Doc(_) | Command::Index(_) | Command::Explain(_) => true,
             Command::Ts(_) | Command::Lock(_) | Command::Elect(_) => true,
+            Command::Sql(_) | Command::Queue(_) | Command::Table(_) => true,
+            Command::Locks | Command::Elections | Command::Operations => true,
             Command::Import(ImportArgs { collection, .. })
             | Command::Export(ExportArgs { collection, .. })
             | Command::Restore(RestoreArgs { collection, .. }) => collection.is_some(),
@@ -216,8 +241,8 @@ impl Cli {
         match &self.global.namespace {
             Some(namespace) if uses_layers => Ok(namespace.clone()),
             Some(_) => Err(InvalidRequest::new(
-                "--namespace applies to doc, index, explain, ts, lock, elect and --collection; \
-                 give keys in full",
+                "--namespace applies to doc, index, explain, ts, lock, elect and --collection, \
+                 and to sql, queue, table, locks, elections and operations; give keys in full",
             )),
             None => {
                 let variable = std::env::var_os("ASPEN_NAMESPACE").filter(|_| uses_layers);

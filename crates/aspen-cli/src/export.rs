@@ -1,5 +1,7 @@
 //! The export of a snapshot to a file: a range of keys, page by page, or a collection.
 
+mod table;
+
 use std::io::Write;
 
 use aspen_client::txn::{RangeQuery, Snapshot};
@@ -12,6 +14,8 @@ use serde_json::Value as Json;
 use crate::exit::CliError;
 use crate::format::{Format, TableOptions};
 use crate::text;
+
+pub(crate) use table::TableExport;
 
 /// How many records a page holds at most; the page's limit in bytes bounds memory.
 const PAGE_RECORDS_MAX: u32 = 5_000;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::reader::{Input, Layout, LineEnds, TableStyle, find_separator};
 
 pub(crate) use json_fields::json_fields;
-pub(crate) use table::{TableOptions, csv_record};
+pub(crate) use table::{TableOptions, csv_record, write_row};
 
 /// The format of records as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -105,7 +105,7 @@ impl Format {
         out: &mut Vec<u8>,
     ) -> Result<(), RecordError> {
         match self {
-            Self::Tsv | Self::Csv => table::write(key, value, options, out),
+            Self::Tsv | Self::Csv => write_row([key, value], options, out),
             Self::Jsonl => jsonl::write(key, value, out),
             Self::TsvRaw => tsv_raw::write(key, value, out),
             Self::CsvRaw => csv_raw::write(key, value, out),

@@ -7,6 +7,7 @@
 mod batches;
 mod checkpoint;
 mod columns;
+mod document_rows;
 mod item;
 mod pipeline;
 mod rows;
@@ -27,8 +28,10 @@ use self::batches::Batch;
 use self::pipeline::Pipeline;
 use self::sink::Sink;
 
+pub(crate) use self::batches::IMPORT_RECORD_BYTES_MAX;
 pub(crate) use self::checkpoint::{CHECKPOINT_INTERVAL, Checkpoint, DocumentCheckpoint, skip_done};
-pub(crate) use self::columns::{ChosenColumns, Columns};
+pub(crate) use self::columns::{ChosenColumns, Columns, find as find_column};
+pub(crate) use self::document_rows::{DocumentRows, ID_COLUMN, explain_column};
 pub(crate) use self::item::{DocumentImport, Item, LineIds};
 pub(crate) use self::pipeline::set_all;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -1,13 +1,18 @@
 //! Output of commands: tables for people, JSON for scripts, remarks beside it.
 
+mod cell;
+mod rows;
+
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
-use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::Value as Json;
 
 use crate::exit::CliError;
 use crate::text;
+
+pub(crate) use cell::Cell;
+pub(crate) use rows::RowFormat;
 
 /// The output of a command. It is buffered: [`Output::finish`] must be called for the last bytes.
 ///
@@ -15,6 +20,9 @@ use crate::text;
 /// the exact bytes.
 pub(crate) struct Output {
     json: bool,
+    format: RowFormat,
+    /// The header of the last rows, which further pages of CSV do not repeat.
+    header: Vec<String>,
     is_terminal: bool,
     sink: Box<dyn Write>,
     remarks: Box<dyn Write>,
@@ -29,7 +37,18 @@ impl Output {
 
     /// Output to something that is no terminal, with remarks on standard error.
     pub(crate) fn new(json: bool, sink: Box<dyn Write>) -> Self {
-        Self { json, is_terminal: false, sink, remarks: Box::new(io::stderr()) }
+        Self {
+            json,
+            format: RowFormat::Table,
+            header: Vec::new(),
+            is_terminal: false,
+            sink,
+            remarks: Box::new(io::stderr()),
+        }
+    }
+
+    pub(crate) fn with_format(self, format: RowFormat) -> Self {
+        Self { format, ..self }
     }
 
     /// The same with remarks elsewhere.
@@ -62,7 +81,12 @@ impl Output {
         self.line(value)
     }
 
+    /// Prints a line. In CSV and JSON Lines it is a remark, so that the output has only rows.
     pub(crate) fn line(&mut self, text: impl Display) -> Result<(), CliError> {
+        if self.has_row_format() {
+            self.remark(text);
+            return Ok(());
+        }
         match self.is_terminal {
             true => self.raw_line(text.to_string().as_bytes()),
             false => writeln!(self.sink, "{text}").map_err(failed()),
@@ -84,20 +108,14 @@ impl Output {
         written.map_err(failed())
     }
 
-    /// A table; only its header when there are no rows.
-    pub(crate) fn table(
-        &mut self,
-        header: &[&str],
-        rows: impl IntoIterator<Item = Vec<String>>,
-    ) -> Result<(), CliError> {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
-        table.set_content_arrangement(ContentArrangement::Dynamic);
-        table.set_header(header.to_vec());
-        for row in rows {
-            table.add_row(row);
+    /// Shortens a text for a terminal. Pipes and files get all of it.
+    pub(crate) fn shortened(&self, mut text: String, chars_max: usize) -> String {
+        if self.is_terminal
+            && let Some((end, _)) = text.char_indices().nth(chars_max)
+        {
+            text.replace_range(end.., "…");
         }
-        self.line(table)
+        text
     }
 
     pub(crate) fn finish(&mut self) -> Result<(), CliError> {

@@ -4,6 +4,7 @@
 //! without a byte order mark, in records that know their lines.
 //!
 //! * `input` opens a file or standard input, and `encoding` makes UTF-8 of it.
+//! * `json_array` turns the elements of a JSON array into lines.
 //! * `line_reader` knows the line ends of every system, and stops at a limit.
 //! * `row` holds the cells of a table's row as spreadsheets write them (RFC 4180); `row_parser`
 //!   parses them, and `separator` finds what stands between them.
@@ -13,6 +14,7 @@
 
 mod encoding;
 mod input;
+mod json_array;
 mod line_reader;
 mod raw_records;
 mod record_reader;

@@ -56,6 +56,17 @@ pub(crate) fn revision(revision: Revision) -> Option<u64> {
     (revision != Revision::OF_SEVERAL_SHARDS).then_some(revision.get())
 }
 
+/// Quotes a word of a command that the user may paste into a shell.
+pub(crate) fn shell_word(word: &str) -> String {
+    let is_plain =
+        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./=".contains(&byte));
+    if is_plain && !word.is_empty() {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
 /// Bytes in hexadecimal.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
@@ -113,6 +124,17 @@ pub(crate) fn entry_json(entry: &KeyValue) -> Json {
         insert_lease(&mut object, lease);
     }
     object
+}
+
+/// Column names with a number appended to repeated ones, since a JSON object has each name once.
+pub(crate) fn distinct_names(names: &[impl AsRef<str>]) -> Vec<String> {
+    let mut distinct: Vec<String> = Vec::with_capacity(names.len());
+    for name in names.iter().map(AsRef::as_ref) {
+        let numbered = (2..).map(|number| format!("{name}_{number}"));
+        let mut candidates = std::iter::once(name.to_owned()).chain(numbered);
+        distinct.extend(candidates.find(|candidate| !distinct.contains(candidate)));
+    }
+    distinct
 }
 
 /// A key alone as JSON.

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use aspen_layers::document::tabular::ColumnType;
 use clap::Args;
 
 use super::file_format::FileFormat;
@@ -23,20 +24,23 @@ Formats (by default, the first column is the key):
          rest of the line, verbatim. In tsv-raw, it continues on following lines that start with a
          space and contain no tab.
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
-Input is UTF-8 or UTF-16. Blank lines are skipped. Duplicate keys are reported; the last one wins.";
+Input is UTF-8 or UTF-16, and may be compressed with gzip. Blank lines are skipped. Duplicate keys
+are reported; the last one wins.
+
+With --collection, each row or JSON object is a document. A table's first row names the fields.";
 
 pub(crate) const BATCH_DEFAULT: u32 = 500;
 pub(crate) const IN_FLIGHT_DEFAULT: u32 = 8;
 
 /// `import`
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = FORMATS)]
 pub(crate) struct ImportArgs {
     /// The input file, or `-` for standard input. A file is fully validated before any record is
     /// written; standard input is written as it arrives.
     pub(crate) file: PathBuf,
     /// The file format.
-    #[arg(long)]
+    #[arg(long, default_value = "auto")]
     pub(crate) format: FileFormat,
     /// Prepend this prefix to every key.
     #[arg(long)]
@@ -51,14 +55,25 @@ pub(crate) struct ImportArgs {
     /// Trim spaces around fields (tsv, csv).
     #[arg(long)]
     pub(crate) trim: bool,
-    /// Import each line as a document into this existing collection (jsonl). Lines written by
-    /// `export --collection` or `doc find --json` include the document id.
-    #[arg(long, value_name = "COLLECTION", conflicts_with_all = ["prefix", "header", "hex_keys"])]
+    /// Import each row or JSON object as a document into this collection, which is created if
+    /// necessary. The output of `export --collection` and `doc find --json` includes the ids.
+    #[arg(long, value_name = "COLLECTION")]
+    #[arg(conflicts_with_all = ["prefix", "hex_keys", "key_column", "value_column"])]
     pub(crate) collection: Option<String>,
-    /// The field that holds the document id, a string or an integer. By default, ids are generated
-    /// in line order. An existing document with the same id is replaced.
-    #[arg(long, value_name = "FIELD", requires = "collection")]
+    /// The column or JSON field that holds the document id. By default, it is a table's column
+    /// `_id`, or ids are generated in line order. A document with the same id is replaced.
+    #[arg(
+        long = "id-column",
+        visible_alias = "id-field",
+        value_name = "NAME",
+        requires = "collection"
+    )]
     pub(crate) id_field: Option<String>,
+    /// Build an index on this field after the import. Can be repeated.
+    #[arg(long, value_name = "FIELD", requires = "collection")]
+    pub(crate) index: Vec<String>,
+    #[command(flatten)]
+    pub(crate) typing: TypingArgs,
     /// Treat the first row as a header (tsv, csv).
     #[arg(long)]
     pub(crate) header: bool,
@@ -109,6 +124,42 @@ pub(crate) struct ImportArgs {
     pub(crate) key: KeyArgs,
 }
 
+/// The flags that decide the types of a table's columns.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TypingArgs {
+    /// Set a column's type: text, integer, float, boolean or json. Can be repeated.
+    #[arg(long = "type", value_name = "COLUMN=TYPE", requires = "collection")]
+    #[arg(value_parser = parse_column_type)]
+    pub(crate) types: Vec<(String, ColumnType)>,
+    /// Store cells with this text, such as NA, as null. Can be repeated.
+    #[arg(long = "null", value_name = "TEXT", requires = "collection", allow_hyphen_values = true)]
+    pub(crate) nulls: Vec<String>,
+    /// Numbers have a decimal comma, such as 21,5 and 1.250,5.
+    #[arg(long, requires = "collection")]
+    decimal_comma: bool,
+    /// Numbers have a decimal point, such as 21.5 and 1,250.5.
+    #[arg(long, requires = "collection", conflicts_with = "decimal_comma")]
+    decimal_point: bool,
+}
+
+impl TypingArgs {
+    pub(crate) fn decimal_mark(&self) -> Option<char> {
+        self.decimal_comma.then_some(',').or(self.decimal_point.then_some('.'))
+    }
+
+    /// Returns the given flags, as a state file records them.
+    pub(crate) fn settings(&self) -> Vec<String> {
+        let types = self.types.iter().map(|(column, kind)| format!("type {column}={kind}"));
+        let nulls = self.nulls.iter().map(|null| format!("null {null}"));
+        types.chain(nulls).chain(self.decimal_mark().map(String::from)).collect()
+    }
+}
+
+fn parse_column_type(text: &str) -> Result<(String, ColumnType), String> {
+    let (column, kind) = text.rsplit_once('=').ok_or("expected COLUMN=TYPE, such as zip=text")?;
+    Ok((column.to_owned(), kind.parse::<ColumnType>().map_err(|error| error.to_string())?))
+}
+
 /// `export`
 #[derive(Debug, Args)]
 #[command(after_help = FORMATS)]
@@ -118,15 +169,19 @@ pub(crate) struct ExportArgs {
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
     /// The file format.
-    #[arg(long)]
+    #[arg(long, default_value = "auto")]
     pub(crate) format: FileFormat,
-    /// Export this collection's documents with their ids, for `import --collection` (jsonl).
-    #[arg(long, conflicts_with_all = ["prefix", "from", "to", "header", "with_leased", "hex_keys"])]
+    /// Export this collection's documents with their ids, for `import --collection`. A table has a
+    /// header row and one column per top-level field.
+    #[arg(long, conflicts_with_all = ["prefix", "from", "to", "with_leased", "hex_keys"])]
     pub(crate) collection: Option<String>,
+    /// Omit the column `_id`, which holds the document ids unless a field does (tsv, csv).
+    #[arg(long, requires = "collection")]
+    pub(crate) no_ids: bool,
     /// Format the output for spreadsheets rather than for import (tsv, csv). Non-numeric cells that
     /// start with =, +, - or @ are prefixed with an apostrophe so that they do not run as formulas,
     /// and a byte order mark tells Excel that the file is UTF-8.
-    #[arg(long, conflicts_with = "collection")]
+    #[arg(long)]
     pub(crate) spreadsheet: bool,
     /// The field separator for csv: a character, or `tab` (default: a comma).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]

@@ -1,5 +1,6 @@
 //! The values of `--format` in `aspen import` and `aspen export`.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
 use clap::ValueEnum;
@@ -7,17 +8,52 @@ use clap::builder::PossibleValue;
 
 use crate::exit::CliError;
 use crate::format::Format;
+use crate::reader::Input;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileFormat {
+    Auto,
     Records(Format),
+    JsonArray,
     EtcdSnapshot,
 }
 
 impl FileFormat {
+    /// Resolves `auto` by a file's extension, if that is unambiguous.
+    pub(crate) fn or_named(self, path: &Path) -> Self {
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        match (self, extension.to_str()) {
+            (Self::Auto, Some("csv")) => Self::Records(Format::Csv),
+            (Self::Auto, Some("tsv" | "tab")) => Self::Records(Format::Tsv),
+            (Self::Auto, Some("jsonl" | "ndjson")) => Self::Records(Format::Jsonl),
+            _ => self,
+        }
+    }
+
+    /// Opens an input, and resolves `auto` by its name or else its content.
+    pub(crate) fn open(self, path: &Path) -> Result<(Self, Input), CliError> {
+        if self.records().is_ok_and(Format::is_raw) {
+            return Ok((self, Input::bytes(path)?));
+        }
+        let input = Input::text(path)?;
+        let is_gzip = path.extension().is_some_and(|extension| extension == "gz");
+        let name = if is_gzip { &path.with_extension("") } else { path };
+        let format = match (self.or_named(name), input.start.trim_ascii_start().first()) {
+            (Self::Auto, Some(b'[')) => Self::JsonArray,
+            (Self::Auto, Some(b'{')) => Self::Records(Format::Jsonl),
+            (Self::Auto, _) => Self::Records(Format::Csv),
+            (known, _) => known,
+        };
+        Ok((format, if format == Self::JsonArray { input.array_elements()? } else { input }))
+    }
+
     pub(crate) fn records(self) -> Result<Format, CliError> {
         match self {
             Self::Records(format) => Ok(format),
+            Self::JsonArray => Ok(Format::Jsonl),
+            Self::Auto => Err(CliError::Invalid(
+                "specify --format, or a file that ends in .csv, .tsv or .jsonl".to_owned(),
+            )),
             Self::EtcdSnapshot => {
                 Err(CliError::Invalid("the etcd-snapshot format is not a record format".to_owned()))
             }
@@ -29,7 +65,9 @@ impl ValueEnum for FileFormat {
     fn value_variants<'a>() -> &'a [Self] {
         static ALL: LazyLock<Vec<FileFormat>> = LazyLock::new(|| {
             let records = Format::value_variants().iter().copied().map(FileFormat::Records);
-            records.chain([FileFormat::EtcdSnapshot]).collect()
+            records
+                .chain([FileFormat::JsonArray, FileFormat::EtcdSnapshot, FileFormat::Auto])
+                .collect()
         });
         &ALL
     }
@@ -39,6 +77,8 @@ impl ValueEnum for FileFormat {
                     the URL of a running etcd, and needs an empty keyspace";
         match self {
             Self::Records(format) => format.to_possible_value(),
+            Self::JsonArray => Some(PossibleValue::new("json").help("A JSON array (import only)")),
+            Self::Auto => Some(PossibleValue::new("auto").help("By the file's name or content")),
             Self::EtcdSnapshot => Some(PossibleValue::new("etcd-snapshot").help(help)),
         }
     }

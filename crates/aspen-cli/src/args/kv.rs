@@ -18,7 +18,29 @@ pub(crate) enum KvCommand {
     /// Print the values of keys. Exits with 3 if a key does not exist.
     Get(GetArgs),
     /// Set a key.
+    #[command(visible_alias = "put")]
     Set(SetArgs),
+    /// Add to a number atomically and print the result.
+    ///
+    /// A decimal number stays decimal. A new key becomes a 64-bit counter, as with a transaction's
+    /// `add`; read it with `kv get --number`.
+    Incr {
+        /// The key.
+        key: OsString,
+        /// The amount, which may be negative.
+        #[arg(default_value_t = 1, allow_negative_numbers = true)]
+        by: i64,
+        #[command(flatten)]
+        encoding: KeyArgs,
+    },
+    /// Print the seconds until a key expires, or `none`. Exits with 3 if it does not exist.
+    Ttl {
+        /// The key.
+        #[arg(allow_negative_numbers = true)]
+        key: OsString,
+        #[command(flatten)]
+        encoding: KeyArgs,
+    },
     /// Delete keys and print the number deleted.
     ///
     /// The deletion is atomic unless a range or prefix covers more than 100,000 keys in one shard.
@@ -38,7 +60,7 @@ pub(crate) enum KvCommand {
 }
 
 /// The encoding of keys on the command line.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub(crate) struct KeyArgs {
     /// Interpret keys on the command line as hexadecimal.
     #[arg(long)]
@@ -71,7 +93,10 @@ pub(crate) struct GetArgs {
     pub(crate) key: KeyArgs,
     #[command(flatten)]
     pub(crate) consistency: ConsistencyArgs,
-    /// Also show versions and revisions.
+    /// Print all keys that start with the given key, as `kv scan --all` does.
+    #[arg(long, conflicts_with_all = ["meta", "number", "raw"])]
+    pub(crate) prefix: bool,
+    /// Also show versions, revisions, the lease and the remaining TTL.
     #[arg(long, conflicts_with_all = ["number", "raw"])]
     pub(crate) meta: bool,
     /// Print values in hexadecimal.
@@ -143,7 +168,7 @@ pub(crate) struct RangeArgs {
 }
 
 /// `kv scan`
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ScanArgs {
     /// Only keys with this prefix. Same as --prefix.
     #[arg(value_name = "PREFIX", conflicts_with_all = ["prefix", "from", "to"])]

@@ -13,6 +13,9 @@ Views (each query reads one consistent snapshot):
               superseded_at (NULL: newest); all versions readable since the compaction revision
   kv_raw      like kv, with key and value as blobs; WHERE key = CAST('k' AS BLOB) is a point lookup
   kv_state    revision, horizon (the compaction revision: the oldest readable one); one row
+Collections and typed tables, by name (quote a path: \"shop/orders\"):
+  COLLECTION  id, the top-level fields, and doc (the whole document; SELECT * omits it)
+  TABLE       key, the top-level fields, and value
 With multiple shards, kv_history and kv_state end with a shard column, and kv_state has one row per
 shard. Only SELECT and SQLite's built-in functions are allowed. --timeout limits the query's run
 time, up to 30s.

@@ -68,7 +68,7 @@ fn contradictions_are_usage_errors() {
         "aspen kv scan --limit 0",
         "aspen kv cas k v",
         "aspen kv cas k v --expect a --absent",
-        "aspen import f",
+        "aspen import f --id-column a",
         "aspen import f --format xml",
         "aspen export --format tsv --strip-prefix",
         "aspen cluster add-node 0",

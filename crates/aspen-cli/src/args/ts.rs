@@ -9,19 +9,23 @@ use super::data::parse_separator;
 use super::parse_time;
 
 const POINTS: &str = "\
-Input has one point per line. A time is a number of --unit since 1970, optionally with a fraction,
+Input may be gzipped. A time is a number of --unit since 1970, optionally with a fraction,
 RFC 3339 (2024-05-01T12:00:00+02:00), or a date with an optional time (2024-05-01, 20240501,
-1.5.2024 12:00, 5/1/2024 1:00 PM). It is UTC if there is no offset. The order of dates and the
-decimal mark are detected per column from the first 256 KiB; if that is ambiguous, pass the flag.
-  csv    separated by commas, semicolons or tabs. The header row names the columns: time, value and
-         metric; every other column is a tag. An empty cell means the series lacks that tag.
+1.5.2024 12:00, 5/1/2024 1:00 PM, May 1 2024, 2024-05, 2024). It is UTC if there is no offset. The
+order of dates and the decimal mark are detected from the first 256 KiB; if that is ambiguous, pass
+the flag.
+  csv    separated by commas, semicolons or tabs, with a header row. If it has columns named time
+         and value, every column other than these and metric is a tag. Otherwise, the only column
+         of dates is the time, each numeric column is a metric, and the rest are tags. An empty
+         cell means the series lacks that tag.
          InfluxDB's annotated CSV is also accepted; the metric is then measurement_field.
   jsonl  {\"time\": …, \"value\": …, \"metric\": …, \"tags\": {\"host\": \"a\"}}
 If points in a series have the same time, the last one wins. Ingesting the same data again
 changes nothing.";
 
 const TIMES: &str = "\
-Times: RFC 3339 (2024-05-01T12:00:00Z), nanoseconds since 1970, now, or relative to now (-1h, -7d).
+Times: RFC 3339 (2024-05-01T12:00:00Z), a date (2024-05-01, May 1 2024, 2024-05, 2024), nanoseconds
+since 1970, now, or relative to now (-1h, -7d).
 Aggregates: count, sum, avg, min, max, first, last, rate, and percentiles such as p50 or p99.9.
 Tags: host=a, host=a,b (any of these), host!=a, host (has the tag), !host (lacks the tag).";
 
@@ -87,12 +91,26 @@ pub(crate) struct IngestArgs {
     /// The input file, or `-` for standard input. A file is fully validated before any point is
     /// stored; standard input is stored as it arrives.
     pub(crate) file: PathBuf,
-    /// The input format (default: inferred from the file name).
+    /// The input format (default: inferred from the file's name or content).
     #[arg(long)]
     pub(crate) format: Option<PointFormat>,
-    /// The metric for points that do not specify one.
+    /// The metric for points that do not specify one (default: the value column's name). With
+    /// several value columns, each metric is METRIC_COLUMN.
     #[arg(long)]
     pub(crate) metric: Option<String>,
+    /// The column that holds the time, by name or number (default: detected).
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) time_column: Option<String>,
+    /// A column that holds values. Repeat the flag for several metrics (default: `value`, or else
+    /// all numeric columns).
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) value_column: Vec<String>,
+    /// A column that holds a tag. Can be repeated (default: the remaining columns of text).
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) tag_column: Vec<String>,
+    /// Use no column as a tag.
+    #[arg(long, conflicts_with = "tag_column")]
+    pub(crate) no_tags: bool,
     /// The unit of numeric timestamps (default: nanoseconds).
     #[arg(long)]
     pub(crate) unit: Option<TimeUnit>,
@@ -175,9 +193,10 @@ pub(crate) struct TsQueryArgs {
     /// The end of the time range, exclusive.
     #[arg(long, default_value = "now", allow_hyphen_values = true)]
     pub(crate) to: String,
-    /// The window width (default: a single window for the whole time range).
-    #[arg(long, value_parser = parse_width)]
-    pub(crate) window: Option<i64>,
+    /// The window width: a duration (5m, 1d), or calendar months or years in UTC (1mo or 1M, 3mo,
+    /// 1y). By default, a single window covers the whole time range.
+    #[arg(long, value_parser = parse_window)]
+    pub(crate) window: Option<WindowWidth>,
     /// Comma-separated aggregates to compute for each window.
     #[arg(long, value_delimiter = ',', default_value = "avg", value_parser = parse_aggregate)]
     pub(crate) aggregate: Vec<(String, Aggregate)>,
@@ -251,6 +270,28 @@ pub(crate) fn parse_width(text: &str) -> Result<i64, String> {
         Ok(width) if width > 0 => Ok(width),
         _ => Err("expected a positive duration of less than 292 years".to_owned()),
     }
+}
+
+/// The value of `--window`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WindowWidth {
+    Nanoseconds(i64),
+    Months(u16),
+}
+
+fn parse_window(text: &str) -> Result<WindowWidth, String> {
+    let calendar =
+        text.split(|character: char| !character.is_alphabetic()).find_map(|unit| match unit {
+            "M" | "mo" | "month" | "months" => Some((unit, 1)),
+            "y" | "Y" | "yr" | "yrs" | "year" | "years" => Some((unit, 12)),
+            _ => None,
+        });
+    let Some((unit, months)) = calendar else {
+        return parse_width(text).map(WindowWidth::Nanoseconds);
+    };
+    let count = text.strip_suffix(unit).and_then(|count| count.trim().parse::<u16>().ok());
+    let months = count.and_then(|count| count.checked_mul(months)).filter(|months| *months > 0);
+    Ok(WindowWidth::Months(months.ok_or("expected a whole number of months or years, like 3mo")?))
 }
 
 fn parse_retention(text: &str) -> Result<Retention, String> {

@@ -102,6 +102,8 @@ async fn run_client(
 ) -> Measured {
     let (mut random, mut measured) = (Random::new(), Measured::new());
     let (mut watched, mut writer) = (WatchedKey::new(client), SeriesWriter::default());
+    // A consumer remembers where its queue begins.
+    let consumer = super::queue::open(&store);
     let one = |outcome| (outcome, 1);
     let mut pace = Pace::new(&args, client);
     loop {
@@ -113,6 +115,9 @@ async fn run_client(
         }
         let result = match args.workload {
             Workload::Watch => watched.run(&*store, &args, &mut random).await.map(one),
+            Workload::Queue if let Ok(queue) = &consumer => {
+                super::queue::run(queue, &args, &mut random).await.map(one)
+            }
             Workload::TsIngest => {
                 let points = writer.run(&store, &mut random).await;
                 points.map(|points| (Outcome::Done, points))

@@ -39,7 +39,7 @@ pub(super) async fn run(
         Workload::Txn1r1w | Workload::YcsbF => transaction::run(target, args, random, 1).await,
         Workload::Txn10r10w => transaction::run(target, args, random, 10).await,
         Workload::TxnLong => transaction::run_long(target, args, random).await,
-        Workload::Queue => queue::run(target, args, random).await,
+        Workload::Queue => queue::run(&queue::open(target)?, args, random).await,
         Workload::TsRollup => series::average(target, args).await.map(|()| Outcome::Done),
         Workload::Put | Workload::Mixed | Workload::YcsbA | Workload::YcsbB => {
             put(store, key, value(random, args)?).await

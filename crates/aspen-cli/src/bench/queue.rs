@@ -34,11 +34,10 @@ pub(super) async fn load(
 
 /// Sends a message, then receives and acknowledges one.
 pub(super) async fn run(
-    store: &Arc<dyn Target>,
+    queue: &Queue,
     args: &BenchArgs,
     random: &mut Random,
 ) -> Result<Outcome, CliError> {
-    let queue = open(store)?;
     queue.enqueue(value(random, args)?).await?;
     queue.dequeue_waiting(TIMEOUT_DEFAULT).await?.ack().await?;
     Ok(Outcome::Done)

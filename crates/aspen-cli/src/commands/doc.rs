@@ -15,6 +15,7 @@ use aspen_layers::document::{
 use serde_json::{Value as Json, json};
 
 use super::doc_find;
+use super::operations::with_progress;
 use crate::args::document::{CollectionArgs, DocCommand};
 use crate::exit::CliError;
 use crate::output::Output;
@@ -61,11 +62,15 @@ pub(super) async fn run(
             change_schema(&documents, schema, remove, output).await
         }
         DocCommand::Drop { collection, recursive } => {
-            let (collections, path) = (Collections::in_namespace(namespace), names(&collection));
-            match recursive {
-                true => collections.drop_recursive(&database, path).await?,
-                false => collections.drop(&database, path).await?,
-            }
+            with_progress(async |progress| {
+                let collections = Collections::in_namespace(namespace).with_progress(progress);
+                if recursive {
+                    collections.drop_recursive(&database, names(&collection)).await
+                } else {
+                    collections.drop(&database, names(&collection)).await
+                }
+            })
+            .await?;
             match output.is_json() {
                 true => output.json(&json!({"dropped": collection})),
                 false => output.line(format!("dropped {collection}")),
@@ -190,10 +195,12 @@ async fn list(
     let paths = database.run(async |tx| collections.list(&tx, names(below)).await).await?;
     let mut rows = Vec::new();
     for path in paths {
-        // A collection that is being dropped may be gone already.
         match collections.open(database, &path).await {
             Ok(documents) => rows.push((path.join("/"), documents.options())),
-            Err(DocumentError::NoCollection { .. }) => {}
+            Err(DocumentError::NoCollection { .. }) => {
+                output
+                    .remark(format!("{} is being dropped; see `aspen operations`", path.join("/")));
+            }
             Err(error) => return Err(error.into()),
         }
     }

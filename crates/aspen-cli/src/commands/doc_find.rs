@@ -12,14 +12,10 @@ use serde_json::{Map, Value as Json, json};
 use super::doc::open;
 use crate::args::document::{DocQueryArgs, FindArgs, PathArgs};
 use crate::exit::CliError;
-use crate::output::Output;
-use crate::text;
+use crate::output::{Cell, Output};
 
 /// The most rows of one table; more rows begin another.
 const TABLE_ROWS: usize = 1_000;
-
-/// How many characters of a document or a value a table shows.
-const DOCUMENT_CHARS_MAX: usize = 120;
 
 pub(super) async fn get(
     documents: &Collection,
@@ -32,6 +28,9 @@ pub(super) async fn get(
     for (id, found) in ids.iter().zip(documents.get_many(&snapshot, &ids).await?) {
         match (found, output.is_json()) {
             (Some(document), true) => output.json(&document_json(&document)?)?,
+            (Some(document), false) if output.has_row_format() => {
+                output.rows(&["id", "document"], [document_row(&document)?])?
+            }
             (Some(document), false) => output.line(document.text())?,
             (None, is_json) => {
                 missing = missing.or(Some(id));
@@ -79,7 +78,7 @@ pub(super) async fn find(
         let count = documents.count(&snapshot, query).await?;
         return match output.is_json() {
             true => output.json(&json!({"count": count})),
-            false => output.line(count),
+            false => output.column("count", [Cell::json(count)]),
         };
     }
     let limit = if args.all { u64::MAX } else { args.limit };
@@ -96,7 +95,7 @@ pub(super) async fn find(
     if args.ids_only {
         return print(found, output, &[], |document, output| match output.is_json() {
             true => output.json(&json!({"id": document.id().as_str()})).map(|()| Vec::new()),
-            false => output.line(document.id()).map(|()| Vec::new()),
+            false => output.column("id", [id_cell(document.id())]).map(|()| Vec::new()),
         })
         .await;
     }
@@ -104,8 +103,7 @@ pub(super) async fn find(
         if output.is_json() {
             return output.json(&document_json(&document)?).map(|()| Vec::new());
         }
-        let shown = text::excerpt(document.text().as_bytes(), DOCUMENT_CHARS_MAX);
-        Ok(vec![vec![document.id().to_string(), shown]])
+        Ok(vec![document_row(&document)?])
     })
     .await
 }
@@ -132,11 +130,7 @@ async fn print_fields(
             let fields: Map<String, Json> = fields.iter().cloned().zip(values).collect();
             return output.json(&json!({"id": id.as_str(), "fields": fields})).map(|()| Vec::new());
         }
-        let shown = values.iter().map(|value| {
-            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            text::excerpt(text.as_bytes(), DOCUMENT_CHARS_MAX)
-        });
-        Ok(vec![std::iter::once(id.to_string()).chain(shown).collect()])
+        Ok(vec![std::iter::once(id_cell(&id)).chain(values.into_iter().map(Cell::Json)).collect()])
     })
     .await
 }
@@ -167,11 +161,9 @@ pub(super) async fn path(
     let found = limited(found, u64::MAX);
     print(found, output, &["id", "path", "value"], |(id, located), output| {
         if !output.is_json() {
-            let rows = located.into_iter().map(|at| {
-                let value = at.value.to_string();
-                let value = text::excerpt(value.as_bytes(), DOCUMENT_CHARS_MAX);
-                vec![id.to_string(), at.path, value]
-            });
+            let rows = located
+                .into_iter()
+                .map(|at| vec![id_cell(&id), Cell::Name(at.path.into()), Cell::Json(at.value)]);
             return Ok(rows.collect());
         }
         for Located { path, value } in located {
@@ -187,7 +179,7 @@ async fn print<T>(
     Limited { mut found, limit }: Limited<T>,
     output: &mut Output,
     columns: &[&str],
-    mut show: impl FnMut(T, &mut Output) -> Result<Vec<Vec<String>>, CliError>,
+    mut show: impl FnMut(T, &mut Output) -> Result<Vec<Vec<Cell>>, CliError>,
 ) -> Result<(), CliError> {
     let (mut rows, mut tables, mut shown) = (Vec::new(), 0, 0);
     let mut has_more = false;
@@ -199,19 +191,27 @@ async fn print<T>(
         shown += 1;
         rows.extend(show(item, output)?);
         if rows.len() >= TABLE_ROWS {
-            output.table(columns, rows.drain(..))?;
+            output.rows(columns, rows.drain(..))?;
             tables += 1;
         }
     }
     let is_table = !output.is_json() && !columns.is_empty();
     if is_table && (tables == 0 || !rows.is_empty()) {
-        output.table(columns, rows)?;
+        output.rows(columns, rows)?;
     }
     if has_more {
         // In JSON, too: a line is a document, and nothing in them would tell.
         output.remark("there are more documents; use --all or a larger --limit");
     }
     Ok(())
+}
+
+fn id_cell(id: &DocumentId) -> Cell {
+    Cell::Name(id.as_str().into())
+}
+
+fn document_row(document: &Document) -> Result<Vec<Cell>, CliError> {
+    Ok(vec![id_cell(document.id()), Cell::Json(document.value()?)])
 }
 
 fn document_json(document: &Document) -> Result<Json, CliError> {

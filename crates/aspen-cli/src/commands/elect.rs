@@ -134,7 +134,7 @@ fn print(token: FencingToken, value: &Value, output: &mut Output) -> Result<(), 
             output.json(&Json::Object(leader))?;
         }
         false => {
-            let value = text::excerpt(bytes, LEADER_VALUE_CHARS_MAX);
+            let value = output.shortened(text::escape(bytes), LEADER_VALUE_CHARS_MAX);
             output.line(format!("{token} {value}"))?;
         }
     }

@@ -15,8 +15,9 @@ use serde_json::json;
 
 use super::interrupt;
 use crate::args::data::ExportArgs;
+use crate::args::file_format::FileFormat;
 use crate::exit::CliError;
-use crate::export::{ExportOptions, Exported, export, export_documents};
+use crate::export::{ExportOptions, Exported, TableExport, export, export_documents};
 use crate::format::{Format, TableOptions};
 use crate::output::Output;
 
@@ -29,19 +30,34 @@ pub(super) async fn run<S>(
 where
     S: KeyValueStore + Pins + 'static,
 {
+    let args = ExportArgs { format: args.format.or_named(&args.file), ..args };
     let range = args.range.range(args.key)?;
+    let options = options(&args, range.clone())?;
     let what = match &args.collection {
-        None => What::Keys(options(&args, range.clone())?),
-        Some(_) if args.format.records()? != Format::Jsonl => {
-            return Err(CliError::Invalid("--collection requires --format jsonl".to_owned()));
-        }
+        None => What::Keys(options),
         Some(path) => {
-            What::Documents(super::doc::open(&Database::new(store.clone()), namespace, path).await?)
+            let collection =
+                super::doc::open(&Database::new(store.clone()), namespace, path).await?;
+            match options.format {
+                Format::Csv | Format::Tsv => What::Table(TableExport {
+                    collection,
+                    options: options.table,
+                    has_ids: !args.no_ids,
+                }),
+                Format::Jsonl if !args.no_ids && !args.header => What::Documents(collection),
+                _ => {
+                    let detail = "--collection requires --format jsonl, csv or tsv; \
+                                  --header and --no-ids require csv or tsv";
+                    return Err(CliError::Invalid(detail.to_owned()));
+                }
+            }
         }
     };
     let range = match &what {
         What::Keys(_) => range,
-        What::Documents(collection) => KeyRange::prefix(collection.subspace().prefix().clone()),
+        What::Documents(collection) | What::Table(TableExport { collection, .. }) => {
+            KeyRange::prefix(collection.subspace().prefix().clone())
+        }
     };
     let snapshot = snapshot(store, &range, args.at.map(Revision::new)).await?;
     let exported = run_at(&snapshot, &what, &args.file, output).await;
@@ -91,6 +107,7 @@ fn is_pin_optional(error: &WriteError) -> bool {
 enum What {
     Keys(ExportOptions),
     Documents(Collection),
+    Table(TableExport),
 }
 
 impl What {
@@ -102,6 +119,7 @@ impl What {
     ) -> Result<Exported, CliError> {
         match self {
             Self::Keys(options) => export(snapshot, sink, options, observe).await,
+            Self::Table(table) => table.write(snapshot, sink, observe).await,
             Self::Documents(collection) => {
                 export_documents(snapshot, sink, collection, observe).await
             }
@@ -110,6 +128,11 @@ impl What {
 }
 
 fn options(args: &ExportArgs, range: KeyRange) -> Result<ExportOptions, CliError> {
+    if args.format == FileFormat::JsonArray {
+        return Err(CliError::Invalid(
+            "a JSON array cannot be exported; use --format jsonl".to_owned(),
+        ));
+    }
     let format = args.format.records()?;
     if (args.separator.is_some() || args.spreadsheet) && !format.is_table() {
         let detail = "--separator and --spreadsheet require --format csv or tsv";

@@ -1,6 +1,8 @@
 //! The command `aspen import`.
 
+mod documents;
 mod open;
+mod preview;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,25 +12,22 @@ use aspen_core::{ClusterId, Consistency, Key, KeyValueStore, ReadError, ReadRequ
 use aspen_layers::Namespace;
 use aspen_layers::document::{DocumentId, FieldPath};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Map, Value as Json, json};
-use tokio::sync::mpsc;
+use serde_json::json;
 
-use self::open::{chosen_columns, input, open, prefix};
+use self::open::{chosen_columns, open, prefix};
+use super::index::{BuildMode, build_with_progress};
 use crate::args::data::ImportArgs;
+use crate::args::file_format::FileFormat;
 use crate::exit::CliError;
-use crate::format::Format;
 use crate::import::{
-    self, CHECKPOINT_INTERVAL, CheckedInput, Checkpoint, DocumentCheckpoint, DocumentImport, Event,
-    ImportOptions, Item, LineIds, Position,
+    self, CHECKPOINT_INTERVAL, Checkpoint, ChosenColumns, DocumentCheckpoint, DocumentImport,
+    Event, ImportOptions, LineIds, Position,
 };
 use crate::output::Output;
 use crate::reader::{Input, Source};
 use crate::text;
 
-/// How many records `--dry-run` shows.
-const SHOWN_RECORDS: usize = 10;
-
-/// How many characters of a key or value it shows.
+/// How many characters of a key an error shows.
 const SHOWN_CHARS: usize = 80;
 
 /// Imports into a store, which is that of the cluster if it is known.
@@ -39,29 +38,40 @@ pub(super) async fn run(
     args: ImportArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let mut checkpoint =
-        Checkpoint::new(args.format.records()?, &prefix(&args)?).of_cluster(cluster);
-    checkpoint = checkpoint.of_columns(chosen_columns(&args));
-    if let Some(collection) = &args.collection {
-        checkpoint = checkpoint.of_documents(document_checkpoint(namespace, collection, &args)?);
-    }
-    if let Some(path) = &args.resume {
-        checkpoint = Checkpoint::load(path, checkpoint)?;
-    }
-    let documents = match checkpoint.documents() {
-        Some(documents) => Some(document_import(store.clone(), namespace, documents).await?),
-        None => None,
+    let (format, input) = args.format.open(&args.file)?;
+    let args = ImportArgs { format, ..args };
+    Box::pin(run_with(store, cluster, namespace, args, input, output)).await.map_err(|error| {
+        let names_line = format == FileFormat::JsonArray && error.to_string().contains("line ");
+        if names_line { error.at("counting each element of the array as a line") } else { error }
+    })
+}
+
+async fn run_with(
+    store: Arc<dyn KeyValueStore>,
+    cluster: Option<ClusterId>,
+    namespace: &Namespace,
+    args: ImportArgs,
+    input: Input,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let checkpoint = checkpoint(cluster, namespace, &args)?;
+    // Every document is written as it stands in the file, so a repeated write changes nothing.
+    let database = Database::new(store.clone());
+    let database =
+        database.with_options(RunOptions { idempotent: true, ..database.options().clone() })?;
+    let (input, mut options) =
+        Box::pin(prepare(&database, namespace, &args, input, &checkpoint, output)).await?;
+    let indexes = match &options.documents {
+        Some(import) => documents::indexes(&args, &import.collection, import.table.as_ref())?,
+        None => Vec::new(),
     };
     if args.dry_run {
-        return preview(args, documents, output).await;
+        return preview::preview(input, options, output).await;
     }
     if let Some(path) = &args.resume {
-        check_written(&store, documents.as_ref(), &checkpoint, path).await?;
+        check_written(&store, options.documents.as_ref(), &checkpoint, path).await?;
     }
-    let earlier = checkpoint.done;
-    let (Input { mut source, file_bytes, .. }, options, warnings) =
-        open(&args, documents, earlier)?;
-    warnings.iter().for_each(|warning| output.remark(warning));
+    let (earlier, Input { mut source, file_bytes, .. }) = (checkpoint.done, input);
     import::skip_done(&mut source, &checkpoint)?;
     if earlier.records > 0 && file_bytes != Some(earlier.bytes) {
         let line = earlier.lines;
@@ -71,10 +81,14 @@ pub(super) async fn run(
     }
     if file_bytes.is_some() {
         check_file(source, options.clone(), file_bytes).await?;
-        source = input(&args)?.source;
+        source = args.format.open(&args.file)?.1.source;
         import::skip_done(&mut source, &checkpoint)?;
     }
     let mut observer = Observer::new(checkpoint, args.resume.as_deref(), file_bytes)?;
+    if let (Some(import), Some(path)) = (&mut options.documents, &args.collection) {
+        import.collection = documents::create(&database, namespace, path).await?;
+    }
+    let collection = options.documents.as_ref().map(|import| import.collection.clone());
     let result =
         import::import(store, source, options, &mut |event| observer.see(event, output)).await;
     // The progress is saved even if the rest fails.
@@ -83,7 +97,66 @@ pub(super) async fn run(
     let done = result
         .map_err(|error| error.at(format!("stopped after {} records", before_error.records)))?;
     saved?;
-    summary(&done, &earlier, observer.replaced, output)
+    summary(&done, &earlier, observer.replaced, output)?;
+    let Some(collection) = collection else { return Ok(()) };
+    for index in indexes {
+        Box::pin(build_with_progress(&collection, &index.name.clone(), BuildMode::Create(index)))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns the state of an earlier run with the same settings, or a new one.
+fn checkpoint(
+    cluster: Option<ClusterId>,
+    namespace: &Namespace,
+    args: &ImportArgs,
+) -> Result<Checkpoint, CliError> {
+    let new = Checkpoint::new(args.format.records()?, &prefix(args)?).of_cluster(cluster);
+    let new = match &args.collection {
+        Some(collection) => new
+            .of_documents(document_checkpoint(namespace, collection, args)?)
+            .of_columns(ChosenColumns { key: None, values: &args.typing.settings() }),
+        None => new.of_columns(chosen_columns(args)),
+    };
+    match &args.resume {
+        Some(path) => Checkpoint::load(path, new),
+        None => Ok(new),
+    }
+}
+
+/// Decides how the input is read, and prints the warnings about it.
+async fn prepare(
+    database: &Database,
+    namespace: &Namespace,
+    args: &ImportArgs,
+    input: Input,
+    checkpoint: &Checkpoint,
+    output: &mut Output,
+) -> Result<(Input, ImportOptions), CliError> {
+    let is_table = args.format.records()?.is_table();
+    let import = match checkpoint.documents() {
+        Some(settings) => Some(document_import(database, namespace, settings, is_table).await?),
+        None => None,
+    };
+    let existing = match &import {
+        Some(import) if is_table => Some(documents::existing_fields(&import.collection).await?),
+        _ => None,
+    };
+    let (args, done) = (args.clone(), checkpoint.done);
+    let read = move || {
+        let (input, mut options, mut warnings) = open(&args, input, import, done)?;
+        if let (Some(import), Some(existing)) = (&mut options.documents, existing) {
+            let (table, notes) = documents::survey(&args, &input, options.layout, &existing)?;
+            import.table = Some(table);
+            warnings.extend(notes);
+        }
+        Ok::<_, CliError>((input, options, warnings))
+    };
+    let (input, options, warnings) =
+        runtime::spawn_blocking(read).await.map_err(CliError::io("reader"))??;
+    warnings.iter().for_each(|warning| output.remark(warning));
+    Ok((input, options))
 }
 
 fn document_checkpoint(
@@ -91,8 +164,10 @@ fn document_checkpoint(
     collection: &str,
     args: &ImportArgs,
 ) -> Result<DocumentCheckpoint, CliError> {
-    if args.format.records()? != Format::Jsonl {
-        return Err(CliError::Invalid("--collection requires --format jsonl".to_owned()));
+    if args.format.records()?.is_raw() {
+        return Err(CliError::Invalid(
+            "--collection requires --format jsonl, json, csv or tsv".to_owned(),
+        ));
     }
     let line_ids = LineIds::generate().to_hex();
     let (collection, id_field) = (collection.to_owned(), args.id_field.clone());
@@ -101,20 +176,17 @@ fn document_checkpoint(
 }
 
 async fn document_import(
-    store: Arc<dyn KeyValueStore>,
+    database: &Database,
     namespace: &Namespace,
     documents: &DocumentCheckpoint,
+    is_table: bool,
 ) -> Result<DocumentImport, CliError> {
     let DocumentCheckpoint { collection, id_field, line_ids, .. } = documents;
-    let id_field = id_field.as_deref().map(FieldPath::new).transpose()?;
+    let id_field = id_field.as_deref().filter(|_| !is_table).map(FieldPath::new).transpose()?;
     let damaged = || CliError::Invalid("the state file's line_ids are damaged".to_owned());
     let line_ids = LineIds::parse(line_ids).ok_or_else(damaged)?;
-    // Every document is written as it stands in the file, so a repeated write changes nothing.
-    let database = Database::new(store);
-    let options = RunOptions { idempotent: true, ..database.options().clone() };
-    let collection =
-        super::doc::open(&database.with_options(options)?, namespace, collection).await?;
-    Ok(DocumentImport { collection, id_field, line_ids })
+    let collection = documents::open_for_checks(database, namespace, collection).await?;
+    Ok(DocumentImport { collection, id_field, line_ids, table: None })
 }
 
 /// Checks that the store still has what the state file calls written: the rest of the input alone
@@ -171,68 +243,6 @@ async fn check_file(
         checked.map(drop).map_err(|error| error.at("nothing was written"))
     };
     runtime::spawn_blocking(read).await.map_err(CliError::io("reader"))?
-}
-
-/// Shows what an import would write. It needs a store only for documents.
-pub(super) async fn preview(
-    args: ImportArgs,
-    documents: Option<DocumentImport>,
-    output: &mut Output,
-) -> Result<(), CliError> {
-    let (input, options, warnings) = open(&args, documents, Position::default())?;
-    warnings.iter().for_each(|warning| output.remark(warning));
-    let (sender, mut remarks) = mpsc::channel(1);
-    let read = move || {
-        import::check(input.source, &options, Some(SHOWN_RECORDS), &mut |event| {
-            let remarks = match event {
-                Event::Skipped(line) => (vec![format!("would leave out {line}")], 0),
-                Event::Warned { warnings, replaced } => (warnings.to_vec(), replaced),
-                Event::Done(_) => return Ok(()),
-            };
-            sender.blocking_send(remarks).map_err(|_| CliError::PipeClosed)
-        })
-    };
-    let (reading, mut replaced) = (runtime::spawn(runtime::spawn_blocking(read)), 0);
-    while let Some((warnings, more)) = remarks.recv().await {
-        warnings.iter().for_each(|warning| output.remark(warning));
-        replaced += more;
-    }
-    let checked = reading.await.map_err(std::io::Error::other).and_then(|checked| checked);
-    let CheckedInput { end, first } = checked.map_err(CliError::io("reader"))??;
-    if output.is_json() {
-        let first: Vec<Json> = first.iter().map(item_json).collect();
-        let Position { records, skipped, .. } = end;
-        return output.json(
-            &json!({"records": records, "skipped": skipped, "replaced": replaced, "first": first}),
-        );
-    }
-    let columns = if args.collection.is_some() { ["id", "document"] } else { ["key", "value"] };
-    output.table(&columns, first.iter().map(item_row))?;
-    let bad = if end.skipped > 0 { format!(", {} bad lines", end.skipped) } else { String::new() };
-    let replaced = replaced_text(replaced);
-    output.line(format!("{} records{replaced}{bad}; nothing was written", end.records))
-}
-
-fn item_json(item: &Item) -> Json {
-    let mut object = Map::new();
-    match item {
-        Item::Pair(key, value) => {
-            text::insert_bytes(&mut object, "key", key.as_bytes());
-            text::insert_bytes(&mut object, "value", value.as_bytes());
-            Json::Object(object)
-        }
-        Item::Document(id, document, _) => json!({"id": id.as_str(), "document": document}),
-    }
-}
-
-fn item_row(item: &Item) -> Vec<String> {
-    let shown = |bytes: &[u8]| text::excerpt(bytes, SHOWN_CHARS);
-    match item {
-        Item::Pair(key, value) => vec![shown(key.as_bytes()), shown(value.as_bytes())],
-        Item::Document(id, document, _) => {
-            vec![id.to_string(), shown(document.to_string().as_bytes())]
-        }
-    }
 }
 
 /// Returns the part of a summary that counts overwritten records.
@@ -330,7 +340,7 @@ impl<'a> Observer<'a> {
 
 /// A progress bar on standard error, shown only on a terminal.
 pub(super) fn progress_bar(total_bytes: Option<u64>) -> ProgressBar {
-    let (bar, template) = match total_bytes {
+    let (bar, template) = match total_bytes.filter(|total| *total > 0) {
         Some(total) => {
             (ProgressBar::new(total), "{bar:40} {bytes}/{total_bytes} {msg} ({eta} left)")
         }

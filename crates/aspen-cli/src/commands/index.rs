@@ -13,6 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::doc::open;
 use super::doc_find::query;
+use super::operations::with_progress;
 use crate::args::document::{ExplainArgs, IndexCommand, IndexCreateArgs};
 use crate::exit::CliError;
 use crate::output::Output;
@@ -36,7 +37,10 @@ pub(super) async fn run(
         }
         IndexCommand::Drop(index) => {
             let documents = open(&database, namespace, &index.collection).await?;
-            documents.drop_index(&index.name).await?;
+            with_progress(async |progress| {
+                documents.drop_index_with_progress(&index.name, &progress).await
+            })
+            .await?;
             match output.is_json() {
                 true => output.json(&json!({"dropped": index.name})),
                 false => output.line(format!("dropped {}", index.name)),
@@ -44,7 +48,8 @@ pub(super) async fn run(
         }
         IndexCommand::Build { index, again } => {
             let documents = open(&database, namespace, &index.collection).await?;
-            build(&documents, &index.name, again, output).await
+            let how = if again { BuildMode::Again } else { BuildMode::Resume };
+            build(&documents, &index.name, how, output).await
         }
         IndexCommand::Analyze(index) => {
             let documents = open(&database, namespace, &index.collection).await?;
@@ -70,26 +75,34 @@ async fn create(
 ) -> Result<(), CliError> {
     let IndexCreateArgs { index, fields, covering, unique, only, no_build } = args;
     let documents = open(database, namespace, &index.collection).await?;
-    if documents.options().indexes.iter().any(|other| other.name == index.name) {
-        return Err(CliError::Invalid(format!("index {} already exists", index.name)));
-    }
     let name = index.name.clone();
-    documents.add_index(DocumentIndex { name: index.name, fields, covering, unique, only }).await?;
-    if !no_build {
-        return build(&documents, &name, false, output).await;
+    let index = DocumentIndex { name: index.name, fields, covering, unique, only };
+    let existing = documents.indexes().await?.into_iter().find(|(other, _)| other.name == name);
+    // The same command resumes an interrupted build.
+    if existing.is_some_and(|(other, state)| other != index || state == IndexState::Readable) {
+        return Err(CliError::Invalid(format!("index {name} already exists")));
     }
+    if !no_build {
+        return build(&documents, &name, BuildMode::Create(index), output).await;
+    }
+    documents.add_index(index).await?;
     match output.is_json() {
         true => output.json(&json!({"created": name})),
         false => output.line(format!("created {name}")),
     }
 }
 
-async fn build(
+pub(super) enum BuildMode {
+    Create(DocumentIndex),
+    Resume,
+    Again,
+}
+
+pub(super) async fn build_with_progress(
     documents: &Collection,
     name: &str,
-    again: bool,
-    output: &mut Output,
-) -> Result<(), CliError> {
+    mode: BuildMode,
+) -> Result<Progress, CliError> {
     let bar = ProgressBar::new_spinner();
     if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} ({elapsed})") {
         bar.set_style(style);
@@ -102,12 +115,25 @@ async fn build(
         });
         bar.tick();
     };
-    let built = match again {
-        true => documents.rebuild_index(name, observe).await,
-        false => documents.build_index(name, observe).await,
+    let built = match mode {
+        BuildMode::Create(index) => documents.create_index(index, observe).await,
+        BuildMode::Resume => documents.build_index(name, observe).await,
+        BuildMode::Again => documents.rebuild_index(name, observe).await,
     };
     bar.finish_and_clear();
-    let Progress { records, entries, .. } = built?;
+    let exists = documents.options().indexes.iter().any(|index| index.name == name);
+    let state = if exists { "is unfinished (see `aspen operations`)" } else { "was not created" };
+    built.map_err(|error| CliError::from(error).at(format!("index {name} {state}")))
+}
+
+async fn build(
+    documents: &Collection,
+    name: &str,
+    mode: BuildMode,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let Progress { records, entries, .. } =
+        Box::pin(build_with_progress(documents, name, mode)).await?;
     match output.is_json() {
         true => output.json(&json!({"built": name, "documents": records, "entries": entries})),
         false => output.line(format!("built {name}: {entries} entries of {records} documents")),

@@ -2,6 +2,7 @@
 
 use aspen_core::KeyValueStore;
 
+use super::kv_read::LeaseSource;
 use super::{kv_read, kv_scan, kv_write, txn};
 use crate::args::kv::KvCommand;
 use crate::exit::CliError;
@@ -9,11 +10,19 @@ use crate::output::Output;
 
 pub(super) async fn run(
     store: &dyn KeyValueStore,
+    leases: LeaseSource<'_>,
     command: KvCommand,
     output: &mut Output,
 ) -> Result<(), CliError> {
     match command {
-        KvCommand::Get(args) => kv_read::get(store, args, output).await,
+        KvCommand::Get(args) if args.prefix => kv_scan::get_prefixes(store, args, output).await,
+        KvCommand::Get(args) => kv_read::get(store, leases, args, output).await,
+        KvCommand::Ttl { key, encoding } => {
+            kv_read::ttl(store, leases, encoding.key(&key)?, output).await
+        }
+        KvCommand::Incr { key, by, encoding } => {
+            kv_write::incr(store, encoding.key(&key)?, by, output).await
+        }
         KvCommand::Set(args) => kv_write::set(store, args, output).await,
         KvCommand::Del(args) => kv_write::del(store, args, output).await,
         KvCommand::Scan(args) => kv_scan::scan(store, args, output).await,
@@ -30,11 +39,12 @@ pub(super) async fn run_in(
     output: &mut Output,
 ) -> Result<(), CliError> {
     if !is_etcd {
-        return run(client, command, output).await;
+        return run(client, LeaseSource::Cluster(client), command, output).await;
     }
     let missing = "the cluster has no etcd keyspace; start a node with --etcd-listen-client-urls";
     let keyspace = client.etcd_keyspace().await?;
-    run(&keyspace.ok_or_else(|| CliError::Invalid(missing.to_owned()))?, command, output).await
+    let keyspace = keyspace.ok_or_else(|| CliError::Invalid(missing.to_owned()))?;
+    run(&keyspace, LeaseSource::Group(&keyspace), command, output).await
 }
 
 #[cfg(test)]

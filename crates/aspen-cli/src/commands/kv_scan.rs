@@ -7,9 +7,9 @@ use aspen_core::{
 use serde_json::{Value as Json, json};
 
 use super::kv_read::{ENTRY_COLUMNS, entry_row};
-use crate::args::kv::ScanArgs;
+use crate::args::kv::{GetArgs, ScanArgs};
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Cell, Output};
 use crate::text;
 
 pub(super) async fn scan(
@@ -31,6 +31,23 @@ pub(super) async fn scan(
     }
     if page.cursor.is_some() && !output.is_json() {
         output.remark("there are more keys; use --all or a larger --limit");
+    }
+    Ok(())
+}
+
+/// Runs `kv get --prefix`.
+pub(super) async fn get_prefixes(
+    store: &dyn KeyValueStore,
+    GetArgs { keys, key, consistency, hex, .. }: GetArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    for begins in keys.into_iter().map(Some) {
+        scan(
+            store,
+            ScanArgs { begins, key, consistency, hex, all: true, ..ScanArgs::default() },
+            output,
+        )
+        .await?;
     }
     Ok(())
 }
@@ -75,7 +92,7 @@ async fn count(
         true => {
             output.json(&json!({"revision": text::revision(page.revision), "count": page.count}))
         }
-        false => output.line(page.count),
+        false => output.column("count", [Cell::json(page.count)]),
     }
 }
 
@@ -113,20 +130,19 @@ fn print_entries(
     args: &ScanArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    let key = |entry: &KeyValue| {
+        let key = entry.key.as_bytes();
+        Cell::Name(if args.hex { text::hex(key).into() } else { key.into() })
+    };
     if args.keys_only {
-        return entries.iter().try_for_each(|entry| match args.hex {
-            true => output.line(text::hex(entry.key.as_bytes())),
-            false => output.raw_line(entry.key.as_bytes()),
-        });
+        return output.column("key", entries.iter().map(key));
     }
     let rows = entries.iter().map(|entry| {
         let mut row = entry_row(entry, args.hex);
-        if args.hex {
-            row[0] = text::hex(entry.key.as_bytes());
-        }
+        row[0] = key(entry);
         row
     });
-    output.table(ENTRY_COLUMNS, rows)
+    output.rows(ENTRY_COLUMNS, rows)
 }
 
 fn page_json(page: &ScanPage, args: &ScanArgs) -> Json {

@@ -5,8 +5,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use aspen_core::{
-    KeyRange, KeyValueStore, Operation, OperationResult, Projection, Rejection, Revision,
-    SCAN_RESULTS_MAX, ScanRequest, TransactionOutcome, WriteCommand, WriteError, WriteFailure,
+    AtomicOperation, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
+    Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
+    WriteCommand, WriteError, WriteFailure,
 };
 use serde_json::json;
 
@@ -17,7 +18,7 @@ use crate::args::kv::{CasArgs, DelArgs, SetArgs};
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::removal::check_removal;
-use crate::text;
+use crate::{number, text};
 
 pub(super) async fn set(
     store: &dyn KeyValueStore,
@@ -36,6 +37,29 @@ pub(super) async fn set(
     };
     let outcome = store.write(WriteCommand::Batch { operations: vec![put] }).await?;
     print_done(&outcome, output)
+}
+
+pub(super) async fn incr(
+    store: &dyn KeyValueStore,
+    key: Key,
+    by: i64,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let operation = AtomicOperation::Add(input::value(&by.to_le_bytes())?);
+    let success = vec![Operation::Atomic { key: key.clone(), operation }, Operation::Get { key }];
+    let outcome =
+        super::txn::write(store, Transaction { success, ..Transaction::default() }).await?;
+    let number = match outcome.results.last() {
+        Some(OperationResult::Get(Some(entry))) => number::number(entry.value.as_bytes()),
+        _ => None,
+    };
+    let unknown = || CliError::Failed("the key was changed, but is not a number now".to_owned());
+    let number = number.ok_or_else(unknown)?;
+    if !output.is_json() {
+        return output.line(number);
+    }
+    let number = i64::try_from(number).map_or_else(|_| json!(number.to_string()), Into::into);
+    output.json(&json!({"number": number, "revision": text::revision(outcome.revision)}))
 }
 
 pub(super) async fn del(

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::input::milliseconds;
 use crate::args::lease::{LeaseArgs, LeaseCommand};
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Cell, Output};
 use crate::text;
 
 /// Runs on the shard that was named, or on the only one.
@@ -119,7 +119,7 @@ fn list(leases: &[LeaseId], output: &mut Output) -> Result<(), CliError> {
         let ids: Vec<String> = leases.iter().map(ToString::to_string).collect();
         return output.json(&json!({"leases": numbers, "lease_ids": ids}));
     }
-    leases.iter().try_for_each(|lease| output.line(lease))
+    output.column("lease_id", leases.iter().map(|lease| Cell::json(lease.to_string())))
 }
 
 fn seconds(ms: u64) -> String {

@@ -54,10 +54,21 @@ where
     S: KeyValueStore + Watch + Leases + 'static,
 {
     let coordinator = Coordinator::new(store).in_namespace(namespace).with_ttl(args.hold.ttl)?;
+    let coordinator = coordinator.with_identity(super::input::value(identity().await.as_bytes())?);
     let lock = coordinator.lock(args.name.as_bytes())?;
     let result = run_with(&lock, args, interrupts, output).await;
     leave(&coordinator).await;
     result
+}
+
+/// Returns `PID@HOST`, which `aspen locks` shows.
+async fn identity() -> String {
+    let host = runtime::spawn_blocking(|| std::fs::read_to_string("/proc/sys/kernel/hostname"));
+    format!(
+        "{}@{}",
+        std::process::id(),
+        host.await.flatten().as_deref().map_or("unknown", str::trim)
+    )
 }
 
 /// Waits until nothing is held any more: what was dropped is given up in the background.

@@ -69,7 +69,10 @@ fn normalized(text: &str) -> Option<(String, bool)> {
     let (time, beyond) = time.split_at(time.len().min("12:00:00.123456789".len()));
     let is_exact = beyond.bytes().all(|digit| digit == b'0') && !time.ends_with('.');
     let (time, zone) = (time.strip_suffix('.').unwrap_or(time), zone.trim_start());
-    Some((format!("{date}{time}{}", if zone == "UTC" { "Z" } else { zone }), is_exact))
+    Some((
+        format!("{date}{time}{}", if matches!(zone, "UTC" | "GMT") { "Z" } else { zone }),
+        is_exact,
+    ))
 }
 
 #[cfg(test)]

@@ -1,9 +1,11 @@
 //! The command `aspen ts`.
 
 mod cell_formats;
-mod dates;
+mod column_choice;
+pub(super) mod dates;
 mod ingest;
 mod manage;
+mod month_names;
 mod numbers;
 mod plot;
 mod point_columns;

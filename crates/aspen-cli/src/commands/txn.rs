@@ -36,7 +36,7 @@ pub(super) async fn run(
 }
 
 /// Runs a transaction, on numbers as they are stored.
-async fn write(
+pub(super) async fn write(
     store: &dyn KeyValueStore,
     transaction: Transaction,
 ) -> Result<TransactionOutcome, CliError> {

@@ -102,7 +102,7 @@ fn print_event(event: &WatchEvent, args: &WatchArgs, output: &mut Output) -> Res
     }
     let value = |entry: &KeyValue| match args.hex {
         true => text::hex(entry.value.as_bytes()),
-        false => text::value_excerpt(entry.value.as_bytes(), WATCHED_VALUE_CHARS_MAX),
+        false => output.shortened(text::value(entry.value.as_bytes()), WATCHED_VALUE_CHARS_MAX),
     };
     let key = text::escape(event.key().as_bytes());
     let line = match &event.change {

@@ -28,22 +28,28 @@ pub(crate) fn csv_record<'a>(cells: impl Iterator<Item = &'a str>) -> Vec<u8> {
     record
 }
 
-pub(super) fn write(
-    key: &[u8],
-    value: &[u8],
+/// Appends a row with its line end. On an error, nothing is appended.
+pub(crate) fn write_row(
+    cells: impl IntoIterator<Item: AsRef<[u8]>>,
     options: TableOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), RecordError> {
-    let (key, value) = (as_text(key)?, as_text(value)?);
-    for (cell, end) in [(key, options.separator), (value, b'\n')] {
-        let has_separator = cell.contains(char::from(options.separator));
-        let is_quoted = has_separator || needs_quotes(cell);
-        match options.is_for_spreadsheets && is_formula(cell) {
-            true => write_cell(&format!("'{cell}"), is_quoted, out),
-            false => write_cell(cell, is_quoted, out),
+    let start = out.len();
+    for (index, cell) in cells.into_iter().enumerate() {
+        let cell = as_text(cell.as_ref()).inspect_err(|_| out.truncate(start))?;
+        out.extend((index > 0).then_some(options.separator));
+        let is_quoted = cell.contains(char::from(options.separator)) || needs_quotes(cell);
+        if options.is_for_spreadsheets && is_formula(cell) {
+            write_cell(&format!("'{cell}"), is_quoted, out);
+        } else {
+            write_cell(cell, is_quoted, out);
         }
-        out.push(end);
     }
+    // Readers skip blank lines.
+    if out.len() == start {
+        write_cell("", true, out);
+    }
+    out.push(b'\n');
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::io::BufRead;
 use aspen_core::{Key, Value};
 
 use super::rows::{RAW, RowConverter};
-use super::{ImportOptions, Item, Position};
+use super::{DocumentImport, ImportOptions, Item, Position};
 use crate::duplicates::{Duplicates, Seen};
 use crate::exit::CliError;
 use crate::reader::{Content, FoundRecord, RecordReader, Source, Tail, TextError, unreadable};
@@ -13,7 +13,7 @@ use crate::text;
 
 /// The longest record, in bytes: the largest value with every byte escaped in JSON (`\u0000`), and
 /// room for the key.
-pub(super) const IMPORT_RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
+pub(crate) const IMPORT_RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(
     6 * (aspen_core::VALUE_BYTES_MAX + aspen_core::KEY_BYTES_MAX) < IMPORT_RECORD_BYTES_MAX
@@ -139,6 +139,17 @@ impl BatchBuilder<'_> {
             (Content::Text(text), Some(documents)) => {
                 return Ok((documents.item(&text, line, &mut self.batch.warnings)?, text.len()));
             }
+            (Content::Row(row), Some(documents @ DocumentImport { table: Some(table), .. })) => {
+                if table.is_short(&row, is_unterminated)?
+                    && !std::mem::replace(&mut self.rows.has_short_rows, true)
+                {
+                    self.batch.warnings.push(format!(
+                        "line {line} has too few cells; missing cells are null, here and below"
+                    ));
+                }
+                let (id, document) = table.document(&row)?;
+                return Ok((documents.checked(id, document, line)?, table.document_bytes(&row)));
+            }
             (Content::Text(text), None) => {
                 self.options.format.parse(&text).map_err(|error| error.to_string())?
             }
@@ -174,7 +185,7 @@ impl BatchBuilder<'_> {
     }
 
     fn explained(&self, error: &TextError) -> String {
-        match error.is_of_quotes() {
+        match error.is_of_quotes() && self.options.documents.is_none() {
             true => format!("{error}{RAW}"),
             false => error.to_string(),
         }

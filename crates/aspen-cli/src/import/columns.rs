@@ -121,7 +121,7 @@ impl Columns {
 }
 
 /// Returns the index of a column given by its name, or by its number counted from 1.
-fn find(names: &[&str], flag: &str, column: &str) -> Result<usize, String> {
+pub(crate) fn find(names: &[&str], flag: &str, column: &str) -> Result<usize, String> {
     let matching = |matches: fn(&str, &str) -> bool| -> Vec<usize> {
         (0..names.len()).filter(|at| matches(names[*at], column)).collect()
     };

@@ -6,6 +6,8 @@ use aspen_layers::tuple::Uuid;
 use bytes::Bytes;
 use serde_json::Value as Json;
 
+use super::DocumentRows;
+
 /// A record of the input, parsed.
 #[derive(Debug)]
 pub(crate) enum Item {
@@ -34,6 +36,8 @@ pub(crate) struct DocumentImport {
     pub(crate) id_field: Option<FieldPath>,
     /// The prefix of ids that are made from line numbers.
     pub(crate) line_ids: LineIds,
+    /// The columns, if the input is a table.
+    pub(crate) table: Option<DocumentRows>,
 }
 
 impl DocumentImport {
@@ -50,9 +54,20 @@ impl DocumentImport {
             warnings.push(format!("line {line} has a duplicate field; the last one wins"));
         }
         let (id, document) = match &self.id_field {
-            Some(path) => (id_at(path, &json)?, json),
-            None => saved(json).unwrap_or_else(|json| (self.line_ids.id(line), json)),
+            Some(path) => (Some(id_at(path, &json)?), json),
+            None => saved(json).map_or_else(|json| (None, json), |(id, saved)| (Some(id), saved)),
         };
+        self.checked(id, document, line)
+    }
+
+    /// Checks a document against the collection. Without an id, it gets that of its line.
+    pub(super) fn checked(
+        &self,
+        id: Option<String>,
+        document: Json,
+        line: u64,
+    ) -> Result<Item, String> {
+        let id = id.unwrap_or_else(|| self.line_ids.id(line));
         self.collection.check(&document).map_err(|error| error.to_string())?;
         let id = DocumentId::new(id).map_err(|error| error.to_string())?;
         Ok(Item::Document(id, document, line))

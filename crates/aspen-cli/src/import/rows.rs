@@ -19,7 +19,7 @@ pub(crate) struct RowConverter {
     columns: Columns,
     /// The fewest cells that an earlier row had.
     cells_min: Option<usize>,
-    has_short_rows: bool,
+    pub(super) has_short_rows: bool,
     /// The first column of which an empty cell was left out, and the line of that cell.
     left_out: Option<(usize, u64)>,
     /// The most cells that a row has filled, and its line.

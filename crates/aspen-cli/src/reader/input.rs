@@ -4,7 +4,10 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
+use flate2::bufread::MultiGzDecoder;
+
 use super::encoding::{self, Encoding, Utf16Reader};
+use super::json_array::JsonArrayLines;
 use super::record_reader::{FoundRecord, Layout, RecordReader};
 use crate::exit::CliError;
 
@@ -22,7 +25,7 @@ pub(crate) struct Input {
     pub(crate) start: Vec<u8>,
     /// Whether `start` is everything.
     pub(crate) is_whole: bool,
-    /// The length of a regular file, which can be read again.
+    /// The length of a regular file, which can be read again. It is 0 if the file is compressed.
     pub(crate) file_bytes: Option<u64>,
 }
 
@@ -56,20 +59,45 @@ impl Input {
     /// The input as UTF-8 without a byte order mark, unless it is in an encoding that cannot be
     /// recognised.
     pub(crate) fn decoded(self) -> Result<Self, CliError> {
-        let Self { mut source, file_bytes, .. } = self;
+        let Self { mut source, mut file_bytes, .. } = self;
         let is_file = file_bytes.is_some();
-        let (bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
+        let (mut bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
+        if bytes.starts_with(b"\x1f\x8b") {
+            let text = GzipReader(MultiGzDecoder::new(Cursor::new(bytes).chain(source)));
+            source = Box::new(BufReader::with_capacity(READ_BYTES, text));
+            file_bytes = file_bytes.and(Some(0));
+            (bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
+        }
         let (encoding, mark_bytes) = encoding::detect(&bytes)
             .map_err(|what| CliError::Invalid(format!("the input is not text but {what}")))?;
         let without_mark = Cursor::new(bytes[mark_bytes..].to_vec()).chain(source);
-        let mut source: Source = match encoding {
+        let source: Source = match encoding {
             Encoding::Utf8 => Box::new(without_mark),
             Encoding::Utf16Little | Encoding::Utf16Big => {
                 let text = Utf16Reader::new(without_mark, encoding);
                 Box::new(BufReader::with_capacity(READ_BYTES, text))
             }
         };
-        let (start, is_whole) = beginning(&mut source, is_file).map_err(unreadable)?;
+        Self::sampled(source, file_bytes, is_file)
+    }
+
+    /// Converts a JSON array to one line per element.
+    pub(crate) fn array_elements(self) -> Result<Self, CliError> {
+        let lines = BufReader::with_capacity(READ_BYTES, JsonArrayLines::new(self.source));
+        Self::sampled(Box::new(lines), self.file_bytes, true)
+    }
+
+    /// Waits until a pipe has delivered as large a sample as a file has.
+    pub(crate) fn with_full_sample(self) -> Result<Self, CliError> {
+        Self::sampled(self.source, self.file_bytes, true)
+    }
+
+    fn sampled(
+        mut source: Source,
+        file_bytes: Option<u64>,
+        is_full: bool,
+    ) -> Result<Self, CliError> {
+        let (start, is_whole) = beginning(&mut source, is_full).map_err(unreadable)?;
         let source = Box::new(Cursor::new(start.clone()).chain(source));
         Ok(Self { source, start, is_whole, file_bytes })
     }
@@ -80,6 +108,21 @@ impl Input {
         let end = last_line_end.filter(|_| !self.is_whole).map_or(self.start.len(), |end| end + 1);
         let mut reader = RecordReader::new(&self.start[..end], layout, end, (0, 0));
         std::iter::from_fn(move || reader.next().ok().flatten())
+    }
+}
+
+/// A gzip decoder that reports damage as invalid input.
+struct GzipReader<R>(MultiGzDecoder<R>);
+
+impl<R: BufRead> Read for GzipReader<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).map_err(|error| match error.raw_os_error() {
+            Some(_) => error,
+            None => io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("is a damaged or truncated gzip file: {error}"),
+            ),
+        })
     }
 }
 

@@ -256,7 +256,7 @@ async fn lines_become_documents_and_bad_ones_are_named() {
     assert!(message.contains("line 3: duplicate value"), "{message}");
     assert_eq!(found(&store, &[r#"title in ["a", "b"]"#]).await.len(), 2);
     assert_eq!(
-        refused(&store, &["import", file, "--format", "tsv", "--collection", "issues"]).await.0,
+        refused(&store, &["import", file, "--format", "tsv-raw", "--collection", "issues"]).await.0,
         2
     );
 }
@@ -309,6 +309,6 @@ async fn a_collection_is_saved_and_put_back() {
     ok(&store, &["doc", "create", "issues"]).await;
     ok(&store, &["import", file, "--format", "jsonl", "--collection", "issues"]).await;
     assert_eq!(ok(&store, &all).await, before);
-    let tsv = ["export", file, "--format", "tsv", "--collection", "issues"];
+    let tsv = ["export", file, "--format", "tsv-raw", "--collection", "issues"];
     assert_eq!(refused(&store, &tsv).await.0, 2);
 }

@@ -29,7 +29,7 @@ const GROUPS_NAMED_MAX: usize = 4;
 pub(super) fn examine(earlier: &ClusterSample, sample: &ClusterSample) -> Vec<Finding> {
     let checks = [
         majorities, leaders, versions, upgrade, restore, resize, clocks, zones, voters, growth,
-        checksums, etcd,
+        checksums,
     ];
     let mut findings: Vec<Finding> = checks.iter().filter_map(|check| check(sample)).collect();
     findings.extend(sample.sick().map(sickness));
@@ -104,13 +104,6 @@ fn checksums(sample: &ClusterSample) -> Option<Finding> {
     let action = "they are rewritten one at a time; if this persists, start any nodes that are \
                   down, and check the logs for a disk that has no room for a copy";
     (!nodes.is_empty()).then(|| Note.of("no_checksums", problem, action))
-}
-
-fn etcd(sample: &ClusterSample) -> Option<Finding> {
-    let problem = "backups by clients older than 0.1.2 silently omit the etcd keyspace";
-    let action =
-        "upgrade every backup job, and replace `etcdctl snapshot save` with `aspen backup`";
-    sample.group(GroupId::ETCD).map(|_| Note.of("etcd_backups", problem, action))
 }
 
 pub(super) fn etcd_alarm((member, kind): (u64, i32)) -> Finding {

@@ -15,14 +15,10 @@ pub(super) fn chosen_columns(args: &ImportArgs) -> ChosenColumns<'_> {
     ChosenColumns { key: args.key_column.as_deref(), values: &args.value_column }
 }
 
-/// Opens the input, which is text but for the raw formats.
-pub(super) fn input(args: &ImportArgs) -> Result<Input, CliError> {
-    if args.format.records()?.is_raw() { Input::bytes(&args.file) } else { Input::text(&args.file) }
-}
-
 /// Returns the input, the options of its import, and warnings about how it is read.
 pub(super) fn open(
     args: &ImportArgs,
+    mut input: Input,
     documents: Option<DocumentImport>,
     done: Position,
 ) -> Result<(Input, ImportOptions, Vec<String>), CliError> {
@@ -33,7 +29,14 @@ pub(super) fn open(
             if has_columns { "--key-column and --value-column" } else { "--separator and --trim" };
         return Err(CliError::Invalid(format!("{flags} require --format csv or tsv")));
     }
-    let input = input(args)?;
+    let has_types = documents.is_some() && format.is_table();
+    if has_types {
+        input = input.with_full_sample()?;
+    } else if documents.is_some() && (args.header || !args.typing.settings().is_empty()) {
+        let detail = "--header, --type, --null and the decimal marks require --format csv or tsv";
+        return Err(CliError::Invalid(detail.to_owned()));
+    }
+    let args = &ImportArgs { header: args.header || has_types, ..args.clone() };
     let layout = format.layout(&input, args.separator, args.trim);
     let unclear = |what| CliError::Invalid(format!("{}: {what}", args.file.display()));
     let (layout, spaces) = without_habits(args, &input, layout.map_err(unclear)?);
@@ -80,7 +83,7 @@ fn columns(
     input: &Input,
     layout: Layout,
 ) -> Result<(Columns, Vec<String>), String> {
-    if !args.format.records().is_ok_and(Format::is_table) {
+    if args.collection.is_some() || !args.format.records().is_ok_and(Format::is_table) {
         return Ok(Default::default());
     }
     let (chosen, mut sample) = (chosen_columns(args), input.sample(layout));

@@ -4,6 +4,7 @@ mod tables;
 
 use aspen_core::{KeyRange, MemoryStore, ScanRequest, WriteCommand};
 use clap::Parser;
+use serde_json::Value as Json;
 
 use super::*;
 use crate::args::{Cli, Command};

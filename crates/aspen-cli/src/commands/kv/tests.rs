@@ -22,7 +22,7 @@ async fn aspen(store: &dyn KeyValueStore, line: &[&str]) -> (String, u8) {
     let Command::Kv { command, .. } = cli.command else { panic!("only kv commands here") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
-    let result = run(store, command, &mut output).await;
+    let result = run(store, LeaseSource::Group(&MemoryStore::new()), command, &mut output).await;
     (sink.text(), result.err().map_or(0, |error| error.status().code()))
 }
 

@@ -15,7 +15,15 @@ async fn aspen(store: &MemoryStore, line: &str) -> (String, u8) {
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
     let result = match cli.command {
-        Command::Kv { command, .. } => super::super::kv::run(store, command, &mut output).await,
+        Command::Kv { command, .. } => {
+            super::super::kv::run(
+                store,
+                crate::commands::kv_read::LeaseSource::Group(store),
+                command,
+                &mut output,
+            )
+            .await
+        }
         Command::Lease(args) => run(store, args.command, &mut output).await,
         other => panic!("{other:?}"),
     };

@@ -79,7 +79,7 @@ fn parse(text: &str) -> Result<PastMoment, CliError> {
     if let Some(revisions) = text.split(',').map(shard_revision).collect::<Option<_>>() {
         return Ok(PastMoment::Position(revisions));
     }
-    let time = Time::parse(text);
+    let time = crate::commands::ts::dates::unambiguous(text);
     if time.is_some_and(Time::may_be_local) {
         eprintln!("aspen: warning: --at {text} is read as UTC; for local time, add the offset");
     }

@@ -40,7 +40,7 @@ async fn aspen(store: &Canned, line: &[&str]) -> (String, u8) {
     let Command::Sql(args) = cli.command else { panic!("only sql here") };
     let sink = Captured::default();
     let mut output = Output::new(cli.global.json, Box::new(sink.clone()));
-    let result = run(store, args, cli.global.timeout, &mut output).await;
+    let result = run(store, &Default::default(), args, cli.global.timeout, &mut output).await;
     (sink.text(), result.err().map_or(0, |error| error.status().code()))
 }
 

@@ -44,7 +44,11 @@ impl CellFormats {
         let mut digits = sample.times.iter().filter(|cell| cell.parse::<u64>().is_ok());
         let first = digits.next().filter(|first| dates::compact(first).is_some());
         let seems_compact = args.unit.is_none()
-            && first.is_some_and(|first| digits.all(|cell| cell.len() == first.len()));
+            && first.is_some_and(|first| {
+                digits.all(|cell| {
+                    cell.len() == first.len() && (cell.len() > 4 || dates::compact(cell).is_some())
+                })
+            });
         let is_compact = args.date_order == Some(DateOrder::Ymd) || seems_compact;
         let has_groups = sample.values.iter().any(|cell| cell.contains(','));
         let notes = [
@@ -53,7 +57,14 @@ impl CellFormats {
             (mark.is_none() && numbers == NumberFormat::Point && has_groups, {
                 "commas in values as thousands separators"
             }),
-            (args.date_order.is_none() && is_compact, "times as dates like 20240304"),
+            (
+                args.date_order.is_none() && is_compact,
+                if first.is_some_and(|first| first.len() == 4) {
+                    "times as years"
+                } else {
+                    "times as dates like 20240304"
+                },
+            ),
             (args.date_order.is_none() && order == Some(DateOrder::Dmy), "dates day first"),
             (args.date_order.is_none() && order == Some(DateOrder::Mdy), "dates month first"),
         ];
@@ -89,7 +100,7 @@ impl CellFormats {
         }
         let cell = self.with_point(cell);
         let doubt = time::doubt(&cell, at_ns, self.unit.unwrap_or_default());
-        let is_date = dates::compact(&cell).is_some();
+        let is_date = cell.len() > 4 && dates::compact(&cell).is_some();
         let doubt = doubt.or_else(|| {
             is_date.then(|| format!("time {cell} falls in 1970; did you mean --date-order ymd?"))
         });

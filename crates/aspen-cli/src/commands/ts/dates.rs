@@ -2,6 +2,7 @@
 
 use jiff::civil::{Date, Time as ClockTime};
 
+use super::month_names;
 use crate::args::ts::DateOrder;
 use crate::commands::rfc3339::Time;
 
@@ -20,9 +21,12 @@ pub(super) fn detect_order(cells: &[String]) -> Option<DateOrder> {
     }
 }
 
-/// Parses `20240304`, `202403041015` or `20240304101500`.
+/// Parses `2024`, `20240304`, `202403041015` or `20240304101500`.
 pub(super) fn compact(cell: &str) -> Option<i64> {
     let is_digits = cell.bytes().all(|byte| byte.is_ascii_digit());
+    if is_digits && cell.len() == 4 {
+        return read(&format!("{cell}-01"), DateOrder::Ymd);
+    }
     (is_digits && matches!(cell.len(), 8 | 12 | 14)).then_some(())?;
     COMPACT_YEARS.contains(&cell[..4].parse().ok()?).then_some(())?;
     Time::parse(&format!("{}T{:0<6}", &cell[..8], &cell[8..]))?.unix_ns()
@@ -46,13 +50,30 @@ pub(super) fn parse(cell: &str, order: Option<DateOrder>) -> Option<Result<i64, 
     }))
 }
 
-/// Reads a date in this order, or one that begins with its year.
+/// Parses a date or time that has only one reading. Commands use it for their arguments.
+pub(in crate::commands) fn unambiguous(text: &str) -> Option<Time> {
+    Time::parse(text).or_else(|| match (time(text, DateOrder::Dmy), time(text, DateOrder::Mdy)) {
+        (Some(dmy), Some(mdy)) if dmy.unix_ns() != mdy.unix_ns() => None,
+        (dmy, mdy) => dmy.or(mdy),
+    })
+}
+
 fn read(cell: &str, order: DateOrder) -> Option<i64> {
+    time(cell, order)?.unix_ns()
+}
+
+fn time(cell: &str, order: DateOrder) -> Option<Time> {
+    numeric(cell, order).or_else(|| numeric(&month_names::to_numeric(cell)?, order))
+}
+
+/// Reads a date in this order, or one that begins with its year.
+fn numeric(cell: &str, order: DateOrder) -> Option<Time> {
     let (date, time) = cell.split_once([' ', 'T']).unwrap_or((cell, "00:00"));
     let mark = date.chars().find(|mark| matches!(mark, '-' | '/' | '.'))?;
     let fields: Vec<&str> = date.trim_end_matches(',').split(mark).collect();
     let (year, month, day) = match (&fields[..], order) {
         ([year, month, day], _) if year.len() == 4 => (year, month, day),
+        ([year, month], _) if mark != '.' && date == cell => (year, month, &"1"),
         ([day, month, year], DateOrder::Dmy) | ([month, day, year], DateOrder::Mdy) => {
             (year, month, day)
         }
@@ -68,7 +89,7 @@ fn read(cell: &str, order: DateOrder) -> Option<i64> {
         None if time.find(':') == Some(1) => format!("0{time}"),
         None => time,
     };
-    Time::parse(&format!("{date}T{time}"))?.unix_ns()
+    Time::parse(&format!("{date}T{time}"))
 }
 
 #[cfg(test)]

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 
 use aspen_core::runtime;
-use aspen_layers::time_series::{PointBatch, Series, TimeSeriesLayer};
+use aspen_layers::time_series::{BATCH_POINTS_MAX, Point, PointBatch, Series, TimeSeriesLayer};
 use indicatif::ProgressBar;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use super::points::{PointLine, PointReader, detect_formats, layout};
+use super::points::{PointLine, PointReader};
 use crate::args::ts::IngestArgs;
 use crate::commands::import::progress_bar;
 use crate::duplicates::{Duplicates, Seen};
 use crate::exit::CliError;
 use crate::output::Output;
-use crate::reader::Input;
 
 /// How many batches are read ahead.
 const BATCHES_AHEAD: usize = 2;
@@ -65,21 +64,17 @@ pub(super) async fn ingest(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let series = layer.open(&args.name).await?;
-    let mut input = Input::text(&args.file)?;
-    let layout = layout(&input, &args)?;
-    let formats = detect_formats(&input, layout, &args);
+    let (mut reader, file_bytes) = PointReader::open(&args)?;
     let args = Arc::new(args);
-    if input.file_bytes.is_some() {
-        let reader = PointReader::new(input.source, layout, formats.clone(), &args);
+    if file_bytes.is_some() {
         let of_check = args.clone();
         let check = move || read(reader, &of_check, None, &mut |_| true);
         let checked = runtime::spawn_blocking(check).await.map_err(CliError::io("reader"))?;
         checked.map_err(|error| error.at("nothing was stored"))?;
-        input = Input::text(&args.file)?;
+        (reader, _) = PointReader::open(&args)?;
     }
-    let bar = progress_bar(input.file_bytes);
+    let bar = progress_bar(file_bytes);
     let (sender, mut receiver) = mpsc::channel(BATCHES_AHEAD);
-    let reader = PointReader::new(input.source, layout, formats, &args);
     // When the writer has failed, its error is the one to report.
     let read = move || {
         let duplicates = Some(Duplicates::default());
@@ -138,19 +133,24 @@ fn read(
     loop {
         let next = reader.next()?;
         let (is_end, mut failed) = (next.is_none(), Ok(()));
-        if let Some(PointLine { line, point }) = next {
+        if let Some(PointLine { line, points }) = next {
+            // The points of a line stay together.
+            let count = batch.points.len() + points.as_ref().map_or(0, Vec::len);
+            if count > BATCH_POINTS_MAX && !emit(std::mem::take(&mut batch)) {
+                return Ok(());
+            }
             batch.last_line = line;
             if batch.points.is_empty() && batch.skipped.is_empty() {
                 batch.first_line = line;
             }
-            let added = point.and_then(|(series, point)| {
+            let add = |(series, point): (Series, Point)| {
                 batch.points.push(&series, point).map_err(|error| error.to_string())?;
                 if let Some(duplicates) = &mut duplicates {
                     batch.note_duplicate(duplicates, (&series, point.at_ns), line);
                 }
                 Ok(())
-            });
-            match added {
+            };
+            match points.and_then(|points| points.into_iter().try_for_each(add)) {
                 Err(problem) if skipped < args.skip_bad => {
                     batch.skipped.push(format!("line {line}: {problem}"));
                     skipped += 1;

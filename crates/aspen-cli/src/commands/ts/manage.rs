@@ -7,8 +7,9 @@ use serde_json::{Value as Json, json};
 
 use super::{selector, series_json, time};
 use crate::args::ts::{DropArgs, RetentionArgs, RollupArg, SeriesArgs, TsCreateArgs};
+use crate::commands::operations::with_progress;
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Cell, Output};
 
 pub(super) async fn create(
     layer: &TimeSeriesLayer,
@@ -63,7 +64,7 @@ pub(super) async fn list(layer: &TimeSeriesLayer, output: &mut Output) -> Result
     let names = layer.list().await?;
     match output.is_json() {
         true => output.json(&json!({ "collections": names })),
-        false => names.iter().try_for_each(|name| output.line(name)),
+        false => output.column("collection", names.into_iter().map(Cell::Label)),
     }
 }
 
@@ -106,7 +107,10 @@ pub(super) async fn retention(
     if !args.run {
         return print_options(&series, output);
     }
-    let expired = series.expire(time::now_ns()).await?;
+    let expired = with_progress(async |progress| {
+        layer.clone().with_progress(progress).open(&args.name).await?.expire(time::now_ns()).await
+    })
+    .await?;
     match output.is_json() {
         true => output.json(&json!({"series": expired.series, "keys": expired.keys})),
         false => output.line(format!(
@@ -142,14 +146,20 @@ pub(super) async fn drop(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let Some(metric) = &args.metric else {
-        layer.remove(&args.name).await?;
+        with_progress(async |progress| {
+            layer.clone().with_progress(progress).remove(&args.name).await
+        })
+        .await?;
         return match output.is_json() {
             true => output.json(&json!({"removed": args.name})),
             false => output.line(format!("removed {}", args.name)),
         };
     };
-    let collection = layer.open(&args.name).await?;
-    let dropped = collection.drop_series(&selector(metric, args.selector.matchers)).await?;
+    let selector = selector(metric, args.selector.matchers);
+    let dropped = with_progress(async |progress| {
+        layer.clone().with_progress(progress).open(&args.name).await?.drop_series(&selector).await
+    })
+    .await?;
     match output.is_json() {
         true => output.json(&json!({ "dropped": dropped })),
         false => output.line(format!("{dropped} series dropped")),

@@ -1,7 +1,6 @@
 //! Numbers with a decimal point or a decimal comma, decided once for a whole column.
 
-/// Separators of thousands that never mark the fraction.
-const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
+use aspen_layers::document::tabular::parse_number as parse;
 
 /// How a column writes its numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,28 +78,6 @@ impl NumberFormat {
         };
         format!("value {cell:?} {problem}")
     }
-}
-
-/// Parses a number with this decimal mark, whose thousands may be grouped.
-fn parse(cell: &str, mark: char) -> Option<f64> {
-    let other = if mark == '.' { ',' } else { '.' };
-    let (whole, fraction) = cell.split_at(cell.find([mark, 'e', 'E']).unwrap_or(cell.len()));
-    let digits = whole.strip_prefix(['-', '+']).unwrap_or(whole);
-    if let Some(group_mark) = digits.chars().find(|character| !character.is_ascii_digit()) {
-        let mut groups = digits.split(group_mark);
-        let first = groups.next()?;
-        let is_three_digits =
-            |group: &str| group.len() == 3 && group.bytes().all(|byte| byte.is_ascii_digit());
-        let is_grouped = (group_mark == other || GROUP_MARKS.contains(&group_mark))
-            && (1..=3).contains(&first.len())
-            && !first.starts_with('0')
-            && !cell.contains(['e', 'E'])
-            && groups.all(is_three_digits);
-        is_grouped.then_some(())?;
-    }
-    let whole = whole.chars().filter(|it| it.is_ascii_digit() || matches!(it, '-' | '+'));
-    let fraction = (!fraction.contains(other)).then(|| fraction.replace(mark, "."))?;
-    whole.chain(fraction.chars()).collect::<String>().parse().ok()
 }
 
 /// Returns whether a cell's number is so large that `value` differs from it in its whole part.

@@ -1,5 +1,7 @@
 //! The columns of a table of points.
 
+use std::collections::BTreeSet;
+
 use crate::reader::Row;
 
 /// The columns of InfluxDB's annotated CSV that say nothing about a point.
@@ -9,10 +11,11 @@ const INFLUX_COLUMNS: [&str; 5] = ["", "result", "table", "_start", "_stop"];
 const INFLUX_ANNOTATIONS: [&str; 3] = ["#group", "#datatype", "#default"];
 
 /// The places of a table's columns.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PointColumns {
     pub(super) time: usize,
-    pub(super) value: usize,
+    /// The value columns, each with its name unless that is the standard one.
+    values: Vec<(Option<String>, usize)>,
     /// One, or InfluxDB's measurement and field.
     metric: Vec<usize>,
     tags: Vec<(String, usize)>,
@@ -54,7 +57,43 @@ impl PointColumns {
         if let Some(at) = [time, value].iter().chain(&metric).find(|at| is_repeated(at)) {
             return Err(format!("two columns are named {:?}", names.cell(*at)));
         }
-        Ok(Self { time, value, metric, tags, width: names.len() })
+        Ok(Self { time, values: vec![(None, value)], metric, tags, width: names.len() })
+    }
+
+    /// Returns columns that were chosen by their positions.
+    pub(super) fn chosen(
+        names: &Row,
+        time: usize,
+        values: &[usize],
+        metric: Vec<usize>,
+        tags: &[usize],
+    ) -> Result<Self, String> {
+        let (mut seen, used) = (BTreeSet::new(), [&[time], values, tags].concat());
+        if let Some(name) = used.iter().map(|at| names.cell(*at)).find(|name| !seen.insert(*name)) {
+            return Err(format!("two columns are named {name:?}, or it is chosen twice"));
+        }
+        let values = values.iter().map(|at| (Some(names.cell(*at).to_owned()), *at)).collect();
+        let tags = tags.iter().map(|at| (names.cell(*at).to_owned(), *at)).collect();
+        Ok(Self { time, values, metric, tags, width: names.len() })
+    }
+
+    /// Returns the metric and the cell of each point in a row. Among several value columns, an
+    /// empty cell is not a point.
+    pub(super) fn values<'a>(
+        &self,
+        row: &'a Row,
+        default_metric: Option<&str>,
+    ) -> Vec<(Option<String>, &'a str)> {
+        let own = Some(self.metric(row)).filter(|metric| !metric.is_empty());
+        let (metric, is_single) = (own.as_deref().or(default_metric), self.values.len() == 1);
+        let values = self.values.iter().map(|(name, at)| {
+            let metric = match (metric, name) {
+                (Some(metric), Some(name)) if !is_single => Some(format!("{metric}_{name}")),
+                _ => metric.or(name.as_deref()).map(str::to_owned),
+            };
+            (metric, row.cell(*at).trim())
+        });
+        values.filter(|(_, cell)| is_single || !cell.is_empty()).collect()
     }
 
     /// Checks that a row has the cells that are named.

@@ -1,14 +1,14 @@
 //! The reader of points from tables and JSON Lines.
 
-use std::path::Path;
-
 use aspen_layers::time_series::{Point, Series};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use super::cell_formats::{CellFormats, Sample};
+use super::column_choice;
 use super::numbers::is_rounded_integer;
 use super::point_columns::{PointColumns, is_annotation};
+use crate::args::file_format::FileFormat;
 use crate::args::ts::{IngestArgs, PointFormat};
 use crate::exit::CliError;
 use crate::format::{Format, json_fields};
@@ -18,10 +18,10 @@ use crate::text;
 /// The longest point in a file, in bytes: far more than the longest series needs.
 const POINT_RECORD_BYTES_MAX: usize = 64 * 1024;
 
-/// A point, with its line number.
+/// The points of a line.
 pub(super) struct PointLine {
     pub(super) line: u64,
-    pub(super) point: Result<(Series, Point), String>,
+    pub(super) points: Result<Vec<(Series, Point)>, String>,
 }
 
 /// Reads the points of an input one by one.
@@ -30,31 +30,12 @@ pub(super) struct PointReader {
     is_table: bool,
     /// The columns of a table, once a row has named them.
     columns: Option<PointColumns>,
+    /// The columns, unless they follow from their names.
+    chosen: Option<PointColumns>,
     metric: Option<String>,
     has_padded_rows: bool,
     has_rounded_integers: bool,
     pub(super) formats: CellFormats,
-}
-
-/// The layout of an input of points.
-pub(super) fn layout(input: &Input, args: &IngestArgs) -> Result<Layout, CliError> {
-    let format = match args.format.map_or_else(|| format_of(&args.file), Ok)? {
-        PointFormat::Csv => Format::Csv,
-        PointFormat::Jsonl => Format::Jsonl,
-    };
-    let layout = format.layout(input, args.separator, true);
-    layout.map_err(|what| CliError::Invalid(format!("{}: {what}", args.file.display())))
-}
-
-fn format_of(file: &Path) -> Result<PointFormat, CliError> {
-    let extension = file.extension().and_then(|extension| extension.to_str());
-    match extension.map(str::to_ascii_lowercase).as_deref() {
-        Some("csv" | "tsv") => Ok(PointFormat::Csv),
-        Some("jsonl" | "ndjson") => Ok(PointFormat::Jsonl),
-        _ => Err(CliError::Invalid(
-            "specify the file's format with --format csv or jsonl".to_owned(),
-        )),
-    }
 }
 
 /// A point whose time and value are not parsed yet.
@@ -68,14 +49,20 @@ struct RawPoint {
 }
 
 /// Decides the formats of the time and value columns from the beginning of the input.
-pub(super) fn detect_formats(input: &Input, layout: Layout, args: &IngestArgs) -> CellFormats {
+fn detect_formats(
+    input: &Input,
+    layout: Layout,
+    chosen: Option<&PointColumns>,
+    args: &IngestArgs,
+) -> CellFormats {
     let separator = match layout {
         Layout::Table(_, style) => Some(style.separator),
         _ => None,
     };
     let (mut sample, mut columns) = (Sample { separator, ..Sample::default() }, None);
     for record in input.sample(layout) {
-        if let Ok(Some(Ok(point))) = raw_point(record, &mut columns, args.metric.as_deref()) {
+        let points = raw_points(record, &mut columns, chosen, args.metric.as_deref());
+        for point in points.ok().flatten().and_then(Result::ok).unwrap_or_default() {
             sample.times.push(point.time);
             sample.values.extend((!point.is_json_number).then_some(point.value));
         }
@@ -84,21 +71,36 @@ pub(super) fn detect_formats(input: &Input, layout: Layout, args: &IngestArgs) -
 }
 
 impl PointReader {
-    pub(super) fn new(
-        source: Source,
-        layout: Layout,
-        formats: CellFormats,
-        args: &IngestArgs,
-    ) -> Self {
-        Self {
-            records: RecordReader::new(source, layout, POINT_RECORD_BYTES_MAX, (0, 0)),
+    /// Opens the input and detects how it is written. Also returns its size if it is a file.
+    pub(super) fn open(args: &IngestArgs) -> Result<(Self, Option<u64>), CliError> {
+        let format = match args.format {
+            Some(PointFormat::Csv) => FileFormat::Records(Format::Csv),
+            Some(PointFormat::Jsonl) => FileFormat::Records(Format::Jsonl),
+            None => FileFormat::Auto,
+        };
+        let (format, mut input) = format.open(&args.file)?;
+        let format = if format.records()?.is_table() { Format::Csv } else { Format::Jsonl };
+        let unclear = |what| CliError::Invalid(format!("{}: {what}", args.file.display()));
+        let layout = format.layout(&input, args.separator, true).map_err(unclear)?;
+        let (mut chosen, mut note) = (None, None);
+        if !column_choice::is_standard(&input, layout, args) {
+            input = input.with_full_sample()?;
+            (chosen, note) =
+                Some(column_choice::choose(&input, layout, args).map_err(unclear)?).unzip();
+        }
+        let mut formats = detect_formats(&input, layout, chosen.as_ref(), args);
+        formats.warnings.extend(note);
+        let reader = Self {
+            records: RecordReader::new(input.source, layout, POINT_RECORD_BYTES_MAX, (0, 0)),
+            chosen,
             is_table: matches!(layout, Layout::Table(..)),
             columns: None,
             metric: args.metric.clone(),
             has_padded_rows: false,
             has_rounded_integers: false,
             formats,
-        }
+        };
+        Ok((reader, input.file_bytes))
     }
 
     /// How many bytes were read.
@@ -106,7 +108,7 @@ impl PointReader {
         self.records.bytes()
     }
 
-    /// The next point, or what is wrong with its line; `None` at the end.
+    /// The points of the next line, or what is wrong with it; `None` at the end.
     pub(super) fn next(&mut self) -> Result<Option<PointLine>, CliError> {
         while let Some(record) = self.records.next().map_err(unreadable)? {
             let line = record.line;
@@ -114,11 +116,14 @@ impl PointReader {
             if let Ok(Content::Row(row)) = &record.content {
                 self.formats.warnings.extend(row.byte_order_mark_warning(line));
             }
-            let raw = raw_point(record, &mut self.columns, self.metric.as_deref());
+            let raw =
+                raw_points(record, &mut self.columns, self.chosen.as_ref(), self.metric.as_deref());
             let Some(raw) = raw.map_err(at)? else { continue };
-            let point = raw.and_then(|raw| Ok((self.point(&raw)?, raw)));
+            let parse = |raw| Ok((self.point(&raw)?, raw));
+            let points: Result<Vec<_>, _> =
+                raw.and_then(|raw| raw.into_iter().map(parse).collect());
             // A wrong unit is not a bad line that may be skipped: the other lines are as wrong.
-            if let Ok((point, raw)) = &point {
+            for (point, raw) in points.iter().flatten() {
                 self.formats.check_unit(&raw.time, point.at_ns, line).map_err(at)?;
                 if raw.is_padded && !std::mem::replace(&mut self.has_padded_rows, true) {
                     self.formats.warnings.push(format!(
@@ -129,13 +134,15 @@ impl PointReader {
                 let is_rounded = is_rounded_integer(&raw.value, point.value);
                 if is_rounded && !std::mem::replace(&mut self.has_rounded_integers, true) {
                     self.formats.warnings.push(format!(
-                        "line {line}: {} is stored as {:.0}; values here and below are 64-bit floats",
+                        "line {line}: {} is stored as {:.0}; values here and below are \
+                         64-bit floats",
                         raw.value, point.value
                     ));
                 }
             }
-            let point = point.map(|(point, raw)| (raw.series, point));
-            return Ok(Some(PointLine { line, point }));
+            let points = points
+                .map(|points| points.into_iter().map(|(point, raw)| (raw.series, point)).collect());
+            return Ok(Some(PointLine { line, points }));
         }
         if self.is_table && self.columns.is_none() {
             let detail =
@@ -154,33 +161,36 @@ impl PointReader {
     }
 }
 
-/// Splits a record into the parts of a point, or returns `None` if it is a header. The outer error
-/// is a bad header, the inner one a bad point.
-fn raw_point(
+/// Splits a record into the parts of its points, or returns `None` if it is a header. The outer
+/// error is a bad header, the inner one a bad point.
+fn raw_points(
     record: FoundRecord,
     columns: &mut Option<PointColumns>,
+    chosen: Option<&PointColumns>,
     default_metric: Option<&str>,
-) -> Result<Option<Result<RawPoint, String>>, String> {
+) -> Result<Option<Result<Vec<RawPoint>, String>>, String> {
     Ok(Some(match (record.content, &*columns) {
         (Err(problem), _) => Err(problem.to_string()),
-        (Ok(Content::Text(line)), _) => json_point(&line, default_metric),
+        (Ok(Content::Text(line)), _) => json_point(&line, default_metric).map(|point| vec![point]),
         (Ok(Content::Row(row)), _) if is_annotation(&row) => {
             *columns = None;
             return Ok(None);
         }
         (Ok(Content::Row(row)), None) => {
-            *columns = Some(PointColumns::of(&row)?);
+            *columns = Some(chosen.cloned().map_or_else(|| PointColumns::of(&row), Ok)?);
             return Ok(None);
         }
         (Ok(Content::Row(row)), Some(columns)) => columns.check(&row).and_then(|()| {
-            let metric = Some(columns.metric(&row)).filter(|metric| !metric.is_empty());
-            Ok(RawPoint {
-                series: series(metric.as_deref().or(default_metric), columns.tags(&row))?,
-                time: row.cell(columns.time).trim().to_owned(),
-                value: row.cell(columns.value).trim().to_owned(),
-                is_json_number: false,
-                is_padded: columns.is_padded(&row),
-            })
+            let points = columns.values(&row, default_metric).into_iter().map(|(metric, value)| {
+                Ok(RawPoint {
+                    series: series(metric.as_deref(), columns.tags(&row))?,
+                    time: row.cell(columns.time).trim().to_owned(),
+                    value: value.to_owned(),
+                    is_json_number: false,
+                    is_padded: columns.is_padded(&row),
+                })
+            });
+            points.collect()
         }),
     }))
 }

@@ -6,24 +6,40 @@ use aspen_layers::time_series::{
 use serde_json::{Map, Value as Json, json};
 
 use super::{plot, selector, series_json, time};
-use crate::args::ts::TsQueryArgs;
+use crate::args::ts::{TsQueryArgs, WindowWidth};
 use crate::exit::CliError;
-use crate::output::Output;
+use crate::output::{Cell, Output};
 
 pub(super) async fn query(
     layer: &TimeSeriesLayer,
     args: TsQueryArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
+    if args.plot && output.has_row_format() {
+        return Err(CliError::Invalid("--plot cannot be used with --format".to_owned()));
+    }
     let collection = layer.open(&args.name).await?;
     let now = time::now_ns();
     let time = |text: &str| time::parse(text, now).map_err(CliError::Invalid);
     let times = time(&args.from)?..time(&args.to)?;
     let selector = selector(&args.metric, args.selector.matchers.clone());
     if let Some(limit) = args.points {
-        return points(&collection, &selector, times, limit, output).await;
+        let found = collection.points(&selector, times, limit).await?;
+        if found.iter().all(|(_, points)| points.is_empty()) {
+            explain_empty(&collection, &selector, &args, output).await?;
+        }
+        return points(&found, limit, output);
     }
-    let groups = collection.query(&build_query(&args, selector, times)).await?;
+    let groups = collection.query(&build_query(&args, selector.clone(), times)).await?;
+    if groups.iter().all(|group| group.windows.is_empty()) {
+        explain_empty(&collection, &selector, &args, output).await?;
+    }
+    for tag in args.by.iter().filter(|_| !groups.is_empty()) {
+        let mut tags = groups.iter().flat_map(|group| &group.tags);
+        if !tags.any(|(name, value)| name == tag && !value.is_empty()) {
+            output.remark(format!("no matching series has the tag {tag:?}; see `aspen ts series`"));
+        }
+    }
     let names: Vec<&str> = args.aggregate.iter().map(|(name, _)| name.as_str()).collect();
     match (output.is_json(), args.plot) {
         (true, _) => output.json(&groups_json(&groups, &names)),
@@ -32,12 +48,31 @@ pub(super) async fn query(
     }
 }
 
+/// Says why a query has found nothing.
+async fn explain_empty(
+    collection: &TimeSeries,
+    selector: &Selector,
+    args: &TsQueryArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let TsQueryArgs { metric, from, to, .. } = args;
+    if collection.series(selector).await?.is_empty() {
+        let tags = if args.selector.matchers.is_empty() { "" } else { " and these tags" };
+        output.remark(format!("no series has the metric {metric:?}{tags}; see `aspen ts series`"));
+    } else {
+        output.remark(format!("there are no points between --from {from} and --to {to}"));
+    }
+    Ok(())
+}
+
 fn build_query(args: &TsQueryArgs, selector: Selector, times: std::ops::Range<i64>) -> Query {
     let aggregates: Vec<Aggregate> = args.aggregate.iter().map(|(_, it)| *it).collect();
     let mut query = Query::new(selector, times.start, times.end).aggregates(aggregates);
-    if let Some(window) = args.window {
-        query = query.windows(window);
-    }
+    query = match args.window {
+        Some(WindowWidth::Nanoseconds(width)) => query.windows(width),
+        Some(WindowWidth::Months(months)) => query.calendar_months(months),
+        None => query,
+    };
     if args.by_series {
         query = query.by_series();
     } else if !args.by.is_empty() {
@@ -54,15 +89,28 @@ fn table(groups: &[Group], names: &[&str], output: &mut Output) -> Result<(), Cl
     let mut header = vec!["time"];
     header.extend(is_grouped.then_some("group"));
     header.extend(names);
+    let is_rounded = output.is_terminal() && !output.has_row_format();
+    let cell = move |value: &Option<f64>| match *value {
+        Some(value) if is_rounded => Cell::Label(number(value)),
+        value => exact(value),
+    };
     let rows = groups.iter().flat_map(|group| {
         group.windows.iter().map(move |window| {
-            let mut row = vec![time::text(window.start_ns)];
-            row.extend(is_grouped.then(|| name_of(group)));
-            row.extend(window.values.iter().map(|value| value.map_or(String::new(), number)));
+            let mut row = vec![Cell::Label(time::text(window.start_ns))];
+            row.extend(is_grouped.then(|| Cell::Name(name_of(group).into())));
+            row.extend(window.values.iter().map(cell));
             row
         })
     });
-    output.table(&header, rows)
+    output.rows(&header, rows)
+}
+
+/// Returns a value with all its digits. Whole numbers, such as counts, have no fraction.
+fn exact(value: Option<f64>) -> Cell {
+    match value {
+        Some(value) if value.fract() == 0.0 && value.abs() < 1e15 => Cell::json(value as i64),
+        value => Cell::Json(finite(value)),
+    }
 }
 
 /// A value without digits that carry no information.
@@ -110,14 +158,14 @@ fn finite(value: Option<f64>) -> Json {
     }
 }
 
-async fn points(
-    collection: &TimeSeries,
-    selector: &Selector,
-    times: std::ops::Range<i64>,
+fn points(
+    found: &[(Series, Vec<Point>)],
     limit: usize,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let found = collection.points(selector, times, limit).await?;
+    if found.iter().any(|(_, points)| points.len() == limit) {
+        output.remark("there may be more points; use a larger --points");
+    }
     if output.is_json() {
         let found: Vec<Json> =
             found.iter().map(|(series, points)| of_series(series, points)).collect();
@@ -125,10 +173,14 @@ async fn points(
     }
     let rows = found.iter().flat_map(|(series, points)| {
         points.iter().map(move |point| {
-            vec![series.to_string(), time::text(point.at_ns), point.value.to_string()]
+            vec![
+                Cell::Name(series.to_string().into()),
+                Cell::Label(time::text(point.at_ns)),
+                exact(Some(point.value)),
+            ]
         })
     });
-    output.table(&["series", "time", "value"], rows)
+    output.rows(&["series", "time", "value"], rows)
 }
 
 fn of_series(series: &Series, points: &[Point]) -> Json {

@@ -1,9 +1,11 @@
 //! Parsing and printing of times and durations.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use aspen_core::runtime;
+use jiff::Timestamp;
 
+use super::dates;
 use crate::args::ts::{TimeUnit, parse_width};
 use crate::commands::rfc3339::Time;
 
@@ -38,17 +40,19 @@ pub(super) fn now_ns() -> i64 {
     i64::try_from(runtime::unix_time_ms()).unwrap_or(i64::MAX).saturating_mul(1_000_000)
 }
 
-/// Parses RFC 3339, nanoseconds, `now`, or a time before it (`-1h`).
+/// Parses a date or time as `ingest` does, nanoseconds, `now`, or a time before it (`-1h`).
 pub(super) fn parse(text: &str, now_ns: i64) -> Result<i64, String> {
     if text == "now" {
         return Ok(now_ns);
     }
-    if let Ok(at_ns) = text.parse() {
+    if let Some(at_ns) = dates::compact(text).or_else(|| text.parse().ok()) {
         return Ok(at_ns);
     }
     match text.strip_prefix('-') {
         Some(ago) => Ok(now_ns.saturating_sub(parse_width(ago)?)),
-        None => Time::parse(text).and_then(Time::unix_ns).ok_or_else(|| unknown(text)),
+        None => dates::unambiguous(text)
+            .and_then(Time::unix_ns)
+            .ok_or_else(|| format!("{}, nor an unambiguous date, like 2024-05-01", unknown(text))),
     }
 }
 
@@ -152,17 +156,15 @@ impl Decimal {
     }
 }
 
-/// A time as RFC 3339, or as nanoseconds where RFC 3339 has none.
+/// Formats a time as RFC 3339.
 pub(in crate::commands) fn text(at_ns: i64) -> String {
-    let since = u64::try_from(at_ns).ok().map(Duration::from_nanos);
-    match since.and_then(|since| SystemTime::UNIX_EPOCH.checked_add(since)) {
-        Some(time) if at_ns % 1_000_000_000 == 0 => {
-            humantime::format_rfc3339_seconds(time).to_string()
-        }
-        Some(time) if at_ns % 1_000_000 == 0 => humantime::format_rfc3339_millis(time).to_string(),
-        Some(time) => humantime::format_rfc3339_nanos(time).to_string(),
-        None => format!("{at_ns} ns"),
-    }
+    let digits = match (at_ns % 1_000_000_000, at_ns % 1_000_000) {
+        (0, _) => 0,
+        (_, 0) => 3,
+        _ => 9,
+    };
+    Timestamp::from_nanosecond(at_ns.into())
+        .map_or_else(|_| format!("{at_ns} ns"), |time| format!("{time:.digits$}"))
 }
 
 /// A duration, or `for ever`.
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!(text(0), "1970-01-01T00:00:00Z");
         assert_eq!(text(1_500_000_000), "1970-01-01T00:00:01.500Z");
         assert_eq!(text(1), "1970-01-01T00:00:00.000000001Z");
-        assert_eq!(text(-1), "-1 ns");
+        assert_eq!(text(-1), "1969-12-31T23:59:59.999999999Z");
         assert_eq!(
             (width(Some(90_000_000_000)), width(None)),
             ("1m 30s".into(), "for ever".into())

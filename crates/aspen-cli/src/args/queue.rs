@@ -1,0 +1,42 @@
+//! Arguments of `aspen queue`.
+
+use std::ffi::OsString;
+
+use clap::Subcommand;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum QueueCommand {
+    /// List queues with their depth, dead letters, and the age of the oldest ready message.
+    List,
+    /// Print the oldest undelivered messages, and leave them in the queue.
+    Peek {
+        /// The queue name.
+        name: OsString,
+        /// Print dead letters instead.
+        #[arg(long)]
+        dead: bool,
+        /// Maximum number of messages.
+        #[arg(long, default_value_t = 10)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+        limit: u32,
+    },
+    /// Send a message and print its id.
+    Send {
+        /// The queue name.
+        name: OsString,
+        /// The message, or `-` to read it verbatim from standard input.
+        #[arg(allow_negative_numbers = true)]
+        body: OsString,
+    },
+    /// Put dead letters back into the queue. Exits with 3 if an id is not a dead letter.
+    Retry {
+        /// The queue name.
+        name: OsString,
+        /// The message ids, as printed by `peek --dead`.
+        #[arg(required_unless_present = "all")]
+        ids: Vec<u64>,
+        /// Retry all dead letters.
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
+    },
+}

@@ -1,0 +1,26 @@
+//! Arguments of `aspen table`.
+
+use clap::{Args, Subcommand};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TableCommand {
+    /// List the typed tables that have entries.
+    List,
+    /// Print the entries of a typed table in key order. To filter them, use `aspen sql`.
+    Scan(TableScanArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TableScanArgs {
+    /// The table name.
+    pub(crate) name: String,
+    /// Maximum number of entries. A note on standard error says if there are more.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) limit: u64,
+    /// Print all entries.
+    #[arg(long, conflicts_with = "limit")]
+    pub(crate) all: bool,
+    /// Start at the last key.
+    #[arg(long)]
+    pub(crate) reverse: bool,
+}

@@ -1,0 +1,179 @@
+//! Prepares the collection and the column types for an import of documents.
+
+use std::sync::Arc;
+
+use aspen_client::txn::Database;
+use aspen_core::MemoryStore;
+use aspen_layers::Namespace;
+use aspen_layers::document::tabular::{ColumnType, FieldSurvey, TypeOptions, TypeSurvey};
+use aspen_layers::document::{
+    Collection, CollectionOptions, Collections, DocumentError, DocumentIndex, FieldPath,
+};
+use aspen_layers::query::Query;
+
+use super::progress_bar;
+use crate::args::data::ImportArgs;
+use crate::commands::doc::names;
+use crate::exit::CliError;
+use crate::import::{
+    DocumentRows, ID_COLUMN, IMPORT_RECORD_BYTES_MAX, explain_column, find_column,
+};
+use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Row, unreadable};
+
+/// The number of existing documents that show which fields are text.
+const EXISTING_SAMPLE: usize = 100;
+
+/// Opens the collection. An empty one in memory stands in for one that does not exist yet, so that
+/// an input that is refused creates nothing.
+pub(super) async fn open_for_checks(
+    database: &Database,
+    namespace: &Namespace,
+    path: &str,
+) -> Result<Collection, CliError> {
+    match Collections::in_namespace(namespace).open(database, names(path)).await {
+        Err(DocumentError::NoCollection { .. }) => {
+            create(&Database::new(Arc::new(MemoryStore::new())), namespace, path).await
+        }
+        opened => Ok(opened?),
+    }
+}
+
+pub(super) async fn create(
+    database: &Database,
+    namespace: &Namespace,
+    path: &str,
+) -> Result<Collection, CliError> {
+    let (collections, options) =
+        (Collections::in_namespace(namespace), CollectionOptions::default());
+    match Box::pin(collections.create_or_open(database, names(path), options)).await {
+        Err(error @ DocumentError::NoCollection { .. }) => {
+            Err(CliError::from(error).at("its drop is unfinished (see `aspen operations`)"))
+        }
+        opened => Ok(opened?),
+    }
+}
+
+pub(super) async fn existing_fields(collection: &Collection) -> Result<FieldSurvey, CliError> {
+    let mut fields = FieldSurvey::default();
+    for document in collection.find_page(Query::default(), EXISTING_SAMPLE, None).await?.documents {
+        fields.add(document.id(), &document.value()?)?;
+    }
+    Ok(fields)
+}
+
+/// Returns the indexes of `--index`, each named after its field.
+pub(super) fn indexes(
+    args: &ImportArgs,
+    collection: &Collection,
+    table: Option<&DocumentRows>,
+) -> Result<Vec<DocumentIndex>, CliError> {
+    let index = |field: &String| {
+        let mut path = field.clone();
+        if let Some(table) = table {
+            let names: Vec<_> = table.schema.columns().map(|(name, _)| name).collect();
+            let name = names[find_column(&names, "--index", field).map_err(CliError::Invalid)?];
+            path = format!("['{name}']");
+        }
+        let index = DocumentIndex::new(field).field(FieldPath::new(&path)?.to_string());
+        if collection.options().indexes.iter().any(|other| other.name == *field && *other != index)
+        {
+            return Err(CliError::Invalid(format!(
+                "index {field} already exists with another definition"
+            )));
+        }
+        Ok(index)
+    };
+    args.index.iter().map(index).collect()
+}
+
+/// Decides the column types from a whole file, or from the start of a pipe. Also returns warnings.
+pub(super) fn survey(
+    args: &ImportArgs,
+    input: &Input,
+    layout: Layout,
+    existing: &FieldSurvey,
+) -> Result<(DocumentRows, Vec<String>), CliError> {
+    let header = header(args, input, layout).map_err(CliError::Invalid)?;
+    let name = |index| match header.cell(index).trim() {
+        "" => format!("column{}", index + 1),
+        name => name.to_owned(),
+    };
+    let owned: Vec<String> = (0..header.width()).map(name).collect();
+    let names: Vec<&str> = owned.iter().map(String::as_str).collect();
+    let id = match &args.id_field {
+        Some(id) => Some(names[find_column(&names, "--id-column", id).map_err(CliError::Invalid)?]),
+        None => names.contains(&ID_COLUMN).then_some(ID_COLUMN),
+    };
+    let options = type_options(args, &names, layout, existing).map_err(CliError::Invalid)?;
+    let mut survey = TypeSurvey::new(owned.clone(), options)?;
+    // Bad rows are reported later, with their line numbers.
+    let mut add = |record: FoundRecord| match record.content {
+        Ok(Content::Row(row)) if DocumentRows::check(&header, &row).is_ok() => {
+            survey.add(row.cells());
+            true
+        }
+        _ => args.skip_bad > 0,
+    };
+    if input.file_bytes.is_some() {
+        let source = args.format.open(&args.file)?.1.source;
+        let mut reader = RecordReader::new(source, layout, IMPORT_RECORD_BYTES_MAX, (0, 0));
+        let bar = progress_bar(input.file_bytes).with_message("surveyed");
+        reader.next().map_err(unreadable)?;
+        while reader.next().map_err(unreadable)?.is_some_and(&mut add) {
+            bar.set_position(reader.bytes());
+        }
+        bar.finish_and_clear();
+    } else {
+        input.sample(layout).skip(1).all(add);
+    }
+    let schema = survey.finish().map_err(|error| CliError::Invalid(explain_column(error)))?;
+    let mut warnings = schema.notes().to_vec();
+    if let Some(name) = names.iter().find(|name| name.parse().is_ok_and(f64::is_finite)) {
+        warnings.push(format!("a column is named {name}; check that the first row is a header"));
+    }
+    let (id, is_id_stored) = (id.map(str::to_owned), args.id_field.is_some());
+    Ok((DocumentRows { schema, header, id, is_id_stored }, warnings))
+}
+
+fn header(args: &ImportArgs, input: &Input, layout: Layout) -> Result<Row, String> {
+    let header = match input.sample(layout).next() {
+        Some(FoundRecord { content: Ok(Content::Row(header)), .. }) => header,
+        Some(FoundRecord { content: Err(error), line }) => {
+            return Err(format!("line {line}: {error}"));
+        }
+        _ => return Err("the input is empty; its first row must name the columns".to_owned()),
+    };
+    let has_separators = input.start.iter().any(|byte| b",;\t|".contains(byte));
+    if header.width() == 1 && has_separators && args.separator.is_none() {
+        return Err(format!(
+            "the first row names only one column, {:?}; remove any lines above the header, or \
+             pass --separator",
+            crate::text::excerpt(header.cell(0).as_bytes(), 80)
+        ));
+    }
+    Ok(header)
+}
+
+fn type_options(
+    args: &ImportArgs,
+    names: &[&str],
+    layout: Layout,
+    existing: &FieldSurvey,
+) -> Result<TypeOptions, String> {
+    let mut options = TypeOptions::default();
+    options.nulls.clone_from(&args.typing.nulls);
+    options.decimal_mark = args.typing.decimal_mark();
+    options.is_localized = matches!(layout, Layout::Table(_, style) if style.separator == b';');
+    for (index, name) in names.iter().enumerate() {
+        // A second file of postal codes may happen to have no leading zero.
+        if existing.type_of(name) == Some(ColumnType::Text)
+            || (*name == ID_COLUMN && args.id_field.is_none())
+        {
+            options.types.insert(index, ColumnType::Text);
+        }
+    }
+    for (column, kind) in &args.typing.types {
+        options.types.insert(find_column(names, "--type", column)?, *kind);
+    }
+    Ok(options)
+}

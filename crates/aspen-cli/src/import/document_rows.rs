@@ -1,0 +1,84 @@
+//! Converts the rows of a table to documents.
+
+use aspen_layers::document::tabular::{ColumnError, ColumnProblem, TableSchema};
+use serde_json::Value as Json;
+
+use crate::reader::Row;
+use crate::text::shell_word;
+
+/// The column in which an export writes the ids. By default, it is not imported as a field.
+pub(crate) const ID_COLUMN: &str = "_id";
+
+#[derive(Clone, Debug)]
+pub(crate) struct DocumentRows {
+    pub(crate) schema: TableSchema,
+    pub(crate) header: Row,
+    /// The name of the column that holds the ids.
+    pub(crate) id: Option<String>,
+    pub(crate) is_id_stored: bool,
+}
+
+impl DocumentRows {
+    /// Returns whether a row lacks cells. Fails if the input seems to be cut off.
+    pub(super) fn is_short(&self, row: &Row, is_unterminated: bool) -> Result<bool, String> {
+        let (cells, width) = (row.len(), self.schema.columns().len());
+        if cells < width && is_unterminated {
+            return Err(format!(
+                "the last row has {cells} of {width} cells and no line end, so the input seems to \
+                 be cut off; if it is complete, end it with a line break"
+            ));
+        }
+        Ok(cells < width)
+    }
+
+    /// Returns the id and the document of a row.
+    pub(super) fn document(&self, row: &Row) -> Result<(Option<String>, Json), String> {
+        Self::check(&self.header, row)?;
+        let mut fields = self.schema.document(|column| row.cell(column)).map_err(explain_column)?;
+        let Some(name) = &self.id else { return Ok((None, fields.into())) };
+        let id =
+            if self.is_id_stored { fields.get(name).cloned() } else { fields.shift_remove(name) };
+        match id {
+            Some(Json::String(id)) => Ok((Some(id), fields.into())),
+            Some(Json::Number(id)) if !id.is_f64() => Ok((Some(id.to_string()), fields.into())),
+            Some(Json::Null) | None => Err(format!("the id column {name:?} is empty")),
+            Some(_) => Err(format!("an id is text or an integer; pass {}", as_text(name))),
+        }
+    }
+
+    /// Checks that a row is data that belongs under this header.
+    pub(crate) fn check(header: &Row, row: &Row) -> Result<(), String> {
+        let (cells, width) = (row.width(), header.width());
+        if cells > width {
+            return Err(format!(
+                "{cells} cells, but the first row names {width} columns; remove any lines above \
+                 the header, name every column, and quote cells that contain the separator"
+            ));
+        }
+        if width > 1
+            && row.cells().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.cells())
+        {
+            return Err("the header is repeated (--skip-bad N skips such lines)".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Estimates the size of a row's document, which repeats the names.
+    pub(super) fn document_bytes(&self, row: &Row) -> usize {
+        self.header.cells().chain(row.cells()).map(|text| text.len() + 3).sum()
+    }
+}
+
+/// Adds the flags that settle the problem.
+pub(crate) fn explain_column(error: ColumnError) -> String {
+    let flags = match error.problem {
+        ColumnProblem::DecimalMark => "--decimal-point, --decimal-comma".to_owned(),
+        ColumnProblem::MissingValue => format!("--null {}", shell_word(&error.cell)),
+        _ => "a --type and a decimal mark that fit,".to_owned(),
+    };
+    format!("{error}; pass {flags} or {}", as_text(&error.column))
+}
+
+fn as_text(column: &str) -> String {
+    format!("--type {}", shell_word(&format!("{column}=text")))
+}
