@@ -64,6 +64,9 @@ fn queries() -> Vec<String> {
         "= '[\"a\",4]'",
         "IN (1, '1', 2.0, 1.5, 'a', NULL)",
         "IN (SELECT x FROM b)",
+        "IN (SELECT CAST(x AS INTEGER) FROM b)",
+        "IN (SELECT id FROM a)",
+        "NOTNULL AND (@, 1) IN (SELECT x, 1 FROM b)",
         "> 1",
         "= 1 OR @ = 'a'",
     ];

@@ -26,6 +26,8 @@ pub(super) struct Pushdown {
     pub(super) text_stays_text: bool,
     /// Whether anything can have numeric affinity. The columns of named tables never do.
     pub(super) has_numeric_affinity: bool,
+    /// Whether there may be an `IN` on a row value, which a table cannot tell from an equality.
+    pub(super) has_row_in: bool,
 }
 
 impl Pushdown {
@@ -37,6 +39,12 @@ impl Pushdown {
         Self {
             // Only an explicit collation overrides that of the key column.
             lookups: !(has("COLLATE") && has("IN")),
+            has_row_in: query.split(')').skip(1).any(|rest| {
+                rest.trim_start()
+                    .split(|character: char| !character.is_ascii_alphabetic())
+                    .next()
+                    .is_some_and(|word| word.eq_ignore_ascii_case("IN"))
+            }),
             counts: true,
             text_stays_text: !MIXING_KEYWORDS.into_iter().any(has),
             has_numeric_affinity: ["CAST", "KV", "ROWID", "OID"].into_iter().any(has),

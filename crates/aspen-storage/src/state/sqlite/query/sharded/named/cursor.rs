@@ -1,11 +1,13 @@
 //! The cursor of a named table. SQLite checks each condition again, so it may return extra rows.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ffi::c_int;
 use std::sync::Arc;
 
-use aspen_core::{KeyRange, KeyValue, SqlValue};
+use aspen_core::{Key, KeyRange, KeyValue, SqlValue};
 use rusqlite::Error;
+use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
@@ -15,6 +17,12 @@ use super::super::wanted::Wanted;
 use super::join_index::{JoinHash, JoinIndex};
 use super::table::OpenTable;
 use crate::state::sqlite::query::run;
+
+/// The plan for `IN` on the id. Other plans are the number of a column.
+pub(super) const ID_LIST: c_int = -1;
+
+/// The most ids of an `IN` that are looked up. For more, the table is scanned.
+const ID_LOOKUPS_MAX: usize = 10_000;
 
 #[repr(C)]
 pub(super) struct NamedCursor {
@@ -44,15 +52,25 @@ impl NamedSearch {
         Self::ranges(table, table.rows.ranges())
     }
 
+    fn id_list(table: &OpenTable, values: &Filters<'_>) -> rusqlite::Result<Self> {
+        let (mut ids, mut keys) = (values.in_values(0)?, BTreeSet::new());
+        while let Some(id) = ids.next()? {
+            match exact_key(table, id) {
+                Some(key) if keys.len() < ID_LOOKUPS_MAX => keys.insert(key),
+                None if id == ValueRef::Null => continue,
+                _ => return Ok(Self::all(table)),
+            };
+        }
+        Ok(Self::ranges(table, keys.iter().map(KeyRange::single).collect()))
+    }
+
     /// Finds the rows whose column may equal a value.
     fn equal(table: &OpenTable, column: usize, value: ValueRef<'_>) -> rusqlite::Result<Self> {
         if value == ValueRef::Null {
             return Ok(Self::ranges(table, Vec::new()));
         }
-        let pushdown = table.session.pushdown;
         if table.rows.is_id(column)
-            && (!pushdown.has_numeric_affinity || pushdown.is_exact_lookup(value))
-            && let Some(key) = table.rows.key(&run::value(value))
+            && let Some(key) = exact_key(table, value)
         {
             return Ok(Self::ranges(table, vec![KeyRange::single(&key)]));
         }
@@ -84,6 +102,12 @@ impl NamedSearch {
             }
         }
     }
+}
+
+fn exact_key(table: &OpenTable, id: ValueRef<'_>) -> Option<Key> {
+    let pushdown = table.session.pushdown;
+    let is_exact = !pushdown.has_numeric_affinity || pushdown.is_exact_lookup(id);
+    is_exact.then(|| table.rows.key(&run::value(id)))?
 }
 
 fn build_index(table: &OpenTable, column: usize) -> rusqlite::Result<JoinIndex> {
@@ -127,6 +151,7 @@ unsafe impl VTabCursor for NamedCursor {
         values: &Filters<'_>,
     ) -> rusqlite::Result<()> {
         self.search = match (usize::try_from(column), values.iter().next()) {
+            _ if column == ID_LIST => NamedSearch::id_list(&self.table, values)?,
             (Ok(column), Some(value)) => NamedSearch::equal(&self.table, column, value)?,
             _ => NamedSearch::all(&self.table),
         };

@@ -13,7 +13,7 @@ use rusqlite::vtab::{IndexConstraintOp, IndexInfo, Module, VTab, VTabConnection,
 use rusqlite::{Connection, Error};
 
 use super::super::session::QuerySession;
-use super::cursor::NamedCursor;
+use super::cursor::{ID_LIST, NamedCursor};
 use super::join_index::JoinIndex;
 use super::{NamedTable, read};
 use crate::state::sqlite::query::views::Views;
@@ -100,9 +100,11 @@ unsafe impl VTab<'_> for NamedVTab {
 
     /// Uses at most one equality, and passes its column as the plan's number.
     fn best_index(&self, info: &mut IndexInfo) -> rusqlite::Result<bool> {
-        let searches = info.constraints().enumerate().filter_map(|(place, constraint)| {
+        // SQLite reports `IN` only for the first 32 constraints.
+        let searches = info.constraints().take(32).enumerate().filter_map(|(place, constraint)| {
             let column = usize::try_from(constraint.column() - 1).ok()?;
             let is_usable = self.table.session.pushdown.lookups
+                && !self.table.session.pushdown.has_row_in
                 && constraint.is_usable()
                 && constraint.operator() == IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_EQ
                 && info.collation(place).ok()?.eq_ignore_ascii_case("BINARY");
@@ -115,7 +117,10 @@ unsafe impl VTab<'_> for NamedVTab {
         let best = searches.min();
         if let Some((_, place, column)) = best {
             info.constraint_usage(place).set_argv_index(1);
-            info.set_idx_num(column - 1);
+            // Given the values of an `IN` one by one, SQLite would compare with another affinity.
+            let is_list = info.is_in_constraint(place)?;
+            info.set_in_constraint(place, is_list)?;
+            info.set_idx_num(if is_list { ID_LIST } else { column - 1 });
         }
         let rows = best.map_or(1_000_000, |(rows, ..)| rows);
         info.set_estimated_rows(rows.into());
