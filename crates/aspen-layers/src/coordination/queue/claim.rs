@@ -100,19 +100,22 @@ impl MessageClaims<'_> {
         candidates: usize,
     ) -> Result<Option<(Vec<AvailableMessage>, QueueScan)>, CoordinationError> {
         let (heads, mark) = (&self.keyspace.coordinator.queue_heads, self.keyspace.revival_mark());
-        let known = heads.get(&mark);
-        let head = known.unwrap_or_else(QueueHead::start);
-        let mut range = self.keyspace.messages_from(keys::IN_FLIGHT, head.in_flight);
-        range.end = Some(mark.successor());
-        let mut page = self
-            .keyspace
-            .scan(ScanRequest { limit: SCAN_RESULTS_MAX, ..ScanRequest::new(range) })
-            .await?;
-        let revival = page.entries.pop_if(|last| last.key == mark).map(|mark| mark.mod_revision);
-        if known.is_some() && revival != head.revival {
-            heads.forget(&mark);
-            return Ok(None);
-        }
+        let mut known = heads.get(&mark);
+        let (head, page, revival) = loop {
+            let head = known.unwrap_or_else(QueueHead::start);
+            let mut range = self.keyspace.messages_from(keys::IN_FLIGHT, head.in_flight);
+            range.end = Some(mark.successor());
+            let mut page = self
+                .keyspace
+                .scan(ScanRequest { limit: SCAN_RESULTS_MAX, ..ScanRequest::new(range) })
+                .await?;
+            let revival =
+                page.entries.pop_if(|last| last.key == mark).map(|mark| mark.mod_revision);
+            if known.is_none() || revival == head.revival {
+                break (head, page, revival);
+            }
+            known = None;
+        };
         let revision = page.revision;
         let mut available: Vec<_> =
             page.entries.into_iter().filter_map(|entry| self.delivered(entry)).collect();

@@ -59,8 +59,4 @@ impl QueueHeads {
         }
         heads.insert(queue, head);
     }
-
-    pub(super) fn forget(&self, queue: &Key) {
-        self.0.lock().remove(queue);
-    }
 }
