@@ -79,7 +79,9 @@ async fn create(
     let index = DocumentIndex { name: index.name, fields, covering, unique, only };
     let existing = documents.indexes().await?.into_iter().find(|(other, _)| other.name == name);
     // The same command resumes an interrupted build.
-    if existing.is_some_and(|(other, state)| other != index || state == IndexState::Readable) {
+    if existing
+        .is_some_and(|(other, state)| no_build || other != index || state == IndexState::Readable)
+    {
         return Err(CliError::Invalid(format!("index {name} already exists")));
     }
     if !no_build {
