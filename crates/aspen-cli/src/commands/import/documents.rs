@@ -106,10 +106,12 @@ pub(super) fn survey(
     };
     let options = type_options(args, &names, layout, existing).map_err(CliError::Invalid)?;
     let mut survey = TypeSurvey::new(owned.clone(), options)?;
+    let mut last = Row::default();
     // Bad rows are reported later, with their line numbers.
     let mut add = |record: FoundRecord| match record.content {
         Ok(Content::Row(row)) if DocumentRows::check(&header, &row).is_ok() => {
             survey.add(row.cells());
+            last = row;
             true
         }
         _ => args.skip_bad > 0,
@@ -127,12 +129,22 @@ pub(super) fn survey(
         input.sample(layout).skip(1).all(add);
     }
     let schema = survey.finish().map_err(|error| CliError::Invalid(explain_column(error)))?;
-    let mut warnings = schema.notes().to_vec();
+    let warnings = [schema.notes(), &layout_warnings(&names, &last)].concat();
+    let (id, is_id_stored) = (id.map(str::to_owned), args.id_field.is_some());
+    Ok((DocumentRows { schema, header, id, is_id_stored }, warnings))
+}
+
+/// Warns of a first row that looks like data, and of a last row that does not.
+fn layout_warnings(names: &[&str], last: &Row) -> Vec<String> {
+    let mut warnings = Vec::new();
     if let Some(name) = names.iter().find(|name| name.parse().is_ok_and(f64::is_finite)) {
         warnings.push(format!("a column is named {name}; check that the first row is a header"));
     }
-    let (id, is_id_stored) = (id.map(str::to_owned), args.id_field.is_some());
-    Ok((DocumentRows { schema, header, id, is_id_stored }, warnings))
+    let label = last.cells().find(|cell| !cell.is_empty()).unwrap_or_default().to_lowercase();
+    if matches!(label.trim_matches([' ', ':']), "total" | "totals" | "grand total" | "sum") {
+        warnings.push("the last row looks like a total, but is imported as a document".to_owned());
+    }
+    warnings
 }
 
 fn header(args: &ImportArgs, input: &Input, layout: Layout) -> Result<Row, String> {

@@ -112,3 +112,11 @@ async fn an_exported_table_comes_back_equal() {
     shell.ok("export ~/c.csv --collection b --no-ids --spreadsheet").await;
     assert_eq!(shell.read("c.csv"), format!("\u{feff}{}", csv.replace('=', "'=")));
 }
+
+#[tokio::test]
+async fn formatted_numbers_and_totals_cause_warnings() {
+    let shell = Shell::new();
+    shell.write("a.csv", "item,price\nnut,$5\nTotal,$5\n");
+    let (_, warnings) = shell.run("import ~/a.csv --collection c").await.unwrap();
+    assert!(warnings.contains("\"$5\" is not a number") && warnings.contains("like a total"));
+}

@@ -54,3 +54,13 @@ pub(super) fn is_lossy(cell: &str, number: f64) -> bool {
     let (number, precision) = (number.abs(), digits.len().min(100) - 1);
     !matches(format!("{number:e}")) && !matches(format!("{number:.precision$e}"))
 }
+
+/// Returns whether a cell is a number with a unit, a currency or an unusual sign, such as `5 kg`,
+/// `$5` or `(5)`.
+pub(super) fn is_decorated(cell: &str) -> bool {
+    let with_unit = cell.rsplit_once(' ').filter(|(_, unit)| unit.chars().count() <= 4);
+    let bare = with_unit
+        .map_or(cell, |(number, _)| number)
+        .trim_matches(|character: char| !character.is_alphanumeric());
+    finite(bare, '.').or_else(|| finite(bare, ',')).is_some()
+}

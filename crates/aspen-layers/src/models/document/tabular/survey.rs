@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::InvalidRequest;
 
-use super::number::{finite, is_lossy};
+use super::number::{finite, is_decorated, is_lossy};
 use super::schema::{TypedColumn, boolean, is_null};
 use super::{ColumnError, ColumnProblem, ColumnType, TABLE_COLUMNS_MAX, TableSchema, excerpt};
 
@@ -110,7 +110,7 @@ impl TypeSurvey {
                 }
             } else if let Some(word) = &evidence.word
                 && chosen.is_none()
-                && evidence.numbers > evidence.words
+                && (evidence.numbers > evidence.words || is_decorated(word))
             {
                 notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
             }
