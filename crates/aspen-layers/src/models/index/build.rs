@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::pacing::{Clients, Throttle};
-use aspen_core::runtime;
+use aspen_core::{Key, runtime};
 use aspen_txn::{Transaction, TransactionError};
 use futures_util::future;
 
@@ -13,6 +13,7 @@ use super::pace::Pace;
 use super::progress::StoredProgress;
 use super::statistics::decode_count;
 use super::{Codec, Collection, IndexError, IndexState, Progress, Reader};
+use crate::RemovalProgress;
 
 /// Indexing a record costs about as much as copying this many bytes.
 const RECORD_COST_BYTES: usize = 500;
@@ -31,6 +32,8 @@ pub struct IndexBuild<C: Codec> {
     failures: u32,
     /// The next step, prepared while the previous one was committed.
     ahead: Option<PreparedStep>,
+    /// The last outdated entry that was removed.
+    cleared: Option<Key>,
 }
 
 /// A step that is ready to be committed.
@@ -51,6 +54,7 @@ impl<C: Codec> Collection<C> {
             partition: 0,
             failures: 0,
             ahead: None,
+            cleared: None,
         }
     }
 
@@ -78,7 +82,7 @@ impl<C: Codec> Collection<C> {
                 self.build(&name).await?;
             }
         }
-        self.clear_dropped().await
+        self.clear_dropped(&RemovalProgress::default()).await
     }
 
     /// Rebuilds an index: disables it, removes its entries, and indexes every record. Queries do
@@ -153,9 +157,14 @@ impl<C: Codec> IndexBuild<C> {
 
     async fn done(&mut self, step: StepOutcome, took: Duration) {
         self.failures = 0;
+        if let StepOutcome::Cleared(_, last) = &step {
+            self.cleared = Some(last.clone());
+        }
         match step {
             StepOutcome::Readable => self.partition += 1,
-            StepOutcome::Worked(worked) | StepOutcome::Indexed(worked, _) => {
+            StepOutcome::Cleared(worked, _)
+            | StepOutcome::Worked(worked)
+            | StepOutcome::Indexed(worked, _) => {
                 let rest = self.pace.done(worked, took);
                 if !rest.is_zero() {
                     // It would be out of date after the pause.
@@ -212,7 +221,12 @@ impl<C: Codec> IndexBuild<C> {
     async fn prepare(&self, progress: Option<StoredProgress>) -> Result<PreparedStep, IndexError> {
         let inner = &self.collection.inner;
         let tx = inner.database.begin();
-        let build_step = BuildStep { inner, tx: &tx, keys: &inner.keys[self.partition] };
+        let build_step = BuildStep {
+            inner,
+            tx: &tx,
+            keys: &inner.keys[self.partition],
+            cleared: self.cleared.as_ref(),
+        };
         match build_step.prepare(&self.name, progress, self.pace.size()).await {
             Ok(step) => Ok(PreparedStep { tx, step }),
             Err(error) => {
