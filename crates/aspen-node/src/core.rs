@@ -104,8 +104,8 @@ impl Core {
         self.host.ailments().into_iter().chain(certificate).collect()
     }
 
-    /// Returns how much longer a leader on this node should wait for other groups. A slow node leads
-    /// only if the others are slow too, and then two writes in a row take up to four syncs.
+    /// Returns how much longer a leader on this node should wait for other groups. A slow node
+    /// leads only if the others are slow too, and then two writes in a row take up to four syncs.
     pub(crate) fn slow_disk_allowance(&self) -> Duration {
         4 * self.host.slowness().unwrap_or_default()
     }

@@ -90,7 +90,8 @@ impl<F> Listing<F> {
 }
 
 fn is_denied(error: &BackupError) -> bool {
-    matches!(error, BackupError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
+    let BackupError::Io { source, .. } = error else { return false };
+    source.kind() == io::ErrorKind::PermissionDenied
 }
 
 /// A segment with its place.

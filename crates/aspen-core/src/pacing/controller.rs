@@ -39,7 +39,7 @@ pub(super) struct Controller {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+enum RateChange {
     Faster,
     Hold,
     Slower,
@@ -76,16 +76,16 @@ impl Controller {
             return rate;
         }
         let rate = match self.judge(0, &recent[0]).max(self.judge(1, &recent[1])) {
-            Some(Verdict::Slower) => rate / 2,
+            Some(RateChange::Slower) => rate / 2,
             // A rate that goes unused has not been tested.
-            Some(Verdict::Faster) if has_worked => rate + rate / 8,
+            Some(RateChange::Faster) if has_worked => rate + rate / 8,
             _ => rate,
         };
         rate.clamp(RATE_MIN, RATE_MAX)
     }
 
     /// Aims below the bounds of twice the usual median and three times the 99th percentile.
-    fn judge(&mut self, kind: usize, recent: &FineHistogram) -> Option<Verdict> {
+    fn judge(&mut self, kind: usize, recent: &FineHistogram) -> Option<RateChange> {
         let count = i64::from(u32::try_from(recent.count()).ok().filter(|count| *count > 0)?);
         let [mut usual, none] = Kinds::default();
         self.usual.iter().for_each(|kinds| usual.add_between(&none, &kinds[kind]));
@@ -96,11 +96,11 @@ impl Controller {
         let debt = &mut self.debts[kind];
         *debt = (*debt + added).clamp(-CREDIT_INTERVALS_MAX * count, DEBT_INTERVALS_MAX * count);
         Some(if recent.percentile(50) > limit(50, 3) || (added > 0 && *debt > 0) {
-            Verdict::Slower
+            RateChange::Slower
         } else if *debt > 0 {
-            Verdict::Hold
+            RateChange::Hold
         } else {
-            Verdict::Faster
+            RateChange::Faster
         })
     }
 }

@@ -24,8 +24,8 @@ const PLACE_KEPT_FOR: Duration = Duration::from_millis(2 * TURN_POLL_MS);
 /// holds. A lower factor shortens the longest waits; a higher one runs more turns at a time.
 const OVERDUE_FACTOR: u64 = 2;
 
-/// A holder is *late* after this part of its hold, which covers one attempt. It then no longer blocks
-/// those that merely write the same keys: they would meet its locks only while it commits.
+/// A holder is *late* after this part of its hold, which covers one attempt. It then no longer
+/// blocks those that merely write the same keys: they would meet its locks only while it commits.
 const LATE_AFTER_PART: u32 = 4;
 
 #[derive(Default)]

@@ -7,8 +7,8 @@ use aspen_core::pacing::{Clients, Throttle};
 
 use super::chunk_window::CHUNK_BYTES_MAX;
 
-/// The group may be a replica short meanwhile. So a transfer keeps the rate that ends it within this
-/// many seconds, up to [`LARGE_SNAPSHOT_RATE`].
+/// The group may be a replica short meanwhile. So a transfer keeps the rate that ends it within
+/// this many seconds, up to [`LARGE_SNAPSHOT_RATE`].
 const PACED_SECONDS: u64 = 30;
 const LARGE_SNAPSHOT_RATE: u64 = 32_000_000;
 

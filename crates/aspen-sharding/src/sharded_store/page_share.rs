@@ -9,8 +9,8 @@ const SHARE_BYTES_MIN: usize = 64 * 1024;
 /// The part of a page that a shard is asked for at once.
 ///
 /// Hashing spreads a range evenly unless few partitions fill it, so a shard's part of a page is
-/// asked for, with a margin of three standard deviations, and twice as much each time that it was not
-/// enough: even when one shard has it all, a page takes a logarithmic number of requests.
+/// asked for, with a margin of three standard deviations, and twice as much each time that it was
+/// not enough: even when one shard has it all, a page takes a logarithmic number of requests.
 #[derive(Clone, Copy)]
 pub(super) struct PageShare {
     pub(super) limit: u32,

@@ -99,6 +99,7 @@ fn sampled(status: ClusterStatus) -> ClusterSample {
         reports: Vec::new(),
         upgrade: None,
         resize: None,
+        auto_growth: None,
         restoring: Vec::new(),
         integrity: Vec::new(),
         ailments: Vec::new(),
