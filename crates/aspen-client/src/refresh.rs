@@ -15,6 +15,9 @@ use crate::shared::Shared;
 /// How many nodes one refresh asks before it gives up; the next failure starts another.
 const REFRESH_PEERS_MAX: usize = 5;
 
+/// A healthy node waits a second for a sick one before it returns the status.
+const STATUS_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+
 /// The shortest time between two refreshes: many requests that fail together cause one.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
@@ -99,7 +102,7 @@ impl Shared {
             let Some(peer) = self.routes.pick(GroupId::META, Affinity::Any, &tried) else { return };
             tried.insert(peer.endpoint);
             let request = ClientRequest::Control(ControlRequest::Status);
-            let timeout = self.options.attempt_timeout();
+            let timeout = self.options.attempt_timeout().max(STATUS_TIMEOUT_MIN);
             match self.channel.call(&peer, request, timeout).await {
                 Ok(ClientResponse::Control(Ok(ControlResponse::Status(status)))) => {
                     return self.routes.learn(&status);
