@@ -40,8 +40,7 @@ macro_rules! targets {
 }
 
 targets! {
-    watch::QueuePolls, contention::EndClaim, health::GetLeader, growth::GetLatencies
-        => |_| Target::Caller;
+    watch::QueuePolls, contention::EndClaim, health::GetLeader => |_| Target::Caller;
     contention::TakeTurn, contention::ProtectReads
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
@@ -55,7 +54,8 @@ targets! {
     etcd::SwapEtcdAuth, integrity::VerifyGroup, integrity::GetIntegrity,
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
-    health::GetAilments, growth::GetSpace, growth::SetGrowth, growth::GetGrowth
+    health::GetAilments, growth::GetLatencies, growth::GetSpace, growth::SetGrowth,
+    growth::GetGrowth
         => |_| Target::Cluster;
 }
 
