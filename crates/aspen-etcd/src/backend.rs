@@ -79,6 +79,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Runs a command exactly once. A rejection is an error.
     async fn propose(&self, command: EtcdCommand) -> Result<Reply, WriteError>;
 
+    /// Sends [`aspen_core::request::etcd::DefragmentEtcd`].
+    async fn defragment(&self, _revision: Revision) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Returns the keyspace's leases.
     fn leases(&self) -> &dyn Leases;
 

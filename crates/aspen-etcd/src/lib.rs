@@ -22,6 +22,7 @@ mod bolt_format;
 mod budget;
 mod compactor;
 mod concurrency;
+mod defragment;
 mod error;
 mod gateway;
 mod kv;

@@ -112,11 +112,6 @@ impl Gateway {
         })
     }
 
-    /// Does nothing: compaction returns free space to the file system.
-    pub async fn defragment(&self, _: Empty) -> Result<HeaderOnly> {
-        Ok(HeaderOnly::default())
-    }
-
     /// Transfers the leadership of the keyspace.
     pub async fn move_leader(&self, request: MoveLeaderRequest) -> Result<HeaderOnly> {
         in_time(self.backend.move_leader(request.target_id)).await?;

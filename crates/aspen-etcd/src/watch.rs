@@ -4,7 +4,7 @@
 //! message for each watch with a backlog. Progress is reported only at the end of a round, so it is
 //! never ahead of an unsent event, nor behind a sent one.
 
-mod change_pages;
+pub(crate) mod change_pages;
 mod events;
 mod hub;
 

@@ -5,6 +5,7 @@ mod client_suite;
 mod differential;
 mod endpoint;
 mod keyspace;
+mod large_deletes;
 mod limits;
 mod operation;
 mod programs;

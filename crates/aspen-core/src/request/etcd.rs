@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{BatchClass, Request, RequestId, RequestSpec};
 use crate::capability::Capability;
 use crate::etcd::EtcdCommand;
-use crate::{GroupId, Reply, Rights, SessionStamp, WriteError};
+use crate::{GroupId, Reply, Revision, Rights, SessionStamp, WriteError};
 
 /// Asks whether the cluster has an etcd keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,5 +114,25 @@ impl Request for SwapEtcdAuth {
 
     fn leader_of(&self) -> Option<GroupId> {
         Some(GroupId::META)
+    }
+}
+
+/// Frees the values that a revision of the etcd keyspace has replaced, by compacting to a new,
+/// empty revision. Does nothing unless that revision is the latest, and that of a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DefragmentEtcd(pub Revision);
+
+impl Request for DefragmentEtcd {
+    type Response = ();
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(37),
+        label: "defragment_etcd",
+        rights: Rights::Admin,
+        batch: BatchClass::Write,
+        capability: Some(Capability::GROWTH),
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(GroupId::ETCD)
     }
 }

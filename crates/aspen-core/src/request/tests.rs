@@ -230,4 +230,5 @@ fn growth_requests_are_pinned() {
     let plan = Some(GrowthPlan { shards: 5, reason: "r".into(), starts_in_ms: 6, obstacle: None });
     let status = Some(GrowthStatus { policy, plan });
     pin(&GetGrowth, &[36, 0], &status, &[1, 2, 3, 4, 0, 1, 5, 1, b'r', 6, 0]);
+    pin(&super::etcd::DefragmentEtcd(crate::Revision::new(2)), &[37, 1, 2], &(), &[]);
 }

@@ -8,7 +8,7 @@ use crate::Backend;
 const EVENTS_PER_STEP: usize = 32;
 
 /// The events of one or more whole revisions from the start of a span.
-pub(super) struct ChangePages<'a> {
+pub(crate) struct ChangePages<'a> {
     range: &'a KeyRange,
     /// Everything up to here has been returned.
     pub(super) position: WatchPosition,
@@ -16,12 +16,12 @@ pub(super) struct ChangePages<'a> {
 }
 
 impl<'a> ChangePages<'a> {
-    pub(super) fn new(range: &'a KeyRange, (first, last): (Revision, Revision)) -> Self {
+    pub(crate) fn new(range: &'a KeyRange, (first, last): (Revision, Revision)) -> Self {
         let position = WatchPosition::through(Revision::new(first.get().saturating_sub(1)));
         Self { range, position, last }
     }
 
-    pub(super) async fn next(
+    pub(crate) async fn next(
         &mut self,
         backend: &dyn Backend,
     ) -> Result<Option<Vec<WatchEvent>>, ReadError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
 use aspen_core::etcd::EtcdCommand;
-use aspen_core::request::etcd::SwapEtcdAuth;
+use aspen_core::request::etcd::{DefragmentEtcd, SwapEtcdAuth};
 use aspen_core::{
     ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases,
     LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent,
@@ -148,6 +148,14 @@ impl Backend for NodeBackend {
 
     async fn propose(&self, command: EtcdCommand) -> Result<Reply, WriteError> {
         self.keyspace.propose_etcd(command).await
+    }
+
+    async fn defragment(&self, revision: Revision) -> Result<(), Error> {
+        match self.client.request(&DefragmentEtcd(revision)).await {
+            // During an upgrade, the space returns with the next compaction.
+            Err(error) if error.is_unsupported() || error.is_not_enabled() => Ok(()),
+            done => done.map_err(|error| Error::new(Code::Unavailable, error)),
+        }
     }
 
     fn leases(&self) -> &dyn Leases {

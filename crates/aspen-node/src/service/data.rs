@@ -1,16 +1,17 @@
 //! Reads and writes of a batch: those of one group share a call, and so a round of consensus.
 
 use std::collections::BTreeMap;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use aspen_core::request::RequestError;
-use aspen_core::request::etcd::ProposeEtcd;
+use aspen_core::request::etcd::{DefragmentEtcd, ProposeEtcd};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, LeaseRequest,
     LeaseResponse, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadRequest, Reply,
     ScanRequest, SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll,
     WatchPollError, WatchReply, WriteError, WriteFailure, runtime,
 };
+use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join_all, join3};
 
@@ -159,12 +160,7 @@ pub(super) async fn propose_etcd(
     ProposeEtcd { session, command }: ProposeEtcd,
 ) -> Result<Result<Reply, WriteError>, RequestError> {
     let proposing = async {
-        let missing = || WriteError::not_applied(not_here_to_write(core, GroupId::ETCD));
-        let group = core.host.group(GroupId::ETCD).ok_or_else(missing)?;
-        if group.is_disputed() {
-            let detail = "the replicas differ; see `aspen doctor`".to_owned();
-            return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
-        }
+        let group = etcd_replica(core)?;
         if command.stored_bytes() > 0 {
             core.guard.require_room()?;
         }
@@ -176,6 +172,27 @@ pub(super) async fn propose_etcd(
     let (began, result) = (runtime::now(), proposing.await);
     core.foreground.record(caller.endpoint, Served::WRITE, began);
     Ok(result.map_err(|error| locate_write(&core.directory, error)))
+}
+
+pub(super) async fn defragment_etcd(
+    core: &Core,
+    _: Caller,
+    DefragmentEtcd(revision): DefragmentEtcd,
+) -> Result<(), RequestError> {
+    let command = ExtendedCommand::EtcdDefragment(revision);
+    let proposal = ExtendedProposal { session: None, command };
+    etcd_replica(core)?.propose_extended(proposal, &core.registry().enabled).await?;
+    Ok(())
+}
+
+fn etcd_replica(core: &Core) -> Result<Arc<Group>, WriteError> {
+    let missing = || WriteError::not_applied(not_here_to_write(core, GroupId::ETCD));
+    let group = core.host.group(GroupId::ETCD).ok_or_else(missing)?;
+    if group.is_disputed() {
+        let detail = "the replicas differ; see `aspen doctor`".to_owned();
+        return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
+    }
+    Ok(group)
 }
 
 async fn other(service: &Service, caller: Caller, request: ClientRequest) -> ClientResponse {

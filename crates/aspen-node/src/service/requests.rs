@@ -12,7 +12,7 @@ use aspen_core::request::credentials::{
     GetCredentials, GetCredentialsRevision, RestoreCredentials,
 };
 use aspen_core::request::etcd::{
-    CreateEtcdKeyspace, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
+    CreateEtcdKeyspace, DefragmentEtcd, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader};
@@ -91,6 +91,7 @@ handlers! {
     GetSpace => resize::space::report,
     SetGrowth => resize::auto::set_policy,
     GetGrowth => resize::auto::status,
+    DefragmentEtcd => super::data::defragment_etcd,
 }
 
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(

@@ -55,7 +55,7 @@ targets! {
     replication::SetReplication, replication::GetReplication, upgrade::GetBuildInfo,
     upgrade::GetUpgradeStatus, upgrade::FinishUpgrade, upgrade::RequireCapabilities,
     health::GetAilments, growth::GetLatencies, growth::GetSpace, growth::SetGrowth,
-    growth::GetGrowth
+    growth::GetGrowth, etcd::DefragmentEtcd
         => |_| Target::Cluster;
 }
 

@@ -54,6 +54,18 @@ fn compact<T: Tables + ?Sized>(tables: &mut T, revision: Revision) -> Result<Rep
     Ok(super::compact(tables, horizon)?)
 }
 
+pub(super) fn defragment<T: Tables + ?Sized>(
+    tables: &mut T,
+    revision: Revision,
+) -> Result<Reply, StateError> {
+    let group = tables.group_mut();
+    if group.revision != revision || group.horizon.next() != revision {
+        return Ok(Reply::Compacted { horizon: group.horizon });
+    }
+    group.revision = revision.next();
+    super::compact(tables, revision)
+}
+
 fn txn<T: Tables + ?Sized>(
     tables: &mut T,
     steps: Vec<Step>,

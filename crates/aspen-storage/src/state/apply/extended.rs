@@ -5,7 +5,7 @@
 
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::etcd::EtcdCommand;
-use aspen_core::{Reply, SessionStamp, TransactionOutcome};
+use aspen_core::{Reply, Revision, SessionStamp, TransactionOutcome};
 use serde::{Deserialize, Serialize};
 
 use super::delete_budget::DeleteBudget;
@@ -36,6 +36,8 @@ pub enum ExtendedCommand {
     Etcd(EtcdCommand),
     /// Like `Etcd`, with a higher limit on the keys that it deletes.
     EtcdLargeDelete(EtcdCommand),
+    /// See [`aspen_core::request::etcd::DefragmentEtcd`].
+    EtcdDefragment(Revision),
 }
 
 /// The properties of a command. None of them has a default.
@@ -72,6 +74,9 @@ impl ExtendedCommand {
             Self::EtcdLargeDelete(_) => {
                 CommandSpec { capability: Capability::ETCD_LARGE_DELETES, runs_while_closed: false }
             }
+            Self::EtcdDefragment(_) => {
+                CommandSpec { capability: Capability::GROWTH, runs_while_closed: false }
+            }
             Self::Etcd(_) => {
                 CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
             }
@@ -102,6 +107,7 @@ pub(super) fn apply<T: Tables + ?Sized>(
         ExtendedCommand::EtcdLargeDelete(command) => {
             etcd::apply(tables, command, DeleteBudget::LARGE)
         }
+        ExtendedCommand::EtcdDefragment(revision) => etcd::defragment(tables, revision),
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }
         | ExtendedCommand::Dispute { .. } => {
