@@ -1,9 +1,11 @@
-//! A disk that is full for a while: the state cannot be flushed, and no snapshot be built.
+//! A disk that is full or busy for a while: the state cannot be flushed, and no snapshot be built.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use aspen_core::capability::Capabilities;
+use aspen_core::request::integrity::Pace;
 use aspen_core::runtime::watch;
 use aspen_core::{
     Access, ClusterController, Consistency, ControlError, GroupRole, Key, LeaseId, LockHeld,
@@ -11,7 +13,7 @@ use aspen_core::{
 };
 use aspen_raft::{Group, RaftHost, RaftOptions};
 use aspen_storage::{
-    AppliedState, Changes, ChangesRequest, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
+    AppliedState, Changes, ChangesRequest, DigestScan, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
     MemoryLogStore, MemoryStateMachine, SnapshotFile, StateError, StateMachine,
 };
 use async_trait::async_trait;
@@ -28,6 +30,8 @@ struct FullDisk {
     flushed: Mutex<AppliedState>,
     /// How often something needed the disk while it was full.
     refused: AtomicU64,
+    /// Held during a long flush.
+    flusher: tokio::sync::Mutex<()>,
 }
 
 impl FullDisk {
@@ -130,6 +134,7 @@ impl StateMachine for FullDisk {
 
     async fn flush(&self) -> Result<AppliedState, StateError> {
         self.room()?;
+        let _flusher = self.flusher.lock().await;
         let flushed = self.state.flush().await?;
         *self.flushed.lock() = flushed.clone();
         Ok(flushed)
@@ -146,6 +151,11 @@ impl StateMachine for FullDisk {
 
     async fn latest_snapshot(&self) -> Result<Option<SnapshotFile>, StateError> {
         self.state.latest_snapshot().await
+    }
+
+    async fn begin_digest(&self) -> Result<DigestScan, StateError> {
+        let _flusher = self.flusher.lock().await;
+        self.state.begin_digest().await
     }
 
     fn incoming_path(&self) -> PathBuf {
@@ -187,6 +197,7 @@ impl Node {
             full: AtomicBool::new(false),
             flushed: Mutex::default(),
             refused: AtomicU64::new(0),
+            flusher: tokio::sync::Mutex::default(),
         });
         let host = RaftHost::new(node, TestNetwork::new().transport(node), options);
         let log = MemoryLogStore::new().group(GROUP);
@@ -242,4 +253,19 @@ async fn a_replica_that_cannot_flush_lives_and_shortens_its_log_later() {
     node.disk.full.store(false, Ordering::Relaxed);
     node.wait_purged().await;
     node.put("after").await;
+}
+
+#[tokio::test]
+async fn a_comparison_during_a_long_flush_does_not_block_writes() {
+    let (node, enabled) = (Node::leading().await, Capabilities::supported());
+    node.put("before").await;
+    let flushing = node.disk.flusher.lock().await;
+    let writing = async {
+        for _ in 0..20 {
+            runtime::timeout(PATIENCE, node.put("during")).await.unwrap();
+        }
+        drop(flushing);
+    };
+    let (compared, ()) = tokio::join!(node.group.verify(Pace::Full, &enabled), writing);
+    assert_eq!(compared.unwrap().replicas.len(), 1);
 }
