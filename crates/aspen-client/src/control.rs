@@ -10,6 +10,7 @@ use aspen_net::{CallError, PeerAddress};
 
 use crate::attempts::Attempts;
 use crate::deadline::Deadline;
+use crate::refresh::STATUS_TIMEOUT_MIN;
 use crate::routes::Affinity;
 use crate::shared::Shared;
 
@@ -117,7 +118,9 @@ impl ControlCall<'_> {
     }
 
     fn attempt_timeout(&self) -> Duration {
-        if is_repeatable(&self.request) {
+        if matches!(self.request, ControlRequest::Status | ControlRequest::NodeReports) {
+            self.attempts.timeout(0).max(STATUS_TIMEOUT_MIN).min(self.attempts.remaining())
+        } else if is_repeatable(&self.request) {
             self.attempts.timeout(0)
         } else {
             self.attempts.remaining()

@@ -16,7 +16,7 @@ use crate::shared::Shared;
 const REFRESH_PEERS_MAX: usize = 5;
 
 /// A healthy node waits a second for a sick one before it returns the status.
-const STATUS_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+pub(crate) const STATUS_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// The shortest time between two refreshes: many requests that fail together cause one.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
