@@ -65,7 +65,10 @@ impl Shared {
             Clients::All => GetLatencies::All,
             Clients::Others => GetLatencies::WithoutCaller,
         };
-        self.request(&request).await.ok()
+        match self.request(&request).await {
+            Err(error) if error.is_unsupported() || error.kind() == ErrorKind::Denied => None,
+            response => Some(response.unwrap_or_default()),
+        }
     }
 
     async fn send_encoded(

@@ -150,10 +150,13 @@ impl Poller {
         }
     }
 
-    /// Returns whether the store has reported latencies.
+    /// Returns whether the store reports latencies at all.
     async fn poll(&mut self) -> Result<bool, runtime::Elapsed> {
         let nodes = runtime::timeout(POLL_TIMEOUT, self.store.latencies(self.clients)).await?;
         let Some((nodes, throttle)) = nodes.zip(self.throttle.upgrade()) else { return Ok(false) };
+        if nodes.is_empty() {
+            return Ok(true);
+        }
         let has_worked = std::mem::take(&mut throttle.0.lock().has_worked);
         let rate = self.controller.next_rate(nodes, has_worked);
         tracing::debug!(bytes_per_s = rate, "background work is paced");

@@ -71,7 +71,8 @@ pub trait KeyValueStore: Send + Sync {
     }
 
     /// Returns the latencies by which background work [paces](crate::pacing) itself. Without them,
-    /// it runs at full speed. A store that wraps another should forward this method.
+    /// it runs at full speed. They are empty if no node can tell at the moment. A store that wraps
+    /// another should forward this method.
     async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
         let _ = clients;
         None

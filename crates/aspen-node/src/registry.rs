@@ -105,6 +105,11 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
+    /// Returns whether the two differ at most in their revision.
+    pub(crate) fn has_contents_of(&self, other: &Self) -> bool {
+        Self { revision: other.revision, ..self.clone() } == *other
+    }
+
     /// Reads the registry from the meta group.
     pub(crate) async fn load(meta: &Group, consistency: Consistency) -> Result<Self, ReadError> {
         Self::read_pages(consistency, |request| meta.scan(request)).await

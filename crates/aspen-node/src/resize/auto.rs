@@ -72,16 +72,19 @@ pub(crate) async fn grow(core: Arc<Core>) {
 }
 
 async fn plan(core: &Core, registry: &Registry, policy: GrowthPolicy) -> Option<GrowthPlan> {
+    if registry.resize.as_ref().is_some_and(ResizeRecord::is_under_way) {
+        core.growth_notice.withdraw();
+        return None;
+    }
     let space = Space::measure(core).await;
     let nodes = node_views(registry, &|_| true).values().filter(|node| !node.draining).count();
-    let is_resizing = registry.resize.as_ref().is_some_and(ResizeRecord::is_under_way);
     let needed = needed_shards(&policy, &space.shard_sizes(registry), nodes);
-    let Some((count, reason)) = needed.filter(|_| !is_resizing) else {
+    let Some((count, reason)) = needed else {
         core.growth_notice.withdraw();
         return None;
     };
     let starts_in_ms = core.growth_notice.remaining_ms(policy, count.get(), &reason);
-    let is_at_rest = core.placement.result.lock().at_rest == Some(registry.revision);
+    let is_at_rest = core.placement.result.lock().status_at(registry.revision).at_rest;
     let mut obstacle = find_obstacle(registry, policy, &space, is_at_rest);
     if obstacle.is_none() {
         let refusal = requests::check_cluster(core, registry, count, &space).await.err();

@@ -164,9 +164,11 @@ impl<'a> Coordinator<'a> {
         failures: &mut Failures,
     ) -> Result<(), Interrupted> {
         let term = core.meta().metrics().term;
-        let throttle = Throttle::yielding_to(Arc::new(client.clone()), Clients::All).await;
-        let mut coordinator = Self { core, client, term, number: 0, throttle };
+        let mut coordinator =
+            Self { core, client, term, number: 0, throttle: Throttle::unlimited() };
         coordinator.take_charge().await?;
+        // The first poll can be slow, and closed shards must not wait for it.
+        coordinator.throttle = Throttle::yielding_to(Arc::new(client.clone()), Clients::All).await;
         let working = async {
             coordinator.prepare().await?;
             tokio::select! {

@@ -74,7 +74,7 @@ pub(super) async fn start_as_planned(
 ) -> Result<(), ControlError> {
     let count = ShardCount::new(shards).map_err(|error| ControlError::Bug(error.to_string()))?;
     let decide = |registry: &Registry| {
-        if (Registry { revision: planned_on.revision, ..registry.clone() }) != *planned_on {
+        if !registry.has_contents_of(planned_on) {
             return Err(unavailable("the cluster has changed meanwhile"));
         }
         begin(registry, count, None, &|_| true)

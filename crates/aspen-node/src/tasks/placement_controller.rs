@@ -232,12 +232,8 @@ async fn write(
     operations: Vec<Operation>,
 ) -> Result<(), ChangeError<Outdated>> {
     let decide = |current: &Registry| {
-        let current = Registry { revision: decided_on.revision, ..current.clone() };
         let leads = core.leads_meta() && core.meta().metrics().term == term;
-        match current == *decided_on && leads {
-            true => Ok(operations.clone()),
-            false => Err(Outdated),
-        }
+        (leads && current.has_contents_of(decided_on)).then(|| operations.clone()).ok_or(Outdated)
     };
     registry::change(&core.meta(), decide).await?;
     core.registry_changed.notify_one();
