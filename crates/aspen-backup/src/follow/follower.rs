@@ -1,5 +1,8 @@
 //! The task that keeps a continuous backup up to date.
 
+mod bases;
+mod chores;
+
 use std::convert::Infallible;
 use std::ops::Range;
 use std::time::Duration;
@@ -9,28 +12,18 @@ use aspen_core::{ReadError, WatchError, WatchUpdate};
 use aspen_sharding::ShardedUpdate;
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 
-use super::catalog::first_segment;
+use self::bases::{NewBase, write_base};
+use self::chores::Chain;
 use super::directory::BaseFile;
 use super::feed::{Feed, Point};
 use super::recorder::Recorder;
 use super::segment::{Revisions, includes};
-use super::{
-    BackupPlan, FollowStatus, GAP_MS, PastMoment, PastState, in_background, metrics, prune,
-};
-use crate::{BackupError, Location, Moment, StoreShards};
+use super::{BackupPlan, FollowStatus, GAP_MS, in_background, metrics, prune};
+use crate::{BackupError, Moment, StoreShards};
 
 /// How often a moment is recorded that can be restored. More often locks the store more often for
 /// a moment, if it is written to constantly.
 const CUT_EVERY: Duration = Duration::from_secs(1);
-
-/// How often old files are looked for.
-const PRUNE_EVERY: Duration = Duration::from_secs(60);
-
-/// How long to wait before a base that has failed is begun again.
-const BASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
-
-/// The least number of bytes of changes after which a new base is worth its time.
-const BASE_AFTER_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
 /// The length at which a segment is followed by the next, in bytes.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
@@ -44,9 +37,6 @@ const REMOTE_UPKEEP_EVERY: Duration = Duration::from_secs(3_600);
 /// The length of a segment in object storage. Only an upload of one request is atomically
 /// exclusive.
 const REMOTE_SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
-
-/// How often object storage is checked for lost files, while segments are being added.
-const REMOTE_CHECK_EVERY: Duration = Duration::from_secs(300);
 
 const COMPACTED: &str = "changes were compacted before they were recorded";
 
@@ -72,18 +62,6 @@ pub(super) async fn record(
             }
         }
     }
-}
-
-/// A base under way.
-type NewBase<'a> = BoxFuture<'a, Result<BaseFile, BackupError>>;
-
-/// What the files of a chain are good for.
-enum Chain {
-    Intact,
-    /// No base leads to its newest changes.
-    Broken,
-    /// A file has disappeared, for example by a bucket's lifecycle rule.
-    Lost(Location),
 }
 
 struct Follower<'a> {
@@ -168,47 +146,6 @@ impl<'a> Follower<'a> {
             last_check: now,
             status,
         }
-    }
-
-    /// Looks for the base of a chain that goes on. Reading its files may take longer than the store
-    /// keeps history, so that happens while changes are recorded.
-    async fn find_base(&mut self) -> Result<(), BackupError> {
-        let directory = self.plan.files();
-        let found = in_background(move || {
-            let chain = directory
-                .within(u64::MAX..=u64::MAX)
-                .segments()?
-                .usable
-                .pop()
-                .map(|segment| segment.header.chain);
-            for base in directory.near(u64::MAX)?.bases()?.usable.into_iter().rev() {
-                let taken_ms = base.header.taken_ms;
-                let segments = directory.within(taken_ms..=taken_ms).segments()?.usable;
-                let first = first_segment(&segments, &base).map(|first| &segments[first]);
-                if let Some(first) = first.filter(|first| Some(first.header.chain) == chain) {
-                    return Ok(Some((base, first.number)));
-                }
-            }
-            Ok(None)
-        });
-        let Some((base, first)) = found.await? else { return Ok(()) };
-        (self.last_base, self.checked_segments) = (Some(base), first..first);
-        let path = self.plan.directory.clone();
-        self.chore =
-            Some(in_background(move || match PastState::search(&path, &PastMoment::Latest) {
-                Ok(state) => {
-                    state
-                        .warnings()
-                        .iter()
-                        .for_each(|problem| tracing::warn!(problem, "a file is damaged"));
-                    Ok(Chain::Intact)
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "writing a new base");
-                    Ok(Chain::Broken)
-                }
-            }));
-        Ok(())
     }
 
     /// Waits for the next thing to happen; answers the status when a moment was recorded.
@@ -347,82 +284,6 @@ impl<'a> Follower<'a> {
         }
         Ok(())
     }
-
-    fn check_files_if_due(&mut self) {
-        let (files, end) = (self.plan.files(), self.recorder.segments_end());
-        let usual = if !files.path().is_remote() {
-            PRUNE_EVERY
-        } else if end == self.checked_segments.end {
-            REMOTE_UPKEEP_EVERY
-        } else {
-            REMOTE_CHECK_EVERY
-        };
-        let every =
-            self.plan.base_every_ms.map_or(usual, |ms| usual.min(Duration::from_millis(ms)));
-        let is_due = self.chore.is_none() && self.last_check.elapsed() >= every;
-        let Some(base) = self.last_base.as_ref().filter(|_| is_due) else { return };
-        (self.checked_segments.end, self.last_check) = (end, runtime::now());
-        let (base, segments) = (base.path.clone(), self.checked_segments.clone());
-        let check =
-            move || Ok(files.find_missing(base, segments)?.map_or(Chain::Intact, Chain::Lost));
-        self.chore = Some(in_background(check));
-    }
-
-    fn prune_if_due(&mut self) {
-        let (now, plan) = (runtime::now(), self.plan);
-        if now < self.next_prune || self.chore.is_some() {
-            return;
-        }
-        self.next_prune =
-            now + if plan.directory.is_remote() { REMOTE_UPKEEP_EVERY } else { PRUNE_EVERY };
-        self.chore = Some(Box::pin(async move {
-            // A destination that forbids deletions must still get new changes.
-            if let Err(error) = plan.prune().await {
-                tracing::warn!(%error, "failed to remove old backups");
-            }
-            Ok(Chain::Intact)
-        }));
-    }
-
-    fn start_base_if_due(&mut self) {
-        let (store, plan) = (self.store, self.plan);
-        let changed = self.recorder.recorded_bytes - self.recorded_at_base;
-        let is_outdated = |base: &BaseFile| {
-            let by_default = base.len_bytes.max(BASE_AFTER_BYTES_MIN);
-            let age_ms = self.status.time_ms.saturating_sub(base.header.taken_ms);
-            let is_old = plan.base_every_ms.is_some_and(|every_ms| age_ms >= every_ms);
-            changed >= plan.options.base_after_bytes.unwrap_or(by_default)
-                || (is_old && base.header.revisions != self.status.revisions)
-        };
-        let may_start = self.base.is_none() && runtime::now() >= self.base_not_before;
-        if may_start && self.last_base.as_ref().is_none_or(is_outdated) {
-            self.recorded_at_base = self.recorder.recorded_bytes;
-            let is_first = self.last_base.is_none();
-            let writing = async move {
-                write_base(store, plan, Moment::newest(store).await?, is_first).await
-            };
-            self.base = Some(writing.boxed());
-        }
-    }
-
-    fn base_written(&mut self, written: Result<BaseFile, BackupError>) -> Result<(), BackupError> {
-        self.base = None;
-        match written {
-            Ok(base) => {
-                let first = self.recorder.segments_end() - u64::from(!base.path.is_remote());
-                (self.last_base, self.checked_segments) = (Some(base), first..first);
-                if self.plan.directory.is_remote() {
-                    self.next_prune = runtime::now();
-                }
-            }
-            Err(error @ BackupError::Io { .. }) => return Err(error),
-            Err(error) => {
-                tracing::warn!(%error, "failed to write the base; starting it again");
-                self.base_not_before = runtime::now() + BASE_AGAIN_AFTER;
-            }
-        }
-        Ok(())
-    }
 }
 
 fn count_gap(status: &mut FollowStatus, reason: &str) {
@@ -440,21 +301,6 @@ async fn new_chain<'a>(
     let changes = Feed::after(store, revisions.clone()).await?;
     let recorder = Recorder::begin(&plan.files(), store, plan.options.origin, revisions).await?;
     Ok((recorder, changes, write_base(store, plan, moment, true).boxed()))
-}
-
-async fn write_base(
-    store: &StoreShards,
-    plan: &BackupPlan,
-    mut moment: Moment,
-    is_first: bool,
-) -> Result<BaseFile, BackupError> {
-    moment.is_awaited = is_first;
-    moment.manifest.iter_mut().for_each(|manifest| manifest.is_followed = true);
-    let (header, manifest) = (moment.header.clone(), moment.manifest.clone());
-    let path = plan.files().base_path(&header);
-    let len_bytes = path.write_backup(store, &moment, &plan.progress).await?.len_bytes;
-    moment.release().await;
-    Ok(BaseFile { path, header, manifest, len_bytes })
 }
 
 async fn discard_unfinished(plan: &BackupPlan) -> Result<(), BackupError> {
