@@ -12,8 +12,9 @@ use aspen_core::{
     NodeId, ReadConflict, ReadReply, Reply, Revision, ScanPage, ScanRequest, Validation, runtime,
 };
 use aspen_raft::{Group, RaftHost, RaftOptions};
+use aspen_storage::state::DigestScan;
 use aspen_storage::{
-    AppliedState, Changes, ChangesRequest, DigestScan, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
+    AppliedState, Changes, ChangesRequest, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
     MemoryLogStore, MemoryStateMachine, SnapshotFile, StateError, StateMachine,
 };
 use async_trait::async_trait;
