@@ -9,7 +9,7 @@ use crate::cluster::{Binaries, Client, Hosts, Interrupt, Layout, Running};
 use crate::exec::output_within;
 use crate::failure::Outcome;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The number of clients that load the keys.
 pub(super) const LOADERS: u64 = 64;
@@ -61,6 +61,12 @@ impl MeasuredAspen {
             Row::parse(&output).map(Row::without_failed_swaps)
         });
         row.map_err(|cause| measuring("aspen", cause))
+    }
+
+    /// Times an `aspen` command that goes through all keys.
+    pub(super) fn time<const N: usize>(&self, arguments: [&str; N]) -> Outcome<Duration> {
+        let start = Instant::now();
+        output_within(&mut self.client.command(arguments), LOADS_WITHIN).map(|_| start.elapsed())
     }
 
     /// Stops the nodes in order.

@@ -42,7 +42,8 @@ impl ClientOptions {
         let (has_clients, picks_keys) = match measurement {
             Measurement::Clients(Workload::IndexVsScan)
             | Measurement::Restart
-            | Measurement::Transfer => (false, false),
+            | Measurement::Transfer
+            | Measurement::LongScan => (false, false),
             Measurement::Clients(workload) => (true, workload.picks_keys()),
             Measurement::Etcd(..) => (true, false),
             Measurement::Scaling => (true, true),

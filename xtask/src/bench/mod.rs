@@ -9,6 +9,7 @@ mod guard;
 mod hiqlite;
 mod index_vs_scan;
 mod instructions;
+mod long_scan;
 mod memory;
 mod peer;
 mod processor;
@@ -165,7 +166,8 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     if let Some(commit) = &arguments.guard {
         if workloads.len() < arguments.workload.len() {
             return Err(Failure::new(
-                "--guard does not compare `restart`, `index-vs-scan`, `scaling` or `transfer`",
+                "--guard does not compare `restart`, `index-vs-scan`, `scaling`, `transfer` or \
+                 `long-scan`",
             ));
         }
         let base = guard::build(commit, arguments.profile())?;
@@ -188,6 +190,9 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
         if arguments.workload.contains(&Measurement::Transfer) {
             transfer::measure(&run, load, &testbed.hosts)?;
         }
+    }
+    if arguments.workload.contains(&Measurement::LongScan) {
+        long_scan::measure(&run, load, &testbed.hosts, runs)?;
     }
     if arguments.workload.contains(&Measurement::Scaling) {
         scaling::measure(&run, load, runs)?;
@@ -266,11 +271,14 @@ impl BenchArguments {
 
     /// Refuses options that a measurement with its own clusters would ignore.
     fn check_cluster(&self) -> Outcome {
+        let is_for_rows = self.peer.is_some() || self.clients != CLIENTS_DEFAULT;
+        if is_for_rows && self.workload == [Measurement::LongScan] {
+            return Err(Failure::new("--clients and --peer do not apply to `long-scan`"));
+        }
         let own = [Measurement::Scaling, Measurement::Transfer];
         if !own.iter().any(|measurement| self.workload.contains(measurement)) {
             return Ok(());
         }
-        let is_for_rows = self.peer.is_some() || self.clients != CLIENTS_DEFAULT;
         if self.nodes != 3 || self.shards.is_some() || (is_for_rows && self.rows().is_empty()) {
             return Err(Failure::new(
                 "--nodes, --shards, --clients and --peer do not apply to `scaling` or `transfer`",
@@ -302,7 +310,9 @@ impl BenchArguments {
         let others = self
             .workload
             .iter()
-            .filter(|it| matches!(it, Measurement::Transfer | Measurement::Etcd(..)))
+            .filter(|it| {
+                matches!(it, Measurement::Transfer | Measurement::LongScan | Measurement::Etcd(..))
+            })
             .count();
         if self.rows().len() + others < self.workload.len() {
             let refusal =
@@ -324,6 +334,7 @@ impl BenchArguments {
         let rows = self.workload.iter().filter_map(|measurement| match measurement {
             Measurement::Clients(Workload::IndexVsScan)
             | Measurement::Etcd(..)
+            | Measurement::LongScan
             | Measurement::Restart
             | Measurement::Scaling
             | Measurement::Transfer => None,

@@ -24,13 +24,16 @@ pub(super) enum Measurement {
     Scaling,
     /// A snapshot transfer and a backup.
     Transfer,
+    /// A scan of all keys over one shard and over many.
+    LongScan,
 }
 
 /// Every measurement, in the order of the help text. Keys are loaded before each, so that loading
 /// them is none.
 static ALL: LazyLock<Vec<Measurement>> = LazyLock::new(|| {
     let workloads = Workload::value_variants().iter().filter(|it| **it != Workload::Load);
-    let own = [Measurement::Restart, Measurement::Scaling, Measurement::Transfer];
+    let own =
+        [Measurement::Restart, Measurement::Scaling, Measurement::Transfer, Measurement::LongScan];
     let etcd = [
         Measurement::Etcd("update", "Kubernetes' update transaction (--protocol etcd)"),
         Measurement::Etcd("kubernetes", "Update a key that three watches follow (--protocol etcd)"),
@@ -49,12 +52,14 @@ impl ValueEnum for Measurement {
             "Load a million keys on one node, kill it, and measure the time until it serves again";
         let scaling = "Put keys on 3 to 12 nodes, and project their capacity on separate machines";
         let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
+        let long_scan = "Compare a scan of all keys over --shards (default: 16) and over one shard";
         match self {
             Self::Clients(workload) => workload.to_possible_value(),
             Self::Etcd(name, help) => Some(PossibleValue::new(name).help(*help)),
             Self::Restart => Some(PossibleValue::new("restart").help(restart)),
             Self::Scaling => Some(PossibleValue::new("scaling").help(scaling)),
             Self::Transfer => Some(PossibleValue::new("transfer").help(transfer)),
+            Self::LongScan => Some(PossibleValue::new("long-scan").help(long_scan)),
         }
     }
 }
