@@ -6,7 +6,6 @@ pub(crate) mod cluster;
 pub(crate) mod coordination;
 pub(crate) mod data;
 pub(crate) mod document;
-pub(crate) mod file_format;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod operator;

@@ -8,6 +8,7 @@ use aspen_core::request::RequestError;
 use aspen_core::{
     Applied, ControlError, ErrorKind, InvalidRequest, ReadError, SqlError, WatchError, WriteError,
 };
+use aspen_import::ImportError;
 use aspen_layers::coordination::CoordinationError;
 use aspen_layers::document::DocumentError;
 use aspen_layers::time_series::TimeSeriesError;
@@ -98,6 +99,8 @@ pub(crate) enum CliError {
     Document(#[from] DocumentError),
     #[error(transparent)]
     TimeSeries(#[from] TimeSeriesError),
+    #[error(transparent)]
+    Import(#[from] ImportError),
     /// A command that ran under a lock has failed, and has printed why.
     #[error("the command exited with code {0}")]
     Command(u8),
@@ -147,6 +150,8 @@ impl CliError {
             Self::Document(error) => ExitStatus::of_kind(error.kind()),
             Self::TimeSeries(error) if error.may_have_committed() => ExitStatus::Unknown,
             Self::TimeSeries(error) => ExitStatus::of_kind(error.kind()),
+            Self::Import(error) if error.is_outcome_unknown() => ExitStatus::Unknown,
+            Self::Import(error) => ExitStatus::of_kind(error.kind()),
             Self::Command(code) => ExitStatus::Command(*code),
             Self::Sql(error) => ExitStatus::of_kind(error.kind()),
             Self::At { source, .. } => source.status(),
@@ -157,6 +162,7 @@ impl CliError {
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Warnings | Self::Negative | Self::PipeClosed | Self::Command(_) => None,
+            Self::Import(error) if error.is_broken_pipe() => None,
             Self::At { source, .. } => source.message().map(|_| self.to_string()),
             other => Some(other.to_string()),
         }

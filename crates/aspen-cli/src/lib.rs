@@ -8,9 +8,7 @@
 //!   commands in files with the same names.
 //! * Commands print tables by default, and JSON with `--json`. The exit code (`exit`) reports the
 //!   outcome. If the output pipe is closed, the command exits silently.
-//! * `reader` handles all text input from files and standard input.
-//! * `import` and `export` move records in a given `format` between a file and any
-//!   [`aspen_core::KeyValueStore`]. Memory use is bounded regardless of file size.
+//! * `aspen-import` reads all text input, and runs imports and exports.
 //!
 //! Architecture invariant: this crate, including the layers that it uses, accesses a cluster only
 //! through `aspen-client`.
@@ -20,18 +18,13 @@ mod args;
 mod bench;
 mod cluster_sample;
 mod commands;
-mod duplicates;
 mod exit;
-mod export;
-mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
-mod import;
 mod number;
 mod outage;
 mod output;
-mod reader;
 mod removal;
 mod text;
 mod txn;

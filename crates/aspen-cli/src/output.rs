@@ -1,6 +1,7 @@
 //! Output of commands: tables for people, JSON for scripts, remarks beside it.
 
 mod cell;
+mod remarks;
 mod rows;
 
 use std::fmt::Display;
@@ -8,6 +9,7 @@ use std::io::{self, IsTerminal, Write};
 
 use serde_json::Value as Json;
 
+use self::remarks::Remarks;
 use crate::exit::CliError;
 use crate::text;
 
@@ -25,7 +27,7 @@ pub(crate) struct Output {
     header: Vec<String>,
     is_terminal: bool,
     sink: Box<dyn Write>,
-    remarks: Box<dyn Write>,
+    remarks: Remarks,
 }
 
 impl Output {
@@ -43,7 +45,7 @@ impl Output {
             header: Vec::new(),
             is_terminal: false,
             sink,
-            remarks: Box::new(io::stderr()),
+            remarks: Remarks::new(Box::new(io::stderr())),
         }
     }
 
@@ -53,8 +55,8 @@ impl Output {
 
     /// The same with remarks elsewhere.
     #[cfg(test)]
-    pub(crate) fn with_remarks(self, remarks: Box<dyn Write>) -> Self {
-        Self { remarks, ..self }
+    pub(crate) fn with_remarks(self, remarks: Box<dyn Write + Send>) -> Self {
+        Self { remarks: Remarks::new(remarks), ..self }
     }
 
     /// Whether a person reads it directly.
@@ -65,11 +67,14 @@ impl Output {
     /// Tells something that does not belong to the result: on standard error, so that a script's
     /// input stays what it is.
     pub(crate) fn remark(&mut self, text: impl Display) {
-        let line = format!("aspen: {}\n", text::printable(text.to_string().as_bytes()));
         // On a terminal it stands behind what was printed before. The command goes on without a
         // reader of its remarks, and tells later that the one of its output has gone.
         let _ = self.sink.flush();
-        let _ = self.remarks.write_all(line.as_bytes());
+        self.remarks.print(text);
+    }
+
+    pub(crate) fn remarks(&self) -> Remarks {
+        self.remarks.clone()
     }
 
     /// Whether the reader is a script.

@@ -1,27 +1,12 @@
 //! The conversion of bytes to text and JSON, and back.
 
 use aspen_core::{Key, KeyValue, LeaseId, Revision};
-use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
+use data_encoding::BASE64;
 use serde_json::{Map, Value as Json, json};
 
 use crate::number;
 
-/// Bytes as text: UTF-8 as it is but for control characters, anything else escaped (`\xff`).
-pub(crate) fn escape(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
-        _ => bytes.escape_ascii().to_string(),
-    }
-}
-
-/// As [`escape`], cut after `max` characters.
-pub(crate) fn excerpt(bytes: &[u8], max: usize) -> String {
-    let text = escape(&bytes[..bytes.len().min(4 * max + 4)]);
-    match text.char_indices().nth(max) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
-}
+pub(crate) use aspen_import::text::{escape, excerpt, hex, parse_hex, shell_word};
 
 /// Text for a terminal: line ends and tabs stay, other control characters, which a terminal would
 /// obey, and bytes that are not UTF-8 are escaped.
@@ -56,27 +41,6 @@ pub(crate) fn revision(revision: Revision) -> Option<u64> {
     (revision != Revision::OF_SEVERAL_SHARDS).then_some(revision.get())
 }
 
-/// Quotes a word of a command that the user may paste into a shell.
-pub(crate) fn shell_word(word: &str) -> String {
-    let is_plain =
-        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./=".contains(&byte));
-    if is_plain && !word.is_empty() {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
-/// Bytes in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    HEXLOWER.encode(bytes)
-}
-
-/// Parses hexadecimal digits of either case.
-pub(crate) fn parse_hex(text: &[u8]) -> Option<Vec<u8>> {
-    HEXLOWER_PERMISSIVE.decode(text).ok()
-}
-
 /// Adds `name` to a JSON object when the bytes are UTF-8, `name_base64` when they are not.
 pub(crate) fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
@@ -90,22 +54,6 @@ pub(crate) fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[
 pub(crate) fn insert_lease(object: &mut Json, lease: LeaseId) {
     object["lease"] = json!(lease.get());
     object["lease_id"] = json!(lease.to_string());
-}
-
-/// What is wrong with a line that should be a JSON object, and how to mend it if that is known.
-pub(crate) fn json_problem(error: &serde_json::Error, line: &[u8]) -> String {
-    let text = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    let problem = text.strip_suffix(&place).unwrap_or(&text);
-    let hint = match line.trim_ascii() {
-        [b'[', ..] => "; to convert an array to one element per line, use jq -c '.[]'",
-        _ if error.is_eof() => "; each object must be on one line: convert the input with jq -c .",
-        _ => "",
-    };
-    match error.column() {
-        0 => format!("{problem}{hint}"),
-        column => format!("{problem} in column {column}{hint}"),
-    }
 }
 
 /// A key with its value and counters as JSON. The value of a counter is there as a number, too.
@@ -150,15 +98,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_and_the_rest_is_escaped() {
-        assert_eq!(escape("grün".as_bytes()), "grün");
-        assert_eq!(escape(b"a\xff\n"), "a\\xff\\n");
-        assert_eq!(escape(b"orders\x001"), "orders\\x001");
-        assert_eq!(excerpt("äöü".as_bytes(), 2), "äö…");
-        assert_eq!(excerpt(b"ab", 2), "ab");
-    }
-
-    #[test]
     fn a_terminal_is_given_no_commands() {
         assert_eq!(printable("größe\n\t1".as_bytes()), "größe\n\t1");
         assert_eq!(printable(b"\x1b[2J\xff\0"), "\\x1b[2J\\xff\\x00");
@@ -179,17 +118,6 @@ mod tests {
         assert_eq!((&shown["create_revision"], &shown["mod_revision"]), (&Json::Null, &json!(7)));
         assert_eq!(shown["lease_id"], "9007199254740993");
         assert_eq!(shown["number"], 3);
-    }
-
-    #[test]
-    fn json_over_several_lines_is_explained() {
-        let problem = |line: &str| {
-            let error = serde_json::from_str::<Map<String, Json>>(line).unwrap_err();
-            json_problem(&error, line.as_bytes())
-        };
-        assert!(problem("{").ends_with("convert the input with jq -c ."));
-        assert!(problem("[{}]").contains("jq -c '.[]'"));
-        assert_eq!(problem("{\"a\": x}"), "expected value in column 7");
     }
 
     #[test]

@@ -14,6 +14,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("aspen-s3", &["aspen-core", "aspen-backup"]),
     ("aspen-layers-derive", &[]),
     ("aspen-layers", &["aspen-core", "aspen-txn", "aspen-layers-derive"]),
+    ("aspen-import", &["aspen-core", "aspen-txn", "aspen-backup", "aspen-layers"]),
     ("aspen-storage", &["aspen-core"]),
     ("aspen-raft", &["aspen-core", "aspen-storage"]),
     ("aspen-etcd", &["aspen-core"]),
@@ -52,7 +53,15 @@ const EDGES: &[(&str, &[&str])] = &[
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     (
         "aspen-cli",
-        &["aspen-core", "aspen-backup", "aspen-client", "aspen-etcd", "aspen-layers", "aspen-s3"],
+        &[
+            "aspen-core",
+            "aspen-backup",
+            "aspen-client",
+            "aspen-etcd",
+            "aspen-import",
+            "aspen-layers",
+            "aspen-s3",
+        ],
     ),
     ("xtask", &[]),
     // They measure other systems and must not be able to borrow from this one.

@@ -3,10 +3,10 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use aspen_import::{FileFormat, ImportSettings};
 use aspen_layers::document::tabular::ColumnType;
 use clap::Args;
 
-use super::file_format::FileFormat;
 use super::kv::{KeyArgs, RangeArgs};
 
 const FORMATS: &str = "\
@@ -29,8 +29,8 @@ are reported; the last one wins.
 
 With --collection, each row or JSON object is a document. A table's first row names the fields.";
 
-pub(crate) const BATCH_DEFAULT: u32 = 500;
-pub(crate) const IN_FLIGHT_DEFAULT: u32 = 8;
+pub(crate) const BATCH_DEFAULT: u32 = ImportSettings::BATCH_DEFAULT;
+pub(crate) const IN_FLIGHT_DEFAULT: u32 = ImportSettings::IN_FLIGHT_DEFAULT;
 
 /// `import`
 #[derive(Clone, Debug, Args)]
@@ -91,12 +91,12 @@ pub(crate) struct ImportArgs {
     pub(crate) resume: Option<PathBuf>,
     /// Records per transaction. Larger batches are faster; smaller ones block a node for less time.
     #[arg(long, default_value_t = BATCH_DEFAULT)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ImportSettings::BATCH_RECORDS_MAX)))]
     pub(crate) batch: u32,
     /// Maximum number of concurrent transactions. Higher values hide network latency; lower values
     /// leave more capacity for other clients.
     #[arg(long, default_value_t = IN_FLIGHT_DEFAULT)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ImportSettings::BATCHES_IN_FLIGHT_MAX)))]
     pub(crate) in_flight: u32,
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
@@ -145,13 +145,6 @@ pub(crate) struct TypingArgs {
 impl TypingArgs {
     pub(crate) fn decimal_mark(&self) -> Option<char> {
         self.decimal_comma.then_some(',').or(self.decimal_point.then_some('.'))
-    }
-
-    /// Returns the given flags, as a state file records them.
-    pub(crate) fn settings(&self) -> Vec<String> {
-        let types = self.types.iter().map(|(column, kind)| format!("type {column}={kind}"));
-        let nulls = self.nulls.iter().map(|null| format!("null {null}"));
-        types.chain(nulls).chain(self.decimal_mark().map(String::from)).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use aspen_import::{DateOrder, IngestSettings, TimeUnit};
 use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX, Matcher};
 use clap::{Args, Subcommand, ValueEnum};
 
@@ -128,7 +129,7 @@ pub(crate) struct IngestArgs {
     pub(crate) date_order: Option<DateOrder>,
     /// Points per batch. Larger batches fill blocks in one write; smaller ones report progress
     /// sooner.
-    #[arg(long, default_value_t = 20_000)]
+    #[arg(long, default_value_t = IngestSettings::BATCH_DEFAULT)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=BATCH_POINTS_MAX as i64))]
     pub(crate) batch: u32,
     /// Report and skip up to this many invalid lines instead of stopping at the first.
@@ -143,31 +144,6 @@ pub(crate) enum PointFormat {
     Csv,
     /// One JSON object per line.
     Jsonl,
-}
-
-/// The order of the fields in a date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum DateOrder {
-    /// 31/12/2024
-    Dmy,
-    /// 12/31/2024
-    Mdy,
-    /// 2024-12-31 or 20241231
-    Ymd,
-}
-
-/// The unit of a number.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub(crate) enum TimeUnit {
-    /// Nanoseconds.
-    #[default]
-    Ns,
-    /// Microseconds.
-    Us,
-    /// Milliseconds.
-    Ms,
-    /// Seconds.
-    S,
 }
 
 /// A selection of series.

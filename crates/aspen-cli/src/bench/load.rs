@@ -81,7 +81,7 @@ fn start(
     let store = store.clone();
     Ok(runtime::spawn(async move {
         let started = runtime::now();
-        let result = crate::import::set_all(&*store, pairs).await;
+        let result = aspen_import::set_all(&*store, pairs).await;
         (result, super::measure::micros_since(started))
     }))
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use aspen_client::txn::{Database, Transaction};
 use aspen_core::KeyValueStore;
+use aspen_import::{path_segments, text_from};
 use aspen_layers::Namespace;
 use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DOCUMENT_BYTES_MAX, DocumentError, DocumentId,
@@ -19,7 +20,6 @@ use super::operations::with_progress;
 use crate::args::document::{CollectionArgs, DocCommand};
 use crate::exit::CliError;
 use crate::output::Output;
-use crate::reader::text_from;
 
 /// The longest JSON text that is read, in bytes: the largest document with white space.
 const JSON_TEXT_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
@@ -65,9 +65,9 @@ pub(super) async fn run(
             with_progress(async |progress| {
                 let collections = Collections::in_namespace(namespace).with_progress(progress);
                 if recursive {
-                    collections.drop_recursive(&database, names(&collection)).await
+                    collections.drop_recursive(&database, path_segments(&collection)).await
                 } else {
-                    collections.drop(&database, names(&collection)).await
+                    collections.drop(&database, path_segments(&collection)).await
                 }
             })
             .await?;
@@ -126,17 +126,12 @@ async fn change(
     }
 }
 
-/// The names of a collection's path.
-pub(super) fn names(path: &str) -> Vec<&str> {
-    path.split('/').filter(|name| !name.is_empty()).collect()
-}
-
 pub(super) async fn open(
     database: &Database,
     namespace: &Namespace,
     path: &str,
 ) -> Result<Collection, CliError> {
-    Ok(Collections::in_namespace(namespace).open(database, names(path)).await?)
+    Ok(Collections::in_namespace(namespace).open(database, path_segments(path)).await?)
 }
 
 /// JSON as typed: the text, `@FILE`, or `-` for standard input.
@@ -158,7 +153,9 @@ async fn create(
     let schema = args.schema.map(|text| json_from(&text)).transpose()?;
     let options = CollectionOptions { schema, ..CollectionOptions::default() };
     let options = options.placement(args.placement);
-    Collections::in_namespace(namespace).create(database, names(&args.collection), options).await?;
+    Collections::in_namespace(namespace)
+        .create(database, path_segments(&args.collection), options)
+        .await?;
     match output.is_json() {
         true => output.json(&json!({"created": args.collection})),
         false => output.line(format!("created {}", args.collection)),
@@ -192,7 +189,7 @@ async fn list(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let collections = Collections::in_namespace(namespace);
-    let paths = database.run(async |tx| collections.list(&tx, names(below)).await).await?;
+    let paths = database.run(async |tx| collections.list(&tx, path_segments(below)).await).await?;
     let mut rows = Vec::new();
     for path in paths {
         match collections.open(database, &path).await {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use aspen_backup::NewFile;
 use aspen_client::txn::{Database, Snapshot, TransactionError};
 use aspen_core::{KeyRange, KeyValueStore, Pins, Revision, WriteError, WriteFailure};
+use aspen_import::export::{ExportOptions, Exported, TableExport, export, export_documents};
+use aspen_import::{FileFormat, Format, TableOptions};
 use aspen_layers::Namespace;
 use aspen_layers::document::Collection;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -15,11 +17,9 @@ use serde_json::json;
 
 use super::interrupt;
 use crate::args::data::ExportArgs;
-use crate::args::file_format::FileFormat;
 use crate::exit::CliError;
-use crate::export::{ExportOptions, Exported, TableExport, export, export_documents};
-use crate::format::{Format, TableOptions};
 use crate::output::Output;
+use crate::text::printable;
 
 pub(super) async fn run<S>(
     store: &Arc<S>,
@@ -117,13 +117,15 @@ impl What {
         sink: &mut dyn Write,
         observe: &mut dyn FnMut(u64),
     ) -> Result<Exported, CliError> {
-        match self {
+        let note = |note: String| eprintln!("aspen: {}", printable(note.as_bytes()));
+        let exported = match self {
             Self::Keys(options) => export(snapshot, sink, options, observe).await,
-            Self::Table(table) => table.write(snapshot, sink, observe).await,
+            Self::Table(table) => table.write(snapshot, sink, observe, note).await,
             Self::Documents(collection) => {
                 export_documents(snapshot, sink, collection, observe).await
             }
-        }
+        };
+        Ok(exported?)
     }
 }
 

@@ -12,13 +12,13 @@ use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::{KeyRange, LeaseGrant, Leases, runtime};
 use aspen_etcd::export::{PreparedSnapshot, SnapshotBuilder};
 use aspen_etcd::proto::{AuthStore, Message};
+use aspen_import::export::Exported;
 
 use super::import_etcd::TEMPORARY;
 use super::{export, interrupt};
 use crate::args::GlobalArgs;
 use crate::args::data::ExportArgs;
 use crate::exit::CliError;
-use crate::export::Exported;
 use crate::output::Output;
 
 pub(super) async fn run(

@@ -15,6 +15,7 @@ use aspen_core::request::etcd::SwapEtcdAuth;
 use aspen_core::{GroupId, Revision, ShardId, runtime};
 use aspen_etcd::import::{RemoteError, RemoteEtcd, Snapshot, SnapshotError};
 use aspen_etcd::proto::{AuthStore, Message};
+use aspen_import::FileFormat;
 use futures_util::TryStreamExt;
 use serde_json::json;
 
@@ -22,7 +23,6 @@ use super::backup::failed;
 use super::backup::shown::{counter, watched};
 use crate::args::GlobalArgs;
 use crate::args::data::{BATCH_DEFAULT, IN_FLIGHT_DEFAULT, ImportArgs};
-use crate::args::file_format::FileFormat;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -128,7 +128,7 @@ async fn connect(args: &ImportArgs) -> Result<Option<Origin>, CliError> {
     let Some(url) = url(args) else { return Ok(None) };
     let files = [&args.etcd_cacert, &args.etcd_cert, &args.etcd_key, &args.etcd_password_file];
     let [ca, cert, key, password] = files.map(|path| {
-        path.as_deref().map(|path| crate::reader::text_from(path, PEM_BYTES_MAX)).transpose()
+        path.as_deref().map(|path| aspen_import::text_from(path, PEM_BYTES_MAX)).transpose()
     });
     let password =
         password?.map(|it| String::from_utf8_lossy(&it).trim_end_matches(['\r', '\n']).to_owned());

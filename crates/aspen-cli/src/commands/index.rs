@@ -94,13 +94,13 @@ async fn create(
     }
 }
 
-pub(super) enum BuildMode {
+enum BuildMode {
     Create(DocumentIndex),
     Resume,
     Again,
 }
 
-pub(super) async fn build_with_progress(
+async fn build_with_progress(
     documents: &Collection,
     name: &str,
     mode: BuildMode,

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use aspen_core::{Consistency, Key, KeyRange, Revision, Value};
+use aspen_import::text_from;
 
 use crate::args::kv::{ConsistencyArgs, KeyArgs, RangeArgs};
 use crate::exit::CliError;
-use crate::reader::text_from;
 use crate::text;
 
 /// The largest transaction description that is read, in bytes: the transaction's limit with every
@@ -79,7 +79,7 @@ pub(super) fn text_from_stdin(max: usize) -> Result<String, CliError> {
 
 /// A transaction description from a file, however it was saved; `-` is standard input.
 pub(super) fn description_from(path: &Path) -> Result<Vec<u8>, CliError> {
-    text_from(path, FILE_BYTES_MAX)
+    Ok(text_from(path, FILE_BYTES_MAX)?)
 }
 
 #[cfg(test)]

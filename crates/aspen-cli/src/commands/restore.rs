@@ -13,6 +13,7 @@ use aspen_client::Client;
 use aspen_client::txn::{Database, RangeQuery, Transaction};
 use aspen_core::request::credentials::Credentials;
 use aspen_core::{KeyRange, KeyValueStore, MemoryStore, Revision, ScanRequest};
+use aspen_import::path_segments;
 use aspen_layers::Namespace;
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
 use aspen_layers::document::DocumentError;
@@ -21,7 +22,6 @@ use serde_json::json;
 use self::source::{Directories, open, read_all};
 use super::backup::shown::{bar, watched};
 use super::backup::{blocking, failed, locate};
-use super::doc::names;
 use crate::args::backup::RestoreArgs;
 use crate::exit::CliError;
 use crate::output::Output;
@@ -167,7 +167,7 @@ async fn directory(
     name: &str,
 ) -> Result<Directory, CliError> {
     let database = Database::new(Arc::new(directories));
-    let open = async |tx: Transaction| layer.open(&tx, names(name), b"").await;
+    let open = async |tx: Transaction| layer.open(&tx, path_segments(name), b"").await;
     database.run(open).await.map_err(|error| match error {
         DirectoryError::Missing { .. } => no_collection(name),
         error => DocumentError::from(error).into(),
@@ -268,11 +268,14 @@ mod tests {
     async fn restore_nested_first() {
         let [from, to] = [(); 2].map(|()| Database::new(Arc::new(MemoryStore::new())));
         let open = async |database: &Database, name: &str| {
-            let open = async |tx| DirectoryLayer::new().open(&tx, names(name), b"").await;
+            let open = async |tx| DirectoryLayer::new().open(&tx, path_segments(name), b"").await;
             database.run(open).await.unwrap()
         };
         for name in ["shop", "shop/sub"] {
-            Collections::default().create(&from, names(name), Default::default()).await.unwrap();
+            Collections::default()
+                .create(&from, path_segments(name), Default::default())
+                .await
+                .unwrap();
         }
         for name in ["shop/sub", "shop"] {
             adopt(&to, &DirectoryLayer::new(), &open(&from, name).await).await.unwrap();

@@ -1,17 +1,10 @@
 //! The command `aspen ts`.
 
-mod cell_formats;
-mod column_choice;
-pub(super) mod dates;
 mod ingest;
 mod manage;
-mod month_names;
-mod numbers;
 mod plot;
-mod point_columns;
-mod points;
 mod query;
-pub(super) mod time;
+mod time;
 
 use std::sync::Arc;
 

@@ -1,12 +1,12 @@
 //! Prints rows as a table, CSV or JSON Lines.
 
+use aspen_import::{TableOptions, write_row};
 use clap::ValueEnum;
 use comfy_table::{ContentArrangement, Table, TableComponent, presets};
 use serde_json::{Map, Value as Json};
 
 use super::{Cell, Output};
 use crate::exit::CliError;
-use crate::format::{TableOptions, write_row};
 use crate::text;
 
 /// The characters of a value that a terminal shows. Elsewhere, cells are padded to at most this.

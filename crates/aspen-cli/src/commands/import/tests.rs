@@ -2,6 +2,8 @@
 
 mod tables;
 
+use std::path::Path;
+
 use aspen_core::{KeyRange, MemoryStore, ScanRequest, WriteCommand};
 use clap::Parser;
 use serde_json::Value as Json;

@@ -8,12 +8,12 @@ use aspen_backup::{
     restore_past,
 };
 use aspen_core::{Revision, ShardId};
+use aspen_import::{Time, unambiguous_time};
 
 use crate::args::backup::RestoreArgs;
 use crate::commands::backup::blocking;
 use crate::commands::backup::follow::position;
 use crate::commands::backup::shown::{counter, utc_ms, watched};
-use crate::commands::rfc3339::Time;
 use crate::exit::CliError;
 
 /// The recorded state that stands in for a requested moment.
@@ -80,7 +80,7 @@ fn parse(text: &str) -> Result<PastMoment, CliError> {
     if let Some(revisions) = text.split(',').map(shard_revision).collect::<Option<_>>() {
         return Ok(PastMoment::Position(revisions));
     }
-    let time = crate::commands::ts::dates::unambiguous(text);
+    let time = unambiguous_time(text);
     if time.is_some_and(Time::may_be_local) {
         eprintln!("aspen: warning: --at {text} is read as UTC; for local time, add the offset");
     }

@@ -1,39 +1,13 @@
-//! Parsing and printing of times and durations.
+//! Times relative to the present, and durations.
 
 use std::time::Duration;
 
 use aspen_core::runtime;
-use jiff::Timestamp;
+use aspen_import::parse_time;
 
-use super::dates;
-use crate::args::ts::{TimeUnit, parse_width};
-use crate::commands::rfc3339::Time;
+use crate::args::ts::parse_width;
 
-/// The years in which most measurements are made, in nanoseconds since 1970: 2000 up to 2100.
-const USUAL_NS: std::ops::Range<i128> = 946_684_800_000_000_000..4_102_444_800_000_000_000;
-
-/// Times before this, the end of 1970, are more likely those of another unit.
-const UNUSUAL_NS: i64 = 31_536_000_000_000_000;
-
-/// The digits that a number may have: more than any time needs.
-const DIGITS_MAX: usize = 36;
-
-/// How many digits spreadsheets and `printf` leave of a number with an exponent, at most.
-const ROUNDED_DIGITS: u32 = 7;
-
-impl TimeUnit {
-    const ALL: [Self; 4] = [Self::S, Self::Ms, Self::Us, Self::Ns];
-
-    /// The name in `--unit`, and the power of ten by which it becomes nanoseconds.
-    fn name_and_power(self) -> (&'static str, i32) {
-        match self {
-            Self::Ns => ("ns", 0),
-            Self::Us => ("us", 3),
-            Self::Ms => ("ms", 6),
-            Self::S => ("s", 9),
-        }
-    }
-}
+pub(super) use aspen_import::time_text as text;
 
 /// The present time, in nanoseconds since the Unix epoch.
 pub(super) fn now_ns() -> i64 {
@@ -45,126 +19,10 @@ pub(super) fn parse(text: &str, now_ns: i64) -> Result<i64, String> {
     if text == "now" {
         return Ok(now_ns);
     }
-    if let Some(at_ns) = dates::compact(text).or_else(|| text.parse().ok()) {
-        return Ok(at_ns);
-    }
-    match text.strip_prefix('-') {
+    parse_time(text).or_else(|error| match text.strip_prefix('-') {
         Some(ago) => Ok(now_ns.saturating_sub(parse_width(ago)?)),
-        None => dates::unambiguous(text)
-            .and_then(Time::unix_ns)
-            .ok_or_else(|| format!("{}, nor an unambiguous date, like 2024-05-01", unknown(text))),
-    }
-}
-
-fn unknown(text: &str) -> String {
-    format!("time {text:?} is neither a number nor RFC 3339, like 2024-05-01T12:00:00+02:00")
-}
-
-/// Parses a point's time: a number of a unit, or RFC 3339. A fraction counts to the nanosecond.
-pub(super) fn of_point(text: &str, unit: TimeUnit) -> Result<i64, String> {
-    let text = text.trim();
-    let Some(number) = Decimal::parse(text) else {
-        return Time::parse(text).and_then(Time::unix_ns).ok_or_else(|| unknown(text));
-    };
-    if number.is_rounded(text) {
-        let hint = "format the column as whole numbers before saving it";
-        return Err(format!("time {text} was rounded, perhaps by a spreadsheet: {hint}"));
-    }
-    let (name, power) = unit.name_and_power();
-    let at_ns = number.times_ten_to(power).ok_or("is finer than a nanosecond, or too long");
-    at_ns.and_then(|at_ns| i64::try_from(at_ns).map_err(|_| "is too far from 1970")).map_err(
-        |what| {
-            let meant = meant(number, unit).map(|other| format!("; did you mean --unit {other}?"));
-            format!("time {text} {name} {what}{}", meant.unwrap_or_default())
-        },
-    )
-}
-
-/// Returns whether a time is in 1970, where numbers of a larger unit end up.
-pub(super) fn is_in_1970(at_ns: i64) -> bool {
-    (0..UNUSUAL_NS).contains(&at_ns)
-}
-
-/// What to ask when a time is a number that makes more sense in another unit.
-pub(super) fn doubt(text: &str, at_ns: i64, unit: TimeUnit) -> Option<String> {
-    let number = Decimal::parse(text.trim()).filter(|_| is_in_1970(at_ns))?;
-    let meant = meant(number, unit)?;
-    let (name, _) = unit.name_and_power();
-    let (text, shown) = (text.trim(), self::text(at_ns));
-    Some(format!("time {text} is {shown} with --unit {name}; did you mean --unit {meant}?"))
-}
-
-/// The unit in which a number is a usual time.
-fn meant(number: Decimal, unit: TimeUnit) -> Option<&'static str> {
-    let others = TimeUnit::ALL.into_iter().filter(|other| *other != unit);
-    let mut others = others.map(TimeUnit::name_and_power);
-    let is_usual = |power| {
-        // The fraction does not matter here.
-        let whole = number.times_ten_to(power).or_else(|| number.whole().times_ten_to(power));
-        whole.is_some_and(|at_ns| USUAL_NS.contains(&at_ns))
-    };
-    others.find(|(_, power)| is_usual(*power)).map(|(name, _)| name)
-}
-
-/// A decimal number, exactly: digits, and the power of ten that they count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Decimal {
-    digits: i128,
-    power: i32,
-}
-
-impl Decimal {
-    /// Parses `-12.5` or `1.25e9`.
-    fn parse(text: &str) -> Option<Self> {
-        let (number, exponent) = match text.split_once(['e', 'E']) {
-            Some((number, exponent)) => (number, exponent.parse::<i16>().ok()?),
-            None => (text, 0),
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        let digits = format!("{whole}{fraction}");
-        let unsigned = digits.strip_prefix(['-', '+']).unwrap_or(&digits);
-        let is_number = !unsigned.is_empty() && unsigned.bytes().all(|it| it.is_ascii_digit());
-        if !is_number || digits.len() > DIGITS_MAX || fraction.starts_with(['-', '+']) {
-            return None;
-        }
-        let power = i32::from(exponent) - i32::try_from(fraction.len()).ok()?;
-        Some(Self { digits: digits.parse().ok()?, power })
-    }
-
-    /// Whether it was shortened for a narrow cell (`1.77243E+09`), where others write exponents to
-    /// leave out zeros.
-    fn is_rounded(self, text: &str) -> bool {
-        let has_plus = text.contains("e+") || text.contains("E+");
-        has_plus && self.power > 0 && self.digits.unsigned_abs() < 10_u128.pow(ROUNDED_DIGITS)
-    }
-
-    /// The number times a power of ten, if that is a whole number that fits.
-    fn times_ten_to(self, power: i32) -> Option<i128> {
-        let power = self.power + power;
-        let factor = 10_i128.checked_pow(power.unsigned_abs())?;
-        match power {
-            0.. => self.digits.checked_mul(factor),
-            _ => (self.digits % factor == 0).then_some(self.digits / factor),
-        }
-    }
-
-    /// The number without its fraction.
-    fn whole(self) -> Self {
-        let factor = 10_i128.checked_pow(self.power.min(0).unsigned_abs());
-        factor
-            .map_or(self, |factor| Self { digits: self.digits / factor, power: self.power.max(0) })
-    }
-}
-
-/// Formats a time as RFC 3339.
-pub(in crate::commands) fn text(at_ns: i64) -> String {
-    let digits = match (at_ns % 1_000_000_000, at_ns % 1_000_000) {
-        (0, _) => 0,
-        (_, 0) => 3,
-        _ => 9,
-    };
-    Timestamp::from_nanosecond(at_ns.into())
-        .map_or_else(|_| format!("{at_ns} ns"), |time| format!("{time:.digits$}"))
+        None => Err(error.to_string()),
+    })
 }
 
 /// A duration, or `for ever`.
@@ -177,7 +35,6 @@ pub(super) fn width(ns: Option<i64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
 
     #[test]
@@ -199,43 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_points_have_a_unit_and_are_exact() {
-        for (text, unit, at_ns) in [
-            (" 2 ", TimeUnit::S, 2_000_000_000),
-            ("-2", TimeUnit::Us, -2_000),
-            ("1772434800.25", TimeUnit::S, 1_772_434_800_250_000_000),
-            ("1772434800.250000001", TimeUnit::S, 1_772_434_800_250_000_001),
-            ("1.77243480025e9", TimeUnit::S, 1_772_434_800_250_000_000),
-            ("1.77243E9", TimeUnit::S, 1_772_430_000_000_000_000),
-            ("1970-01-01T00:00:02Z", TimeUnit::Ns, 2_000_000_000),
-        ] {
-            assert_eq!(of_point(text, unit), Ok(at_ns), "{text}");
-        }
-        let rounded = of_point("1.77243E+09", TimeUnit::S).unwrap_err();
-        assert!(rounded.contains("rounded, perhaps by a spreadsheet"), "{rounded}");
-        for bad in ["0.5", "1e400", "1.2.3", "1.-2", ".", "e3", "--1"] {
-            assert!(of_point(bad, TimeUnit::Ns).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn a_wrong_unit_is_told() {
-        let far = of_point("1772434800000", TimeUnit::S).unwrap_err();
-        assert!(far.ends_with("did you mean --unit ms?"), "{far}");
-        let fine = of_point("1772434800.25", TimeUnit::Ns).unwrap_err();
-        assert!(fine.ends_with("did you mean --unit s?"), "{fine}");
-        let early = doubt("1772434800.25", 1_772_434_800, TimeUnit::Ns).unwrap();
-        assert!(early.ends_with("did you mean --unit s?"), "{early}");
-        assert_eq!(doubt("1970-01-01T00:00:02Z", 2_000_000_000, TimeUnit::Ns), None);
-        assert_eq!(doubt("60", 60_000_000_000, TimeUnit::S), None);
-    }
-
-    #[test]
-    fn times_are_shown_as_short_as_they_are() {
-        assert_eq!(text(0), "1970-01-01T00:00:00Z");
-        assert_eq!(text(1_500_000_000), "1970-01-01T00:00:01.500Z");
-        assert_eq!(text(1), "1970-01-01T00:00:00.000000001Z");
-        assert_eq!(text(-1), "1969-12-31T23:59:59.999999999Z");
+    fn durations_are_printed() {
         assert_eq!(
             (width(Some(90_000_000_000)), width(None)),
             ("1m 30s".into(), "for ever".into())

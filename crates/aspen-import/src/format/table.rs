@@ -1,0 +1,90 @@
+//! Tables of keys and values, as spreadsheets read and write them (RFC 4180).
+//!
+//! This module writes them and encodes values that have several cells. Which cells form the key and
+//! the value is decided in `import::columns`.
+
+use super::RecordError;
+
+/// What begins a formula in a spreadsheet, or is dropped before one.
+const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+
+/// The way in which a table is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TableOptions {
+    /// What stands between two cells.
+    pub separator: u8,
+    /// Put an apostrophe before what a spreadsheet would run as a formula. An import keeps it.
+    pub is_for_spreadsheets: bool,
+}
+
+/// Encodes cells as one CSV record, whatever separated them in their table.
+pub(crate) fn csv_record<'a>(cells: impl Iterator<Item = &'a str>) -> Vec<u8> {
+    let mut record = Vec::new();
+    for cell in cells {
+        write_cell(cell, cell.contains([',', '"', '\r', '\n']), &mut record);
+        record.push(b',');
+    }
+    record.pop();
+    record
+}
+
+/// Appends a row with its line end. On an error, nothing is appended.
+pub fn write_row(
+    cells: impl IntoIterator<Item: AsRef<[u8]>>,
+    options: TableOptions,
+    out: &mut Vec<u8>,
+) -> Result<(), RecordError> {
+    let start = out.len();
+    for (index, cell) in cells.into_iter().enumerate() {
+        let cell = as_text(cell.as_ref()).inspect_err(|_| out.truncate(start))?;
+        out.extend((index > 0).then_some(options.separator));
+        let is_quoted = cell.contains(char::from(options.separator)) || needs_quotes(cell);
+        if options.is_for_spreadsheets && is_formula(cell) {
+            write_cell(&format!("'{cell}"), is_quoted, out);
+        } else {
+            write_cell(cell, is_quoted, out);
+        }
+    }
+    // Readers skip blank lines.
+    if out.len() == start {
+        write_cell("", true, out);
+    }
+    out.push(b'\n');
+    Ok(())
+}
+
+/// A cell is text, and programs that read tables stop at zero bytes.
+fn as_text(cell: &[u8]) -> Result<&str, RecordError> {
+    match std::str::from_utf8(cell) {
+        Ok(text) if !text.contains('\0') => Ok(text),
+        _ => {
+            let what = "bytes that are not text";
+            Err(RecordError::CannotHold { format: "a table", what })
+        }
+    }
+}
+
+/// Whether a spreadsheet would compute a cell, or take it for a number that it is not (`+49 30`).
+fn is_formula(cell: &str) -> bool {
+    let is_number = cell.strip_prefix('-').is_some_and(|digits| {
+        let digits = digits.replacen('.', "", 1);
+        !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+    });
+    cell.starts_with(FORMULA_STARTS) && !is_number
+}
+
+/// Whether a cell stands in quotes, whatever the separator: who reads it may have to find that out,
+/// or drop spaces, a byte order mark or a hint for spreadsheets.
+fn needs_quotes(cell: &str) -> bool {
+    cell.contains([',', ';', '\t', '"', '\r', '\n'])
+        || cell.starts_with([' ', '\u{feff}'])
+        || cell.ends_with(' ')
+        || cell.starts_with("sep=")
+}
+
+fn write_cell(cell: &str, is_quoted: bool, out: &mut Vec<u8>) {
+    match is_quoted {
+        true => out.extend_from_slice(format!("\"{}\"", cell.replace('"', "\"\"")).as_bytes()),
+        false => out.extend_from_slice(cell.as_bytes()),
+    }
+}

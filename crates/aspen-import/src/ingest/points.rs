@@ -1,0 +1,234 @@
+//! The reader of points from tables and JSON Lines.
+
+use aspen_layers::time_series::{Point, Series};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use super::IngestSettings;
+use super::cell_formats::{CellFormats, Sample};
+use super::column_choice;
+use super::numbers::is_rounded_integer;
+use super::point_columns::{PointColumns, is_annotation};
+use crate::ImportError;
+use crate::format::{Format, json_fields};
+use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Source, unreadable};
+use crate::text;
+
+/// The longest point in a file, in bytes: far more than the longest series needs.
+const POINT_RECORD_BYTES_MAX: usize = 64 * 1024;
+
+/// The points of a line.
+pub(super) struct PointLine {
+    pub(super) line: u64,
+    pub(super) points: Result<Vec<(Series, Point)>, String>,
+}
+
+/// Reads the points of an input one by one.
+pub(super) struct PointReader {
+    records: RecordReader<Source>,
+    is_table: bool,
+    /// The columns of a table, once a row has named them.
+    columns: Option<PointColumns>,
+    /// The columns, unless they follow from their names.
+    chosen: Option<PointColumns>,
+    metric: Option<String>,
+    has_padded_rows: bool,
+    has_rounded_integers: bool,
+    pub(super) formats: CellFormats,
+}
+
+/// A point whose time and value are not parsed yet.
+struct RawPoint {
+    series: Series,
+    time: String,
+    value: String,
+    /// Whether the value is a JSON number, whose format is fixed.
+    is_json_number: bool,
+    is_padded: bool,
+}
+
+/// Decides the formats of the time and value columns from the beginning of the input.
+fn detect_formats(
+    input: &Input,
+    layout: Layout,
+    chosen: Option<&PointColumns>,
+    settings: &IngestSettings,
+) -> CellFormats {
+    let separator = match layout {
+        Layout::Table(_, style) => Some(style.separator),
+        _ => None,
+    };
+    let (mut sample, mut columns) = (Sample { separator, ..Sample::default() }, None);
+    for record in input.sample(layout) {
+        let points = raw_points(record, &mut columns, chosen, settings.metric.as_deref());
+        for point in points.ok().flatten().and_then(Result::ok).unwrap_or_default() {
+            sample.times.push(point.time);
+            sample.values.extend((!point.is_json_number).then_some(point.value));
+        }
+    }
+    CellFormats::detect(&sample, settings)
+}
+
+impl PointReader {
+    /// Opens the input and detects how it is written. Also returns its size if it is a file.
+    pub(super) fn open(settings: &IngestSettings) -> Result<(Self, Option<u64>), ImportError> {
+        let (format, mut input) = settings.format.open(&settings.file)?;
+        let format = if format.records()?.is_table() { Format::Csv } else { Format::Jsonl };
+        let unclear = |what| ImportError::Invalid(format!("{}: {what}", settings.file.display()));
+        let layout = format.layout(&input, settings.separator, true).map_err(unclear)?;
+        let (mut chosen, mut note) = (None, None);
+        if !column_choice::is_standard(&input, layout, settings) {
+            input = input.with_full_sample()?;
+            (chosen, note) =
+                Some(column_choice::choose(&input, layout, settings).map_err(unclear)?).unzip();
+        }
+        let mut formats = detect_formats(&input, layout, chosen.as_ref(), settings);
+        formats.warnings.extend(note);
+        let reader = Self {
+            records: RecordReader::new(input.source, layout, POINT_RECORD_BYTES_MAX, (0, 0)),
+            chosen,
+            is_table: matches!(layout, Layout::Table(..)),
+            columns: None,
+            metric: settings.metric.clone(),
+            has_padded_rows: false,
+            has_rounded_integers: false,
+            formats,
+        };
+        Ok((reader, input.file_bytes))
+    }
+
+    /// How many bytes were read.
+    pub(super) fn bytes(&self) -> u64 {
+        self.records.bytes()
+    }
+
+    /// The points of the next line, or what is wrong with it; `None` at the end.
+    pub(super) fn next(&mut self) -> Result<Option<PointLine>, ImportError> {
+        while let Some(record) = self.records.next().map_err(unreadable)? {
+            let line = record.line;
+            let at = |problem| ImportError::Invalid(format!("line {line}: {problem}"));
+            if let Ok(Content::Row(row)) = &record.content {
+                self.formats.warnings.extend(row.byte_order_mark_warning(line));
+            }
+            let raw =
+                raw_points(record, &mut self.columns, self.chosen.as_ref(), self.metric.as_deref());
+            let Some(raw) = raw.map_err(at)? else { continue };
+            let parse = |raw| Ok((self.point(&raw)?, raw));
+            let points: Result<Vec<_>, _> =
+                raw.and_then(|raw| raw.into_iter().map(parse).collect());
+            // A wrong unit is not a bad line that may be skipped: the other lines are as wrong.
+            for (point, raw) in points.iter().flatten() {
+                self.formats.check_unit(&raw.time, point.at_ns, line).map_err(at)?;
+                if raw.is_padded && !std::mem::replace(&mut self.has_padded_rows, true) {
+                    self.formats.warnings.push(format!(
+                        "line {line} has more cells than the header; if a value contains the \
+                         separator, it needs quotes"
+                    ));
+                }
+                let is_rounded = is_rounded_integer(&raw.value, point.value);
+                if is_rounded && !std::mem::replace(&mut self.has_rounded_integers, true) {
+                    self.formats.warnings.push(format!(
+                        "line {line}: {} is stored as {:.0}; values here and below are \
+                         64-bit floats",
+                        raw.value, point.value
+                    ));
+                }
+            }
+            let points = points
+                .map(|points| points.into_iter().map(|(point, raw)| (raw.series, point)).collect());
+            return Ok(Some(PointLine { line, points }));
+        }
+        if self.is_table && self.columns.is_none() {
+            let detail =
+                "the input is empty; its first row must name the columns: time, value, metric";
+            return Err(ImportError::Invalid(detail.to_owned()));
+        }
+        Ok(None)
+    }
+
+    fn point(&self, raw: &RawPoint) -> Result<Point, String> {
+        let at_ns = self.formats.time(&raw.time)?;
+        let number = raw.is_json_number.then(|| raw.value.parse().ok()).flatten();
+        let point = Point::new(at_ns, number.map_or_else(|| self.formats.value(&raw.value), Ok)?);
+        point.validate().map_err(|error| error.to_string())?;
+        Ok(point)
+    }
+}
+
+/// Splits a record into the parts of its points, or returns `None` if it is a header. The outer
+/// error is a bad header, the inner one a bad point.
+fn raw_points(
+    record: FoundRecord,
+    columns: &mut Option<PointColumns>,
+    chosen: Option<&PointColumns>,
+    default_metric: Option<&str>,
+) -> Result<Option<Result<Vec<RawPoint>, String>>, String> {
+    Ok(Some(match (record.content, &*columns) {
+        (Err(problem), _) => Err(problem.to_string()),
+        (Ok(Content::Text(line)), _) => json_point(&line, default_metric).map(|point| vec![point]),
+        (Ok(Content::Row(row)), _) if is_annotation(&row) => {
+            *columns = None;
+            return Ok(None);
+        }
+        (Ok(Content::Row(row)), None) => {
+            *columns = Some(chosen.cloned().map_or_else(|| PointColumns::of(&row), Ok)?);
+            return Ok(None);
+        }
+        (Ok(Content::Row(row)), Some(columns)) => columns.check(&row).and_then(|()| {
+            let points = columns.values(&row, default_metric).into_iter().map(|(metric, value)| {
+                Ok(RawPoint {
+                    series: series(metric.as_deref(), columns.tags(&row))?,
+                    time: row.cell(columns.time).trim().to_owned(),
+                    value: value.to_owned(),
+                    is_json_number: false,
+                    is_padded: columns.is_padded(&row),
+                })
+            });
+            points.collect()
+        }),
+    }))
+}
+
+fn json_point(line: &[u8], default_metric: Option<&str>) -> Result<RawPoint, String> {
+    let point: JsonPoint<'_> =
+        serde_json::from_slice(line).map_err(|error| text::json_problem(&error, line))?;
+    let tags = point.tags.iter().map(|(tag, value)| (tag.as_str(), value.as_str()));
+    Ok(RawPoint {
+        series: series(point.metric.as_deref().or(default_metric), tags)?,
+        time: plain(point.time).trim().to_owned(),
+        value: plain(point.value).trim().to_owned(),
+        is_json_number: !point.value.get().starts_with('"'),
+        is_padded: false,
+    })
+}
+
+fn series<'a>(
+    metric: Option<&str>,
+    tags: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Result<Series, String> {
+    let metric = metric.ok_or("the metric is missing; pass --metric")?;
+    Series::new(metric, tags).map_err(|error| error.to_string())
+}
+
+/// A point in JSON. Numbers are kept as they are written, so that times stay exact.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonPoint<'a> {
+    #[serde(borrow)]
+    time: &'a RawValue,
+    #[serde(borrow)]
+    value: &'a RawValue,
+    metric: Option<String>,
+    #[serde(default, deserialize_with = "all_tags")]
+    tags: Vec<(String, String)>,
+}
+
+/// Keeps a repeated tag, so that the series refuses it.
+fn all_tags<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<(String, String)>, D::Error> {
+    json_fields(input, "an object of tags")
+}
+
+/// A string's content, or the text of anything else.
+fn plain(json: &RawValue) -> String {
+    serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned())
+}
