@@ -231,12 +231,12 @@ impl Collections {
             return Ok((0, None));
         }
         // A page is also limited to some megabytes.
-        let page = tx.get_range(RangeQuery::new(range.clone()).page(DROP_KEYS)).await?;
-        for (key, _) in &page.entries {
-            tx.delete(key.clone())?;
-        }
+        let page = tx.snapshot().get_range(RangeQuery::new(range.clone()).page(DROP_KEYS)).await?;
+        let start = page.entries.last().map_or(range.start.clone(), |(key, _)| key.successor());
+        // Removing the directory deletes the last page.
         if page.next.is_some() {
-            let start = page.entries.last().map_or(range.start.clone(), |(key, _)| key.successor());
+            // A node deletes a range with one scan, but single keys with one lookup each.
+            tx.delete_range(KeyRange::half_open(range.start.clone(), start.clone()))?;
             return Ok((page.entries.len(), Some(KeyRange { start, end: range.end.clone() })));
         }
         // Another client may have created a collection below it since the first step.
