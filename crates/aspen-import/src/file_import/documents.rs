@@ -1,5 +1,6 @@
 //! Prepares the collection and the column types for an import of documents.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aspen_core::MemoryStore;
@@ -143,11 +144,17 @@ pub(super) fn survey(
     Ok((DocumentRows { schema, header, id, is_id_stored }, warnings))
 }
 
-/// Warns of a first row that looks like data, and of a last row that does not.
+/// Warns of a doubtful header, and of a last row that does not look like data.
 fn layout_warnings(names: &[&str], last: &Row) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(name) = names.iter().find(|name| name.parse().is_ok_and(f64::is_finite)) {
         warnings.push(format!("a column is named {name}; check that the first row is a header"));
+    }
+    let mut seen = BTreeSet::new();
+    if let Some(name) = names.iter().find(|name| !seen.insert(name.to_ascii_lowercase())) {
+        warnings.push(format!(
+            "column {name:?} differs from another only in case, so SQL reads it only through _doc"
+        ));
     }
     let label = last.cells().find(|cell| !cell.is_empty()).unwrap_or_default().to_lowercase();
     if matches!(label.trim_matches([' ', ':']), "total" | "totals" | "grand total" | "sum") {

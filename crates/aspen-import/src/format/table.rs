@@ -66,10 +66,7 @@ fn as_text(cell: &[u8]) -> Result<&str, RecordError> {
 
 /// Whether a spreadsheet would compute a cell, or take it for a number that it is not (`+49 30`).
 fn is_formula(cell: &str) -> bool {
-    let is_number = cell.strip_prefix('-').is_some_and(|digits| {
-        let digits = digits.replacen('.', "", 1);
-        !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
-    });
+    let is_number = cell.starts_with('-') && cell.parse().is_ok_and(f64::is_finite);
     cell.starts_with(FORMULA_STARTS) && !is_number
 }
 

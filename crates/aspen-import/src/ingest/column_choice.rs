@@ -138,7 +138,9 @@ impl SampledTable<'_> {
 
     fn missing(&self, role: &str) -> String {
         let all = self.list(&self.others(&[]));
-        format!("there is no column {role:?}; the first row has {all}; pass --{role}-column")
+        let is_title = self.others(&[]).len() == 1;
+        let hint = if is_title { ", or remove any lines above the header" } else { "" };
+        format!("there is no column {role:?}; the first row has {all}; pass --{role}-column{hint}")
     }
 }
 

@@ -120,3 +120,27 @@ async fn formatted_numbers_and_totals_cause_warnings() {
     let (_, warnings) = shell.run("import ~/a.csv --collection c").await.unwrap();
     assert!(warnings.contains("\"$5\" is not a number") && warnings.contains("like a total"));
 }
+
+#[tokio::test]
+async fn doubtful_tables_get_a_message_that_names_the_cause() {
+    let shell = Shell::new();
+    for (table, expected) in
+        [("due_date,n\n36892,1\n", "day numbers"), ("Name,name\na,b\n", "only in case")]
+    {
+        shell.write("a.csv", table);
+        let (_, remarks) = shell.run("import ~/a.csv --collection c --dry-run").await.unwrap();
+        assert!(remarks.contains(expected), "{remarks}");
+    }
+    shell.write("a.csv", "Report\ndate,n\n2020-01-01,1\n2020-01-02,1\n");
+    shell.ok("ts create t").await;
+    shell.fails("ts ingest t ~/a.csv", "lines above the header").await;
+}
+
+#[tokio::test]
+async fn small_negative_floats_stay_numbers_in_a_spreadsheet() {
+    let shell = Shell::new();
+    shell.write("a.csv", "x,y\n-0.0000001,-1+A1\n");
+    shell.ok("import ~/a.csv --collection c").await;
+    shell.ok("export ~/b.csv --collection c --no-ids --spreadsheet").await;
+    assert_eq!(shell.read("b.csv"), "\u{feff}x,y\n-1e-7,'-1+A1\n");
+}

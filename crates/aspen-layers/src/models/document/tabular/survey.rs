@@ -11,6 +11,9 @@ use super::{ColumnError, ColumnProblem, ColumnType, TABLE_COLUMNS_MAX, TableSche
 /// Common spellings of a missing value.
 const MISSING: [&str; 10] = ["NA", "N/A", "#N/A", "NULL", "NaN", "None", "\\N", "-", "?", "."];
 
+/// The numbers by which spreadsheets store the days from 1927 to 2064.
+const SERIAL_DATES: std::ops::Range<f64> = 10_000.0..60_000.0;
+
 /// Settings for what a sample leaves open.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -36,6 +39,8 @@ pub struct TypeSurvey {
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
     numbers: u64,
+    /// Numbers within [`SERIAL_DATES`].
+    serials: u64,
     booleans: u64,
     words: u64,
     word: Option<String>,
@@ -114,6 +119,12 @@ impl TypeSurvey {
             {
                 notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
             }
+            if chosen.is_none() && self.is_numeric(index) && evidence.has_serial_dates(name) {
+                notes.push(format!(
+                    "column {name:?} seems to hold a spreadsheet's day numbers; to keep the dates, \
+                     format it as dates before saving"
+                ));
+            }
             columns.push(TypedColumn {
                 name: name.clone(),
                 kind,
@@ -171,6 +182,7 @@ impl Evidence {
         let Some(number) = point.or(comma) else { return false };
         let has_comma = cell.contains(',');
         self.numbers += 1;
+        self.serials += u64::from(SERIAL_DATES.contains(&number));
         self.is_lossy |= is_lossy(cell, number);
         self.has_point |= cell.contains('.');
         self.has_comma |= has_comma;
@@ -185,6 +197,13 @@ impl Evidence {
         };
         example.get_or_insert_with(|| excerpt(cell));
         true
+    }
+
+    fn has_serial_dates(&self, name: &str) -> bool {
+        let name = name.to_lowercase();
+        let mut words = name.split(|character: char| !character.is_alphabetic());
+        self.serials == self.numbers
+            && words.any(|word| word.ends_with("date") || matches!(word, "day" | "month" | "year"))
     }
 
     pub(super) fn kind(&self, mark: char) -> ColumnType {
