@@ -91,12 +91,14 @@ pub(crate) struct ImportArgs {
     pub(crate) resume: Option<PathBuf>,
     /// Records per transaction. Larger batches are faster; smaller ones block a node for less time.
     #[arg(long, default_value_t = BATCH_DEFAULT)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ImportSettings::BATCH_RECORDS_MAX)))]
+    #[arg(value_parser = clap::value_parser!(u32)
+        .range(1..=i64::from(ImportSettings::BATCH_RECORDS_MAX)))]
     pub(crate) batch: u32,
     /// Maximum number of concurrent transactions. Higher values hide network latency; lower values
     /// leave more capacity for other clients.
     #[arg(long, default_value_t = IN_FLIGHT_DEFAULT)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ImportSettings::BATCHES_IN_FLIGHT_MAX)))]
+    #[arg(value_parser = clap::value_parser!(u32)
+        .range(1..=i64::from(ImportSettings::BATCHES_IN_FLIGHT_MAX)))]
     pub(crate) in_flight: u32,
     /// Report and skip up to this many invalid lines instead of stopping at the first.
     #[arg(long, value_name = "N", default_value_t = 0)]
