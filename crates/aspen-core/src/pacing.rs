@@ -77,7 +77,8 @@ impl Throttle {
     pub async fn yielding_to(store: Arc<dyn KeyValueStore>, clients: Clients) -> Arc<Self> {
         let throttle = Self::unlimited();
         let (weak, controller) = (Arc::downgrade(&throttle), Controller::default());
-        let mut poller = Poller { throttle: weak, store, clients, controller };
+        let mut poller =
+            Poller { throttle: weak, store, clients, controller, polled: runtime::now() };
         if poller.poll().await != Ok(false) {
             runtime::spawn(poller.run());
         }
@@ -136,6 +137,7 @@ struct Poller {
     store: Arc<dyn KeyValueStore>,
     clients: Clients,
     controller: Controller,
+    polled: Instant,
 }
 
 impl Poller {
@@ -158,7 +160,8 @@ impl Poller {
             return Ok(true);
         }
         let has_worked = std::mem::take(&mut throttle.0.lock().has_worked);
-        let rate = self.controller.next_rate(nodes, has_worked);
+        let interval = std::mem::replace(&mut self.polled, runtime::now()).elapsed();
+        let rate = self.controller.next_rate(nodes, interval, has_worked);
         tracing::debug!(bytes_per_s = rate, "background work is paced");
         throttle.0.lock().adaptive = rate;
         Ok(true)

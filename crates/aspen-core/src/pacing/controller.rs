@@ -4,12 +4,20 @@
 //! clients get slower for another reason, the rate falls, and the usual latencies are learnt anew.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::{ClusterLatencies, FineHistogram};
 
 /// The lowest rate in bytes per second. It ensures that the work ends.
 const RATE_MIN: u64 = 1_000_000;
 const RATE_MAX: u64 = 1_000 * RATE_MIN;
+
+/// The lowest rate as a multiple of the clients' writes. A copy holds back the history or the log
+/// of those, and a resize copies them too. At this rate they add up to half of the data at most.
+const WRITES_OUTRUN: u64 = 3;
+
+/// The rate of writes is a moving average over about this many intervals.
+const WRITE_INTERVALS: u64 = 8;
 
 /// How many intervals at the lowest rate make up the usual latencies.
 const USUAL_INTERVALS_MIN: usize = 6;
@@ -33,6 +41,7 @@ pub(super) struct Controller {
     /// `None` while no client is active.
     rate: Option<u64>,
     seen: ClusterLatencies,
+    written_per_s: u64,
     usual: VecDeque<Kinds>,
     /// For each kind, the fast requests that must follow to make up for the slow ones.
     debts: [i64; 2],
@@ -47,24 +56,34 @@ enum RateChange {
 
 impl Controller {
     /// Ends an interval, and returns the rate for the next.
-    pub(super) fn next_rate(&mut self, nodes: ClusterLatencies, has_worked: bool) -> Option<u64> {
+    pub(super) fn next_rate(
+        &mut self,
+        nodes: ClusterLatencies,
+        interval: Duration,
+        has_worked: bool,
+    ) -> Option<u64> {
         let is_busy = nodes.values().any(|node| node.is_busy);
-        let recent = self.take_recent(nodes);
+        let (recent, written) = self.take_recent(nodes);
+        let per_s = written.saturating_mul(1_000) / (interval.as_millis() as u64).max(1);
+        self.written_per_s -= self.written_per_s / WRITE_INTERVALS;
+        self.written_per_s += per_s.min(RATE_MAX) / WRITE_INTERVALS;
         self.rate = is_busy
             .then(|| self.rate.map_or(RATE_MIN, |rate| self.adjust(rate, has_worked, recent)));
-        self.rate
+        self.rate.map(|rate| rate.max(WRITES_OUTRUN * self.written_per_s))
     }
 
-    fn take_recent(&mut self, nodes: ClusterLatencies) -> Kinds {
-        let mut recent = Kinds::default();
+    /// Returns the latencies and the written bytes since the last call.
+    fn take_recent(&mut self, nodes: ClusterLatencies) -> (Kinds, u64) {
+        let (mut recent, mut written) = (Kinds::default(), 0);
         for (node, later) in nodes {
             let earlier = self.seen.get(&node).unwrap_or(&later);
             for (kind, sum) in recent.iter_mut().enumerate() {
                 sum.add_between(&earlier.kinds[kind], &later.kinds[kind]);
             }
+            written += later.written_bytes.saturating_sub(earlier.written_bytes);
             self.seen.insert(node, later);
         }
-        recent
+        (recent, written)
     }
 
     fn adjust(&mut self, rate: u64, has_worked: bool, recent: Kinds) -> u64 {
@@ -108,11 +127,9 @@ impl Controller {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::time::Duration;
-
     use super::*;
     use crate::NodeId;
-    use crate::pacing::ClientLatencies;
+    use crate::pacing::{ClientLatencies, POLL_INTERVAL};
 
     /// Runs 400 intervals of 100 writes, whose microseconds follow from the interval, the rate in
     /// MB/s and the write's number. Returns their latencies, and the mean rate in the second half.
@@ -121,7 +138,7 @@ mod tests {
         let (mut controller, mut total) = (Controller::default(), 0);
         for interval in 0..400 {
             let nodes = [(NodeId::new(1), node.clone())].into();
-            let rate = controller.next_rate(nodes, true).unwrap() / RATE_MIN;
+            let rate = controller.next_rate(nodes, POLL_INTERVAL, true).unwrap() / RATE_MIN;
             total += if interval >= 200 { rate } else { 0 };
             for write in 0..100 {
                 node.kinds[1].record(Duration::from_micros(latency_us(interval, rate, write)), 1);
@@ -146,11 +163,26 @@ mod tests {
     }
 
     #[test]
+    fn the_rate_outruns_the_writes_for_as_long_as_they_last() {
+        let mut node = ClientLatencies { is_busy: true, ..ClientLatencies::default() };
+        let mut controller = Controller::default();
+        let rates = [5, 0].map(|mb_per_s| {
+            let rates = (0..100).map(|_| {
+                node.written_bytes += mb_per_s * RATE_MIN;
+                let nodes = [(NodeId::new(1), node.clone())].into();
+                controller.next_rate(nodes, Duration::from_secs(1), true).unwrap()
+            });
+            rates.collect::<Vec<_>>()[99].div_ceil(RATE_MIN)
+        });
+        assert_eq!(rates, [15, 1]);
+    }
+
+    #[test]
     fn the_rate_is_unlimited_only_while_no_client_is_active() {
         let mut controller = Controller::default();
         let rates = [false, true, false].map(|is_busy| {
             let node = ClientLatencies { is_busy, ..ClientLatencies::default() };
-            controller.next_rate([(NodeId::new(1), node)].into(), true)
+            controller.next_rate([(NodeId::new(1), node)].into(), POLL_INTERVAL, true)
         });
         assert_eq!(rates, [None, Some(RATE_MIN), None]);
     }

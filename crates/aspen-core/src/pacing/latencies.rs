@@ -20,6 +20,8 @@ pub struct ClientLatencies {
     pub is_busy: bool,
     /// The latencies of reads, and those of writes.
     pub kinds: [FineHistogram; 2],
+    /// The size of those writes, which background work must outrun.
+    pub written_bytes: u64,
 }
 
 /// Counts durations to within an eighth. The buckets of the metrics are too wide to steer by.

@@ -221,7 +221,7 @@ fn growth_requests_are_pinned() {
     let mut node = crate::pacing::ClientLatencies { is_busy: true, ..Default::default() };
     node.kinds[1].record(std::time::Duration::from_micros(35), 4);
     let latencies = [(NodeId::new(2), node)].into();
-    pin(&GetLatencies::Forwarded(None), &[33, 2, 2, 0], &latencies, &[1, 2, 1, 0, 1, 32, 4]);
+    pin(&GetLatencies::Forwarded(None), &[33, 2, 2, 0], &latencies, &[1, 2, 1, 0, 1, 32, 4, 0]);
     let replicas = [(GroupId::from_raw(1), 2)].into();
     let space = NodeSpace { replicas, used_bytes: 3, room_bytes: Some(4) };
     pin(&GetSpace, &[34, 0], &space, &[1, 1, 2, 3, 1, 4]);

@@ -6,7 +6,9 @@ use aspen_core::pacing::{ClientLatencies, ClusterLatencies, FineHistogram};
 use aspen_core::request::RequestError;
 use aspen_core::request::growth::GetLatencies;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{Caller, ClientRequest, Command, Consistency, EndpointKey, GroupId};
+use aspen_core::{
+    Caller, ClientRequest, Command, CommitStep, Consistency, EndpointKey, GroupId, Operation,
+};
 use parking_lot::Mutex;
 
 use crate::core::Core;
@@ -19,17 +21,23 @@ const RECENT: Duration = Duration::from_secs(1);
 const ACTIVE_CLIENTS_MAX: usize = 4;
 const IGNORED_CLIENTS_MAX: usize = 16;
 
-/// The numbers of reads and writes that are answered together.
+/// The reads and writes that are answered together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Served([u64; 2]);
+pub(crate) struct Served {
+    counts: [u64; 2],
+    written_bytes: usize,
+}
 
 impl Served {
-    pub(crate) const READ: Self = Self([1, 0]);
-    pub(crate) const WRITE: Self = Self([0, 1]);
+    pub(crate) const READ: Self = Self { counts: [1, 0], written_bytes: 0 };
+
+    pub(crate) fn write(written_bytes: usize) -> Self {
+        Self { counts: [0, 1], written_bytes }
+    }
 
     /// Leaves out what resizes and backups send: loads, empty reads and scans of past revisions.
     pub(crate) fn among(requests: &[ClientRequest]) -> Self {
-        let [mut reads, mut writes] = [0; 2];
+        let (mut reads, mut writes, mut written_bytes) = (0, 0, 0);
         for request in requests {
             match request {
                 ClientRequest::Read { group: GroupId::META, .. }
@@ -43,13 +51,20 @@ impl Served {
                     reads += u64::from(is_current);
                 }
                 ClientRequest::Propose {
-                    command: Command::Transaction(_) | Command::Commit(_),
+                    command:
+                        Command::Transaction(transaction)
+                        | Command::Commit(CommitStep::Prepare { transaction, .. }),
                     ..
-                } => writes += 1,
+                } => {
+                    writes += 1;
+                    written_bytes +=
+                        transaction.success.iter().map(Operation::len_bytes).sum::<usize>();
+                }
+                ClientRequest::Propose { command: Command::Commit(_), .. } => writes += 1,
                 _ => {}
             }
         }
-        Self([reads, writes])
+        Self { counts: [reads, writes], written_bytes }
     }
 }
 
@@ -59,6 +74,7 @@ pub(crate) struct Foreground(Mutex<Recorded>);
 #[derive(Default)]
 struct Recorded {
     kinds: [FineHistogram; 2],
+    written_bytes: u64,
     active: RecentClients,
     ignored: RecentClients,
 }
@@ -90,7 +106,8 @@ impl Foreground {
         let now = runtime::now();
         if served != Served::default() && !recorded.ignored.contains(client, now) {
             recorded.active.add(client, now, ACTIVE_CLIENTS_MAX);
-            for (histogram, count) in recorded.kinds.iter_mut().zip(served.0) {
+            recorded.written_bytes += served.written_bytes as u64;
+            for (histogram, count) in recorded.kinds.iter_mut().zip(served.counts) {
                 histogram.record(now.saturating_duration_since(began), count);
             }
         }
@@ -102,7 +119,11 @@ impl Foreground {
             recorded.ignored.add(client, now, IGNORED_CLIENTS_MAX);
         }
         let is_busy = recorded.active.at(now).any(|client| !recorded.ignored.contains(client, now));
-        ClientLatencies { is_busy, kinds: recorded.kinds.clone() }
+        ClientLatencies {
+            is_busy,
+            kinds: recorded.kinds.clone(),
+            written_bytes: recorded.written_bytes,
+        }
     }
 }
 
@@ -130,10 +151,11 @@ mod tests {
     async fn a_node_is_busy_only_with_recent_requests_of_other_clients() {
         let (node, [builder, other]) =
             (Foreground::default(), [[1; 32], [2; 32]].map(EndpointKey::new));
-        node.record(builder, Served::WRITE, runtime::now());
+        node.record(builder, Served::write(7), runtime::now());
         assert!(node.report(None).is_busy);
+        assert_eq!(node.report(None).written_bytes, 7);
         let before = node.report(Some(builder));
-        node.record(builder, Served::WRITE, runtime::now());
+        node.record(builder, Served::write(7), runtime::now());
         node.record(other, Served::default(), runtime::now());
         assert!(!before.is_busy && node.report(None) == before);
         node.record(other, Served::READ, runtime::now());

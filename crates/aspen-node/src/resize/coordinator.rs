@@ -375,7 +375,7 @@ impl<'a> Coordinator<'a> {
         }
     }
 
-    fn follow_rate(&self) {
+    pub(super) fn follow_rate(&self) {
         self.core.registry().resize.iter().for_each(|resize| self.throttle.set(resize.rate()));
     }
 

@@ -3,8 +3,10 @@
 //! A write that a disk has lost would reach every new replica, where no comparison could find it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use aspen_core::capability::Capability;
+use aspen_core::pacing::Rate;
 use aspen_core::request::integrity::{Pace, Verdict, Verification};
 use aspen_core::{GroupId, NodeId, runtime};
 use aspen_sharding::SHARDS_ASKED_MAX;
@@ -15,6 +17,9 @@ use super::coordinator::{Coordinator, Interrupted, LOOK_EVERY, newest_revisions}
 use crate::core::Core;
 use crate::integrity::request_comparison;
 use crate::registry::Registry;
+
+/// A comparison at full speed cannot slow down again, so a short lull must not start one.
+const IDLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Returns whether replicas can be compared: the upgrade is finished, and they are stored in files.
 pub(super) fn can_compare(core: &Core, registry: &Registry) -> bool {
@@ -51,17 +56,45 @@ async fn compare_sources(
     if coordinator.core.meta().is_disputed() {
         return Err(disputed(GroupId::META));
     }
-    let is_limited = coordinator.throttle.bytes_per_s().is_some();
-    let pace = if is_limited { Pace::Background } else { Pace::Full };
+    let compare = |pace| compare_shards(coordinator, registry, pace);
+    let comparing = async {
+        if coordinator.throttle.bytes_per_s().is_some() {
+            tokio::select! {
+                biased;
+                verdicts = compare(Pace::Background) => return Ok(verdicts),
+                () = pacing_ends(coordinator) => {}
+            }
+        }
+        Ok(compare(Pace::Full).await)
+    };
+    let verdicts = coordinator.unless_paused(comparing).await?;
+    judge(verdicts, !resize.after.is_empty(), |node| coordinator.answers(node))
+}
+
+async fn compare_shards(
+    coordinator: &Coordinator<'_>,
+    registry: &Registry,
+    pace: Pace,
+) -> Vec<(GroupId, Option<Verification>)> {
     let shards = registry.topology.iter().flat_map(|topology| topology.shards());
     let comparisons: Vec<_> = shards
         .map(|shard| async move {
             (shard.group, request_comparison(coordinator.client, shard.group, pace).await)
         })
         .collect();
-    let verdicts = stream::iter(comparisons).buffered(SHARDS_ASKED_MAX).collect::<Vec<_>>();
-    let verdicts = coordinator.unless_paused(async { Ok(verdicts.await) }).await?;
-    judge(verdicts, !resize.after.is_empty(), |node| coordinator.answers(node))
+    stream::iter(comparisons).buffered(SHARDS_ASKED_MAX).collect().await
+}
+
+/// Waits until an operator lifts the limit, or the clients have gone.
+async fn pacing_ends(coordinator: &Coordinator<'_>) {
+    let (throttle, mut limited) = (&coordinator.throttle, runtime::now());
+    while throttle.rate() != Rate::Unlimited && limited.elapsed() < IDLE_AFTER {
+        runtime::sleep(LOOK_EVERY).await;
+        coordinator.follow_rate();
+        if throttle.bytes_per_s().is_some() {
+            limited = runtime::now();
+        }
+    }
 }
 
 /// Waits until a node that was not compared is back, and so could become the source of the copy.

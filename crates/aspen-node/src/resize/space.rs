@@ -64,8 +64,9 @@ impl Space {
         let next = next.map_err(|error| error.to_string())?;
         let each = self.shard_sizes(registry).iter().sum::<u64>() / u64::from(count.get());
         for (node, space) in &self.0 {
-            let needed =
-                (each + each.min(FILLING_WAL_BYTES)) * next.shards_of(*node).count() as u64;
+            // Writes during a paced copy add up to half as much history.
+            let needed = (each + each / 2 + each.min(FILLING_WAL_BYTES))
+                * next.shards_of(*node).count() as u64;
             if let Some(room) = space.room_bytes.filter(|room| *room < needed) {
                 let (needed, room) = (needed.div_ceil(MIB), room / MIB);
                 return Err(format!(
@@ -95,9 +96,9 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_needs_room_for_its_new_replicas_and_their_logs() {
+    fn a_node_needs_room_for_its_new_replicas_their_logs_and_history() {
         let check = |room_mib| space(room_mib).check_room(&registry(), ShardCount::new(4).unwrap());
-        assert_eq!(check(2_512), Ok(()));
-        assert!(check(2_100).unwrap_err().contains("node 2 needs 2512 MiB for it, but has 2100"));
+        assert_eq!(check(3_512), Ok(()));
+        assert!(check(2_100).unwrap_err().contains("node 2 needs 3512 MiB for it, but has 2100"));
     }
 }

@@ -159,9 +159,10 @@ pub(super) async fn propose_etcd(
     caller: Caller,
     ProposeEtcd { session, command }: ProposeEtcd,
 ) -> Result<Result<Reply, WriteError>, RequestError> {
+    let stored_bytes = command.stored_bytes();
     let proposing = async {
         let group = etcd_replica(core)?;
-        if command.stored_bytes() > 0 {
+        if stored_bytes > 0 {
             core.guard.require_room()?;
         }
         core.proposals.add(GroupId::ETCD, 1);
@@ -170,7 +171,7 @@ pub(super) async fn propose_etcd(
         group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
     };
     let (began, result) = (runtime::now(), proposing.await);
-    core.foreground.record(caller.endpoint, Served::WRITE, began);
+    core.foreground.record(caller.endpoint, Served::write(stored_bytes), began);
     Ok(result.map_err(|error| locate_write(&core.directory, error)))
 }
 

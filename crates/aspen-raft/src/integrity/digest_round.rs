@@ -23,8 +23,8 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// How many times as long as its last step a background scan pauses: it takes 4 % of one core.
 const PAUSE_PER_STEP: u32 = 24;
 
-/// Bounds the pause after a step that waited for something else.
-const STEP_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Keeps a scan at about 1 MB/s if its steps wait for something else.
+const STEP_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// A message from the leader that runs a round.
 #[derive(Clone, Debug, Serialize, Deserialize)]

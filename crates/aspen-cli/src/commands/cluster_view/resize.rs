@@ -30,6 +30,7 @@ pub(in crate::commands) fn sentence(status: &ResizeStatus) -> String {
     let ResizeStatus { from, to, keys, .. } = status;
     let shards = if *to == 1 { "shard" } else { "shards" };
     let phase = match status.phase {
+        ResizePhase::Copying if status.sources.is_empty() => "comparing replicas".to_owned(),
         ResizePhase::Copying => {
             let percent = copied_permille(status) / 10;
             let limit = status
@@ -133,5 +134,7 @@ pub(in crate::commands) mod tests {
         assert!(told(ResizePhase::Copying, true).ends_with("45 % (1200 keys, 4.00 KiB), paused"));
         assert!(told(ResizePhase::Following, false).ends_with("14 revisions behind"));
         assert_eq!(told(ResizePhase::Done, true), "from 2 to 5 shards: done");
+        let before_the_copy = ResizeStatus { sources: Vec::new(), ..copying() };
+        assert!(sentence(&before_the_copy).ends_with("comparing replicas"));
     }
 }

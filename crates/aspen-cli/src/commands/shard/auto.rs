@@ -41,7 +41,8 @@ fn policy(args: &AutoArgs) -> Option<GrowthPolicy> {
 pub(crate) fn sentence(GrowthStatus { policy, plan }: &GrowthStatus) -> String {
     let (shards, mib) = (policy.shards_max, policy.shard_bytes_max >> 20);
     let plan = plan.as_ref().map_or("no resize is planned".to_owned(), announcement);
-    format!("automatic growth: up to {shards} shards of {mib} MiB; {plan}")
+    let noun = if shards == 1 { "shard" } else { "shards" };
+    format!("automatic growth: up to {shards} {noun} of {mib} MiB; {plan}")
 }
 
 pub(crate) fn announcement(plan: &GrowthPlan) -> String {

@@ -23,9 +23,10 @@ use crate::state::StateError;
 /// How many bytes one step hashes, unless a single row is larger.
 const STEP_BYTES: usize = 512 * 1024;
 
-/// The length of the write-ahead log at which a scan should stop pausing. The log cannot be
-/// checkpointed while the scan reads.
-const URGENT_WAL_BYTES: u64 = 512 * 1024 * 1024;
+/// A scan should stop pausing once the write-ahead log is as long as the database, within these
+/// limits. The log cannot be checkpointed while the scan reads.
+const URGENT_WAL_BYTES_MIN: u64 = schema::WAL_BYTES_KEPT as u64 * 3 / 2;
+const URGENT_WAL_BYTES_MAX: u64 = 512 * 1024 * 1024;
 
 /// A digest of a replica's state. Replicas that have applied the same entries have the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -216,7 +217,9 @@ impl DigestScan {
         let step = move || {
             let digest = scanner.step().map_err(|error| core.note_error(error))?;
             let wal = std::fs::metadata(wal::path_of(&core.body().1));
-            let is_urgent = wal.is_ok_and(|wal| wal.len() >= URGENT_WAL_BYTES);
+            let limit =
+                core.size.lock().total_bytes.clamp(URGENT_WAL_BYTES_MIN, URGENT_WAL_BYTES_MAX);
+            let is_urgent = wal.is_ok_and(|wal| wal.len() >= limit);
             Ok((digest.is_none().then_some(scanner), is_urgent, digest))
         };
         let digest;
