@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::request::growth::{GetGrowth, GrowthPolicy, SetGrowth};
-use aspen_core::{ControlRequest, ControlResponse, ResizePhase, ResizeRequest, ResizeStatus};
+use aspen_core::{
+    ControlRequest, ControlResponse, GroupId, Key, KeyValueStore, ResizePhase, ResizeRequest,
+    ResizeStatus, ShardId, Value,
+};
 use aspen_tests::ProcessCluster;
 
 use crate::kill_nodes::Writers;
@@ -78,6 +81,27 @@ async fn process_a_cluster_announces_its_growth_and_spreads_over_new_nodes() {
     spread.await;
     assert_eq!(plan().await, None);
     writers.check(&client).await;
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_leaders_of_new_shards_are_spread_before_the_switch() {
+    let cluster = ProcessCluster::start_with(3, |_| Vec::new()).await;
+    let client = cluster.client().await;
+    for number in 0..16 {
+        let key = Key::new(number.to_string()).unwrap();
+        client.set(key, Value::new(vec![1; 1_000_000]).unwrap()).await.unwrap();
+    }
+    let slowly = ResizeRequest::Start { shards: 3, mb_per_s: Some(1) };
+    ask(&client, slowly).await.unwrap();
+    assert!(ask(&client, ResizeRequest::Pause).await.unwrap().is_paused);
+    let spread = cluster.wait_for(|status| {
+        let old = [GroupId::META, GroupId::shard(ShardId::new(0))];
+        let new = status.groups.iter().filter(|group| !old.contains(&group.metrics.group));
+        let leaders: BTreeSet<_> = new.filter_map(|group| group.metrics.leader).collect();
+        if leaders.len() == 3 { Ok(()) } else { Err(format!("the leaders are {leaders:?}")) }
+    });
+    spread.await;
     client.close().await;
 }
 

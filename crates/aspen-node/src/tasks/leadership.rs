@@ -1,11 +1,13 @@
 //! Transfer of leadership to the shards' preferred leaders.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::capability::Capability;
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{ClusterController, GroupMetrics, NodeId};
+use aspen_core::{ClusterController, GroupMetrics, NodeId, ResizePhase};
 use aspen_raft::Group;
+use aspen_sharding::Topology;
 use aspen_sharding::placement::{optimal_leaders, preferred_leaders};
 
 use crate::core::Core;
@@ -40,7 +42,8 @@ impl PreferredLeader {
             (None, _) => None,
         };
         if let Some((node, since)) = self.ready
-            && now.saturating_duration_since(since) >= READY_FOR
+            && (now.saturating_duration_since(since) >= READY_FOR
+                || being_filled(core, group).is_some())
         {
             self.hand_over(core, group, node).await;
         }
@@ -70,13 +73,21 @@ fn preferred(core: &Core, group: &Group) -> Option<NodeId> {
         let mut others = metrics.voters.iter().copied().filter(|node| *node != core.node);
         return others.find(|node| core.links.peer_online(*node) && is_ready(&metrics, *node));
     }
-    let topology = core.topology()?;
+    let topology = being_filled(core, group).or_else(|| core.topology())?;
     let placement = topology.shards().iter().find(|placement| placement.group == group.id())?;
     let is_upgraded = core.registry().enabled.contains(Capability::GROWTH);
     let leaders = if is_upgraded { optimal_leaders } else { preferred_leaders };
     let node = *leaders(&topology).get(&placement.shard)?;
     let ready = node != core.node && core.links.peer_online(node);
     (ready && is_ready(&group.metrics(), node)).then_some(node)
+}
+
+/// Returns the topology of a group that a resize is filling. No client notices a transfer there.
+fn being_filled(core: &Core, group: &Group) -> Option<Arc<Topology>> {
+    let registry = core.registry();
+    let (resize, next) = registry.resize.as_ref().zip(registry.next_topology.as_ref())?;
+    let is_next = next.shards().iter().any(|placement| placement.group == group.id());
+    (is_next && resize.phase != ResizePhase::Switching).then(|| next.clone())
 }
 
 fn is_ready(metrics: &GroupMetrics, node: NodeId) -> bool {
