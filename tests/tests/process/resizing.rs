@@ -31,7 +31,7 @@ async fn process_resize_while_nodes_are_killed() {
     let writers = Writers::start(&client);
     writers.more_writes(&cluster).await;
     for (shards, phase, id) in CHANGES {
-        start(&client, &cluster, shards).await;
+        start(&client, &cluster, shards, None).await;
         wait_for(&client, &cluster, phase).await;
         cluster.kill(id);
         // Every shard needs all five nodes, so one that never became a voter holds up the switch.
@@ -92,8 +92,7 @@ async fn process_leaders_of_new_shards_are_spread_before_the_switch() {
         let key = Key::new(number.to_string()).unwrap();
         client.set(key, Value::new(vec![1; 1_000_000]).unwrap()).await.unwrap();
     }
-    let slowly = ResizeRequest::Start { shards: 3, mb_per_s: Some(1) };
-    ask(&client, slowly).await.unwrap();
+    start(&client, &cluster, 3, Some(1)).await;
     assert!(ask(&client, ResizeRequest::Pause).await.unwrap().is_paused);
     let spread = cluster.wait_for(|status| {
         let old = [GroupId::META, GroupId::shard(ShardId::new(0))];
@@ -112,10 +111,10 @@ async fn ask(client: &Client, request: ResizeRequest) -> Result<ResizeStatus, St
     }
 }
 
-async fn start(client: &Client, cluster: &ProcessCluster, shards: u16) {
+async fn start(client: &Client, cluster: &ProcessCluster, shards: u16, mb_per_s: Option<u32>) {
     let mut last = String::new();
     for _ in 0..600 {
-        match ask(client, ResizeRequest::Start { shards, mb_per_s: None }).await {
+        match ask(client, ResizeRequest::Start { shards, mb_per_s }).await {
             Ok(_) => return,
             Err(error) => last = error,
         }

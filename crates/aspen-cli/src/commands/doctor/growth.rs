@@ -22,7 +22,7 @@ fn planned(sample: &ClusterSample) -> Option<Finding> {
 }
 
 fn advised(sample: &ClusterSample) -> Option<Finding> {
-    let action = "a resize runs online, and needs up to twice the disk space";
+    let action = "a resize runs online, and needs up to 2.5 times the disk space";
     Some(Note.of("growth", sample.growth()?, action))
 }
 
