@@ -10,8 +10,6 @@ mod documents;
 #[cfg(feature = "indexes")]
 mod entries;
 #[cfg(feature = "indexes")]
-mod id_lookup;
-#[cfg(feature = "indexes")]
 mod json;
 #[cfg(feature = "indexes")]
 mod layer_table;
@@ -19,8 +17,6 @@ mod layer_table;
 use aspen_core::{InvalidRequest, SqlError, SqlQuery, SqlReply, SqlRequest};
 
 use crate::Namespace;
-#[cfg(feature = "indexes")]
-pub use id_lookup::IdLookup;
 #[cfg(feature = "indexes")]
 pub use layer_table::{LayerTable, ReadRange};
 

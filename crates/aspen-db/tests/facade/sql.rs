@@ -177,31 +177,6 @@ async fn a_condition_on_the_id_reads_no_other_row() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lookup_does_not_sample_the_table() {
-    let db = open(2).await;
-    let stored =
-        collection(&db, "c", Placement::Global, [("7", json!({"n": 1})), ("o'k", json!({"n": 1}))])
-            .await;
-    db.put(stored.subspace().pack(&(1, "0")).unwrap().as_bytes(), "damaged").await.unwrap();
-    fails(&db, "SELECT n FROM c LIMIT 0", "as a row").await;
-    for condition in ["id = 7", "ID='o''k';", "_id IN ('x', 7)"] {
-        let found = db.sql(format!("SELECT * FROM c WHERE {condition}")).await.expect(condition);
-        assert_eq!(found.columns(), ["id", "n"]);
-        assert_eq!(found.rows().len(), 1);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lookup_knows_the_fields_of_other_rows() {
-    let db = open(1).await;
-    collection(&db, "c", Placement::Global, [(1, json!({"id": 1})), (2, json!({"id": 1, "n": 5}))])
-        .await;
-    assert_eq!(db.sql("SELECT count(*) FROM c WHERE id = 1").await.unwrap().rows(), [[2.into()]]);
-    assert_eq!(db.sql("SELECT n FROM c WHERE _id = 1").await.unwrap().rows(), [[SqlValue::Null]]);
-    assert_eq!(db.sql("SELECT * FROM c WHERE _id = 3").await.unwrap().columns(), ["id", "n"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn tables_are_read_at_one_state() {
     let db = open(4).await;
     let tables = ["p", "q"].map(|name| db.table::<i64, i64>(name));
@@ -229,4 +204,16 @@ async fn tables_are_read_at_one_state() {
         }
     };
     tokio::select! { () = writes => {}, () = reads => {} }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_after_the_sample_shows_its_own_fields() {
+    let db = open(1).await;
+    let usual = (100..220).map(|id| (id, json!({"id": id, "Name": "a"})));
+    let last = (299, json!({"id": 7, "name": "b", "doc": "pdf"}));
+    collection(&db, "c", Placement::Global, usual.chain([last])).await;
+    for condition in ["_id = 299", "_id = 299 LIMIT 9", "name = 'b'", "+id = 7"] {
+        let found = db.sql(format!("SELECT id, name, doc FROM c WHERE {condition}")).await.unwrap();
+        assert_eq!(found.rows(), [[7.into(), "b".into(), "pdf".into()]], "{condition}");
+    }
 }

@@ -1,11 +1,10 @@
 //! The columns and rows of a collection or typed table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 
-use super::IdLookup;
 use super::documents::StoredDocuments;
 use super::entries::{key_from_sql, key_to_sql};
 use super::json::{field_names, fields, to_sql};
@@ -29,6 +28,8 @@ pub type ReadRange<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, Sq
 pub struct LayerTable {
     rows: RowSource,
     columns: Vec<(String, ColumnSource)>,
+    /// The position of each column that a row's field can fill, by its name in lower case.
+    positions: BTreeMap<String, usize>,
 }
 
 enum RowSource {
@@ -47,15 +48,13 @@ enum ColumnSource {
 }
 
 impl LayerTable {
-    /// Opens the table that a query names: `NAME`, `collection:NAME` or `table:NAME`. Its columns
-    /// come from the rows of `lookup` if possible, and otherwise from its first rows.
+    /// Opens the table that a query names: `NAME`, `collection:NAME` or `table:NAME`.
     ///
     /// # Errors
     /// If a read fails, or both a collection and a typed table have the name.
     pub fn open(
         namespace: &Namespace,
         name: &str,
-        lookup: Option<&IdLookup>,
         read: ReadRange<'_>,
     ) -> Result<Option<Self>, SqlError> {
         let mut found = RowSource::open(namespace, name, read)?;
@@ -63,12 +62,14 @@ impl LayerTable {
             found = RowSource::open(namespace, &name.to_ascii_lowercase(), read)?;
         }
         let Some(rows) = found else { return Ok(None) };
-        if let Some(lookup) = lookup
-            && let Some(columns) = rows.lookup_columns(lookup, read)?
-        {
-            return Ok(Some(Self { columns, rows }));
-        }
-        Ok(Some(Self { columns: rows.columns(rows.ranges(), read)?.0, rows }))
+        let columns = rows.columns(read)?;
+        let positions = columns
+            .iter()
+            .enumerate()
+            .filter(|(_, (name, source))| *source == ColumnSource::Field || !name.starts_with('_'))
+            .map(|(position, (name, _))| (name.to_ascii_lowercase(), position))
+            .collect();
+        Ok(Some(Self { rows, columns, positions }))
     }
 
     /// Returns each column's name, and its type in a virtual table's declaration.
@@ -98,7 +99,16 @@ impl LayerTable {
 
     /// Returns the only key whose id can equal `id`, or `None` if the table must be searched.
     pub fn key(&self, id: &SqlValue) -> Option<Key> {
-        self.rows.key(id)
+        match (&self.rows, id) {
+            (RowSource::Documents(documents), SqlValue::Text(id)) => documents.key(id),
+            (RowSource::Documents(documents), SqlValue::Integer(id)) => {
+                documents.key(&id.to_string())
+            }
+            (RowSource::Documents(_), _) => None,
+            (RowSource::Entries(keys, first), _) => {
+                keys.subspace().pack(&(key_from_sql(id, first.as_ref()?)?,)).ok()
+            }
+        }
     }
 
     /// Decodes an entry into one value per column.
@@ -108,15 +118,21 @@ impl LayerTable {
     pub fn row(&self, entry: &KeyValue, read: ReadRange<'_>) -> Result<Vec<SqlValue>, SqlError> {
         let (id, json) = self.rows.decode(entry, read)?;
         let fields = fields(&json).map_err(unreadable(&entry.key))?;
-        let value = |(name, source): &(String, ColumnSource)| match source {
+        let without_field = |(_, source): &(String, ColumnSource)| match source {
             ColumnSource::Id => id.clone(),
             ColumnSource::IntegerId => as_integer(&id),
             ColumnSource::Whole => to_sql(&json),
-            ColumnSource::Field => {
-                fields.get(name).map_or(SqlValue::Null, |field| to_sql(field.get()))
-            }
+            ColumnSource::Field => SqlValue::Null,
         };
-        Ok(self.columns.iter().map(value).collect())
+        let mut row: Vec<_> = self.columns.iter().map(without_field).collect();
+        for (name, field) in &fields {
+            let Some(&position) = self.positions.get(&name.to_ascii_lowercase()) else { continue };
+            let (column, _) = &self.columns[position];
+            if name == column || !fields.contains_key(column) {
+                row[position] = to_sql(field.get());
+            }
+        }
+        Ok(row)
     }
 }
 
@@ -153,17 +169,6 @@ impl RowSource {
         }
     }
 
-    fn key(&self, id: &SqlValue) -> Option<Key> {
-        match (self, id) {
-            (Self::Documents(documents), SqlValue::Text(id)) => documents.key(id),
-            (Self::Documents(documents), SqlValue::Integer(id)) => documents.key(&id.to_string()),
-            (Self::Documents(_), _) => None,
-            (Self::Entries(keys, first), _) => {
-                keys.subspace().pack(&(key_from_sql(id, first.as_ref()?)?,)).ok()
-            }
-        }
-    }
-
     fn decode(
         &self,
         entry: &KeyValue,
@@ -181,48 +186,18 @@ impl RowSource {
         Ok((id, String::from_utf8(json).map_err(unreadable(&entry.key))?))
     }
 
-    /// Returns the names of the columns for the id and for the whole row.
-    fn names(&self) -> (&'static str, &'static str) {
-        match self {
-            Self::Documents(_) => ("id", "doc"),
-            Self::Entries(..) => ("key", "value"),
-        }
-    }
-
-    /// Derives the columns from the rows of a lookup, if those are certain to be its result.
-    fn lookup_columns(
-        &self,
-        lookup: &IdLookup,
-        read: ReadRange<'_>,
-    ) -> Result<Option<Vec<(String, ColumnSource)>>, SqlError> {
-        let (id, _) = self.names();
-        let is_explicit = lookup.column.strip_prefix('_') == Some(id);
-        if !(is_explicit || lookup.column == id) || lookup.ids.len() > SAMPLE_ROWS {
-            return Ok(None);
-        }
-        let ranges = lookup.ids.iter().map(|id| Some(KeyRange::single(&self.key(id)?)));
-        let Some(ranges) = ranges.collect::<Option<Vec<_>>>() else { return Ok(None) };
-        let (columns, rows) = self.columns(ranges, read)?;
-        // The id column comes first unless a field has its name. Such a field may equal the id in
-        // these rows only by chance, and have the same value in others.
-        let is_id = is_explicit || columns.first().is_some_and(|(name, _)| name == id);
-        Ok((is_id && rows > 0).then_some(columns))
-    }
-
-    /// Derives the columns from the first rows in `ranges`, the schema and the indexes. Also
-    /// returns the number of rows that were read.
-    fn columns(
-        &self,
-        ranges: Vec<KeyRange>,
-        read: ReadRange<'_>,
-    ) -> Result<(Vec<(String, ColumnSource)>, usize), SqlError> {
-        let (id, whole) = self.names();
+    /// Derives the columns from the first rows, the schema and the indexes.
+    fn columns(&self, read: ReadRange<'_>) -> Result<Vec<(String, ColumnSource)>, SqlError> {
+        let (id, whole, declared) = match self {
+            Self::Documents(documents) => ("id", "doc", documents.declared_fields()),
+            Self::Entries(..) => ("key", "value", Vec::new()),
+        };
         let mut columns = ColumnList::default();
         columns.add(format!("_{id}"), ColumnSource::Id);
         columns.add(format!("_{whole}"), ColumnSource::Whole);
         // A field with the name of the id column hides it, unless it only repeats the id.
         let (mut left, mut repeats_id, mut repeats_integer) = (SAMPLE_ROWS, true, true);
-        for range in ranges {
+        for range in self.ranges() {
             if left == 0 {
                 break;
             }
@@ -239,11 +214,7 @@ impl RowSource {
                 }
             }
         }
-        if let Self::Documents(documents) = self {
-            for name in documents.declared_fields() {
-                columns.add(name, ColumnSource::Field);
-            }
-        }
+        declared.into_iter().for_each(|name| columns.add(name, ColumnSource::Field));
         columns.add(whole.to_owned(), ColumnSource::Whole);
         let mut columns = columns.columns;
         match columns.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case(id)) {
@@ -252,7 +223,7 @@ impl RowSource {
             Some((_, source)) if repeats_integer => *source = ColumnSource::IntegerId,
             Some(_) => {}
         }
-        Ok((columns, SAMPLE_ROWS - left))
+        Ok(columns)
     }
 }
 

@@ -10,7 +10,7 @@ use aspen_core::{
     ScanRequest, ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError, WriteFailure,
 };
 use aspen_layers::Namespace;
-use aspen_layers::sql::{IdLookup, take_namespace};
+use aspen_layers::sql::take_namespace;
 use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
@@ -73,23 +73,11 @@ impl AllShardsSql {
             return Err(error);
         }
         let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
-        let run = |lookup: Option<IdLookup>| {
-            let namespace = namespace.clone();
-            self.sql.retry_with_tables(
-                shards.clone(),
-                request.clone(),
-                error.clone(),
-                move |name, read| layer_tables::open(&namespace, name, lookup.as_ref(), read),
-            )
-        };
-        if let Some(lookup) = IdLookup::of(&request.query) {
-            let result = run(Some(lookup)).await;
-            // The query may name a column that only other rows have.
-            if !matches!(result, Err(SqlError::InvalidSql(_))) {
-                return result;
-            }
-        }
-        run(None).await
+        self.sql
+            .retry_with_tables(shards, request, error, move |name, read| {
+                layer_tables::open(&namespace, name, read)
+            })
+            .await
     }
 
     async fn is_only_known_shard(&self, group: GroupId) -> bool {

@@ -2,17 +2,15 @@
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 use aspen_layers::Namespace;
-use aspen_layers::sql::{IdLookup, LayerTable};
+use aspen_layers::sql::LayerTable;
 use aspen_storage::{NamedTable, ReadSnapshot};
 
 pub(super) fn open(
     namespace: &Namespace,
     name: &str,
-    lookup: Option<&IdLookup>,
     read: ReadSnapshot<'_>,
 ) -> Result<Option<Box<dyn NamedTable>>, SqlError> {
-    Ok(LayerTable::open(namespace, name, lookup, read)?
-        .map(|table| Box::new(NamedLayerTable(table)) as _))
+    Ok(LayerTable::open(namespace, name, read)?.map(|table| Box::new(NamedLayerTable(table)) as _))
 }
 
 struct NamedLayerTable(LayerTable);
