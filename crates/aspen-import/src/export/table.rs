@@ -42,7 +42,7 @@ impl TableExport {
         }
         if self.options.is_for_spreadsheets {
             sink.write_all("\u{feff}".as_bytes()).map_err(failed())?;
-        } else if let Some(hint) = import_hint(&fields) {
+        } else if let Some(hint) = import_hint(&fields, self.options.separator) {
             note(hint);
         }
         self.write_row(id_column.into_iter().chain(fields.names()).map(Cow::from), sink)?;
@@ -73,11 +73,17 @@ impl TableExport {
 }
 
 /// Names the flags that restore the ids and types, since a table cannot record them.
-fn import_hint(fields: &FieldSurvey) -> Option<String> {
+fn import_hint(fields: &FieldSurvey, separator: u8) -> Option<String> {
     let id = fields.id_field().map(|name| format!(" --id-column {}", shell_word(name)));
     let types = fields
         .undetectable_types()
         .map(|(name, kind)| format!(" --type {}", shell_word(&format!("{name}={kind}"))));
-    let flags: String = id.into_iter().chain(types).collect();
+    let mut flags: String = id.into_iter().chain(types).collect();
+    if fields.names().count() == 1 {
+        flags += &format!(" --separator {}", shell_word(&char::from(separator).to_string()));
+    }
+    if separator == b';' {
+        flags += " --decimal-point";
+    }
     (!flags.is_empty()).then(|| format!("to import this table again, pass{flags}"))
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use aspen_core::MemoryStore;
 use aspen_layers::Namespace;
-use aspen_layers::document::tabular::{ColumnType, FieldSurvey, TypeOptions, TypeSurvey};
+use aspen_layers::document::tabular::{
+    ColumnType, FieldSurvey, TableSchema, TypeOptions, TypeSurvey,
+};
 use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DocumentError, DocumentIndex, FieldPath,
 };
@@ -139,9 +141,25 @@ pub(super) fn survey(
         input.sample(layout).skip(1).all(add);
     }
     let schema = survey.finish().map_err(|error| ImportError::Invalid(explain_column(error)))?;
-    let warnings = [schema.notes(), &layout_warnings(&names, &last)].concat();
+    let warnings =
+        [schema.notes(), &layout_warnings(&names, &last), &differences(&schema, existing)].concat();
     let (id, is_id_stored) = (id.map(str::to_owned), settings.id_field.is_some());
     Ok((DocumentRows { schema, header, id, is_id_stored }, warnings))
+}
+
+/// Warns of columns that will not match the fields of earlier documents.
+fn differences(schema: &TableSchema, existing: &FieldSurvey) -> Vec<String> {
+    let is_number = |kind| matches!(kind, ColumnType::Integer | ColumnType::Float);
+    let difference = |(name, kind)| {
+        let old = existing.type_of(name).filter(|old| ![kind, ColumnType::Json].contains(old))?;
+        (!is_number(old) || !is_number(kind)).then(|| {
+            format!(
+                "column {name:?} is {kind}, but {old} in the collection; import all files with \
+                 the same --type"
+            )
+        })
+    };
+    schema.columns().filter_map(difference).collect()
 }
 
 /// Warns of a doubtful header, and of a last row that does not look like data.

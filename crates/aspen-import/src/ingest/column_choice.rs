@@ -1,6 +1,6 @@
 //! Chooses the time, value and tag columns of a table that does not use the standard names.
 
-use aspen_layers::document::tabular::parse_number;
+use aspen_layers::document::tabular::{is_missing, parse_number};
 
 use super::point_columns::{PointColumns, is_annotation};
 use crate::IngestSettings;
@@ -65,6 +65,14 @@ pub(super) fn choose(
         // Beside a column `value`, numbers identify the series. Otherwise they are measurements.
         let numeric = if is_long { Vec::new() } else { table.mostly(&free, is_number) };
         tags = table.others(&[&[time], &values, &metric, &numeric]);
+        let is_unclear = |column: &&usize| !is_long && table.is_sparse(**column, input.is_whole);
+        if let Some(column) = tags.iter().find(is_unclear) {
+            return Err(format!(
+                "column {:?} is mostly missing in the first rows; name the columns with \
+                 --value-column, and --tag-column or --no-tags",
+                table.names[*column]
+            ));
+        }
     }
     let unused = table.others(&[&[time], &values, &metric, &tags]);
     let roles = [("time", &vec![time]), ("values", &values), ("tags", &tags), ("unused", &unused)];
@@ -130,6 +138,13 @@ impl SampledTable<'_> {
             2 * cells.clone().filter(|cell| test(cell)).count() >= cells.count().max(1)
         };
         columns.iter().copied().filter(passes).collect()
+    }
+
+    /// Returns whether a column may be a measurement that the sample hardly has.
+    fn is_sparse(&self, column: usize, is_whole: bool) -> bool {
+        let cells = self.rows.iter().map(|row| row.cell(column));
+        let mut present = cells.filter(|cell| !cell.is_empty() && !is_missing(cell)).peekable();
+        (!is_whole || present.peek().is_some()) && present.all(is_number)
     }
 
     fn list(&self, columns: &[usize]) -> String {

@@ -88,6 +88,7 @@ pub(crate) fn is_spaced(input: &Input, layout: Layout) -> bool {
     {
         rows += 1;
         is_spaced = match record.content {
+            Ok(Content::Row(row)) if rows == 1 && row.width() == 1 => false,
             Ok(Content::Row(row)) => row.cells().skip(1).all(|cell| cell.starts_with(' ')),
             Err(TextError::SpaceBeforeQuote) => true,
             _ => !input.is_whole,
@@ -170,6 +171,7 @@ mod tests {
         };
         assert!(is_spaced("key, value\na, 1\nb, \"x, y\"\n"));
         assert!(!is_spaced("key,value\na, 1\n") && !is_spaced("key, value\n"));
+        assert!(!is_spaced("only\n a \nb\n"));
     }
 
     #[test]

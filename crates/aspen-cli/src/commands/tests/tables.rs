@@ -124,9 +124,16 @@ async fn formatted_numbers_and_totals_cause_warnings() {
 #[tokio::test]
 async fn doubtful_tables_get_a_message_that_names_the_cause() {
     let shell = Shell::new();
-    for (table, expected) in
-        [("due_date,n\n36892,1\n", "day numbers"), ("Name,name\na,b\n", "only in case")]
-    {
+    shell.write("a.csv", "zip\n10001\n");
+    shell.ok("import ~/a.csv --collection c").await;
+    for (table, expected) in [
+        ("zip\n00501\n", "integer in the collection"),
+        ("code\n2310009E13\n1\n", "if they are codes"),
+        ("k\tv\na\t1.250\n", "decimal point"),
+        ("v\n0.33333333333333333333\n", "lose digits"),
+        ("due_date,n\n36892,1\n", "day numbers"),
+        ("Name,name\na,b\n", "only in case"),
+    ] {
         shell.write("a.csv", table);
         let (_, remarks) = shell.run("import ~/a.csv --collection c --dry-run").await.unwrap();
         assert!(remarks.contains(expected), "{remarks}");
@@ -134,6 +141,8 @@ async fn doubtful_tables_get_a_message_that_names_the_cause() {
     shell.write("a.csv", "Report\ndate,n\n2020-01-01,1\n2020-01-02,1\n");
     shell.ok("ts create t").await;
     shell.fails("ts ingest t ~/a.csv", "lines above the header").await;
+    shell.write("a.csv", "year,n,rare\n2020,1,NA\n2021,1,NA\n2022,1,5\n");
+    shell.fails("ts ingest t ~/a.csv", "\"rare\" is mostly missing").await;
 }
 
 #[tokio::test]

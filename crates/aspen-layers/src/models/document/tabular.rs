@@ -12,7 +12,7 @@ mod survey;
 pub use fields::FieldSurvey;
 pub use number::parse_number;
 pub use schema::{ColumnType, TableSchema};
-pub use survey::{TypeOptions, TypeSurvey};
+pub use survey::{TypeOptions, TypeSurvey, is_missing};
 
 /// The maximum number of columns in a table, as in common spreadsheets.
 pub const TABLE_COLUMNS_MAX: usize = 16_384;

@@ -101,6 +101,10 @@ impl SurveyedField {
         let cell = self.cell(value);
         self.ids += u64::from(cell == id.as_str());
         self.evidence.add(&cell);
+        // Floats would round its long integers.
+        if self.kind == Some(Float) && self.evidence.is_lossy {
+            self.kind = Some(ColumnType::Json);
+        }
     }
 
     fn cell<'a>(&self, value: &'a Json) -> Cow<'a, str> {

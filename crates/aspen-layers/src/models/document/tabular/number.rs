@@ -31,6 +31,13 @@ pub(super) fn finite(cell: &str, mark: char) -> Option<f64> {
     plain.or_else(|| parse_number(cell, mark)).filter(|number| number.is_finite())
 }
 
+/// Returns whether a cell is like `1,250` or `555 123`, whose meaning depends on the locale.
+pub(super) fn is_ambiguous(cell: &str) -> bool {
+    let differ =
+        || finite(cell, '.').zip(finite(cell, ',')).is_some_and(|(point, comma)| point != comma);
+    cell.contains(' ') || (cell.contains(['.', ',']) && differ())
+}
+
 /// Returns whether storing a cell as `number` would lose something: the leading zero of a postal
 /// code, the plus of a phone number, or digits.
 pub(super) fn is_lossy(cell: &str, number: f64) -> bool {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use aspen_core::InvalidRequest;
 use serde_json::{Map, Value as Json};
 
-use super::number::{finite, is_lossy};
+use super::number::{finite, is_ambiguous, is_lossy};
 use super::{ColumnError, ColumnProblem};
 
 /// The type of a column. An empty cell is null in each of them.
@@ -61,6 +61,8 @@ pub(super) struct TypedColumn {
     pub(super) name: String,
     pub(super) kind: ColumnType,
     pub(super) mark: char,
+    /// Whether neither the caller nor a sampled cell has shown the mark.
+    pub(super) is_mark_assumed: bool,
     /// Whether the caller chose the type, and so accepts that `007` becomes 7.
     pub(super) is_chosen: bool,
 }
@@ -102,6 +104,7 @@ impl TypedColumn {
         let number = || {
             finite(trimmed, self.mark)
                 .filter(|number| self.is_chosen || !is_lossy(trimmed, *number))
+                .filter(|_| !(self.is_mark_assumed && is_ambiguous(trimmed)))
         };
         match self.kind {
             ColumnType::Text => Some(cell.into()),

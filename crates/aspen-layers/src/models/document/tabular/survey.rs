@@ -14,6 +14,11 @@ const MISSING: [&str; 10] = ["NA", "N/A", "#N/A", "NULL", "NaN", "None", "\\N", 
 /// The numbers by which spreadsheets store the days from 1927 to 2064.
 const SERIAL_DATES: std::ops::Range<f64> = 10_000.0..60_000.0;
 
+/// Returns whether a cell is a common spelling of a missing value, such as `NA`.
+pub fn is_missing(cell: &str) -> bool {
+    MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(cell))
+}
+
 /// Settings for what a sample leaves open.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -55,7 +60,7 @@ pub(super) struct Evidence {
     unclear_comma: Option<String>,
     /// `555 123 456` or `10.100.200`, which need not be numbers at all.
     grouped: Option<String>,
-    is_lossy: bool,
+    pub(super) is_lossy: bool,
     has_point: bool,
     has_comma: bool,
     has_exponent: bool,
@@ -119,16 +124,17 @@ impl TypeSurvey {
             {
                 notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
             }
-            if chosen.is_none() && self.is_numeric(index) && evidence.has_serial_dates(name) {
-                notes.push(format!(
-                    "column {name:?} seems to hold a spreadsheet's day numbers; to keep the dates, \
-                     format it as dates before saving"
-                ));
+            if chosen.is_none()
+                && let Some(doubt) = evidence.doubt(name, self.options.decimal_mark.or(usual))
+            {
+                notes.push(format!("column {name:?} {doubt}"));
             }
+            let shows_mark = evidence.has_point || evidence.has_comma;
             columns.push(TypedColumn {
                 name: name.clone(),
                 kind,
                 mark,
+                is_mark_assumed: self.options.decimal_mark.is_none() && !shows_mark,
                 is_chosen: chosen.is_some(),
             });
         }
@@ -166,7 +172,7 @@ impl Evidence {
         }
         if boolean(cell).is_some() {
             self.booleans += 1;
-        } else if MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(cell)) {
+        } else if is_missing(cell) {
             self.missing.get_or_insert_with(|| excerpt(cell));
         } else {
             self.words += 1;
@@ -197,6 +203,26 @@ impl Evidence {
         };
         example.get_or_insert_with(|| excerpt(cell));
         true
+    }
+
+    /// Describes how a column of numbers may not be what it was meant to be.
+    fn doubt(&self, name: &str, mark: Option<char>) -> Option<&'static str> {
+        let has_fraction = self.has_point || self.has_comma;
+        if self.numbers == 0 || self.words + self.booleans > 0 {
+            None
+        } else if self.is_lossy {
+            has_fraction.then_some("is text, because floats would lose digits of its numbers")
+        } else if self.has_serial_dates(name) {
+            Some(
+                "seems to hold a spreadsheet's day numbers; to keep the dates, format it as dates \
+                 before saving",
+            )
+        } else if self.has_exponent && !has_fraction {
+            Some("has cells like 12E3, which are read as floats; make it text if they are codes")
+        } else {
+            (mark.is_none() && self.point.is_none() && self.unclear_point.is_some())
+                .then_some("has cells like 1.250, which are read with a decimal point")
+        }
     }
 
     fn has_serial_dates(&self, name: &str) -> bool {
@@ -234,6 +260,25 @@ impl Evidence {
                     .filter(|_| is_localized)
                     .or(self.unclear_comma.as_ref());
                 unclear.map_or(Ok(usual.unwrap_or('.')), |cell| usual.ok_or(cell))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_cell_after_the_sample_is_not_read_with_an_assumed_mark() {
+        for decimal_mark in [None, Some('.')] {
+            let options = TypeOptions { decimal_mark, ..TypeOptions::default() };
+            let mut survey = TypeSurvey::new(vec!["v".to_owned()], options).unwrap();
+            survey.add(["5"].into_iter());
+            let schema = survey.finish().unwrap();
+            for cell in ["1,250", "1.000", "555 123"] {
+                assert_eq!(schema.document(|_| cell).is_ok(), decimal_mark.is_some(), "{cell}");
             }
         }
     }
