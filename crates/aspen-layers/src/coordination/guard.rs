@@ -47,8 +47,14 @@ impl Guard {
         self.lease.lost().await;
     }
 
-    /// The id of its lease.
-    pub(super) fn lease_id(&self) -> LeaseId {
+    /// Stops renewing the lease, without releasing the primitive. It stays held until the lease
+    /// expires or is revoked, so another process can take over with [`Guard::lease_id`].
+    pub fn detach(self) {
+        self.lease.detach();
+    }
+
+    /// Returns the id of its lease.
+    pub fn lease_id(&self) -> LeaseId {
         self.lease.id()
     }
 

@@ -56,6 +56,11 @@ impl HeldLease {
         self.guard.lost().await;
     }
 
+    /// Stops renewing the lease, and cancels its revocation.
+    pub(super) fn detach(self) {
+        let _ = self.revoked.send(());
+    }
+
     /// Runs a future, and fails when the lease is lost meanwhile.
     pub(super) async fn while_held<T, E>(
         &self,

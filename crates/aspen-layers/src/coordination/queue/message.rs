@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_core::{Compare, Operation, Revision, Value, validate_ttl};
 use aspen_txn::TransactionBuilder;
 
-use super::keys;
+use super::{Queue, keys};
 use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;
@@ -55,6 +55,14 @@ pub struct Message {
     receipt: Value,
 }
 
+impl Queue {
+    /// Returns a handle to a message that another process has dequeued, to acknowledge it, extend
+    /// it or give it back. This reads nothing, so the handle's body is empty and its attempt is 0.
+    pub fn delivery(&self, id: MessageId, receipt: Value) -> Message {
+        Message::new(self.keyspace.clone(), id, Value::default(), 0, receipt)
+    }
+}
+
 impl Message {
     pub(super) fn new(
         keyspace: Keyspace,
@@ -79,6 +87,11 @@ impl Message {
     /// Returns the number of deliveries, including this one.
     pub fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// Returns the value that identifies this delivery in [`Queue::delivery`].
+    pub fn receipt(&self) -> &Value {
+        &self.receipt
     }
 
     /// Acknowledges the message as processed, which removes it from the queue.
