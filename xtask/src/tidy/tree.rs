@@ -11,7 +11,7 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Every text file under `root` that git tracks or would track. Without git, which a packaged
+    /// Every file under `root` that git tracks or would track. Without git, which a packaged
     /// source has not, every file outside the directories that builds and clusters write.
     pub(super) fn load(root: &Path) -> Outcome<Self> {
         let paths = match tracked(root) {
@@ -19,9 +19,9 @@ impl Tree {
             None => walked(root)?,
         };
         let read = |path: String| {
-            // Binary files, and files deleted but still in git's index, hold no text to judge.
-            let text = std::fs::read_to_string(root.join(&path)).ok()?;
-            Some((path, text))
+            // A deleted file may still be in git's index. A binary one counts as empty.
+            let bytes = std::fs::read(root.join(&path)).ok()?;
+            Some((path, String::from_utf8(bytes).unwrap_or_default()))
         };
         Ok(Self { files: paths.into_iter().filter_map(read).collect() })
     }
@@ -118,7 +118,7 @@ fn walked(root: &Path) -> Outcome<Vec<String>> {
 
 fn is_generated(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or(path);
-    name == "target" || name == ".git" || path == "cluster"
+    name == "target" || name == "node_modules" || name == ".git" || path == "cluster"
 }
 
 #[cfg(test)]
