@@ -11,6 +11,7 @@ pub(crate) mod lease;
 pub(crate) mod operator;
 pub(crate) mod queue;
 mod row_format;
+pub(crate) mod serve;
 pub(crate) mod shard;
 pub(crate) mod sql;
 pub(crate) mod table;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use aspen_core::{InvalidRequest, Position};
 use aspen_layers::Namespace;
+pub(crate) use aspen_text::duration::parse_duration;
 use clap::{Args, Parser, Subcommand};
 
 use self::backup::{BackupArgs, RestoreArgs};
@@ -35,6 +37,7 @@ use self::lease::LeaseArgs;
 use self::operator::{Discover, DoctorArgs, TopArgs};
 use self::queue::QueueCommand;
 use self::row_format::ChosenRowFormat;
+use self::serve::{ServeArgs, UiArgs};
 use self::shard::{OneShard, ShardCommand};
 use self::sql::SqlArgs;
 use self::table::TableCommand;
@@ -179,6 +182,13 @@ pub(crate) enum Command {
     Operations,
     /// Monitor nodes, groups, shards and keys in the terminal.
     Top(TopArgs),
+    /// Serve the web console on this machine, and print a link to it.
+    Ui(UiArgs),
+    /// Serve the HTTP API, and print its URL.
+    ///
+    /// Each request sends its own ticket as a bearer token. The server's ticket is used only to
+    /// find the nodes, so read rights are enough. /openapi.yaml describes the routes.
+    Serve(ServeArgs),
     /// Diagnose a cluster or a data directory and suggest fixes.
     #[command(after_help = self::operator::DOCTOR_EXIT_CODES)]
     Doctor(DoctorArgs),
@@ -232,6 +242,7 @@ impl Cli {
             Command::Ts(_) | Command::Lock(_) | Command::Elect(_) => true,
             Command::Sql(_) | Command::Queue(_) | Command::Table(_) => true,
             Command::Locks | Command::Elections | Command::Operations => true,
+            Command::Serve(_) | Command::Ui(_) => true,
             Command::Import(ImportArgs { collection, .. })
             | Command::Export(ExportArgs { collection, .. })
             | Command::Restore(RestoreArgs { collection, .. }) => collection.is_some(),
@@ -241,7 +252,8 @@ impl Cli {
             Some(namespace) if uses_layers => Ok(namespace.clone()),
             Some(_) => Err(InvalidRequest::new(
                 "--namespace applies to doc, index, explain, ts, lock, elect and --collection, \
-                 and to sql, queue, table, locks, elections and operations; give keys in full",
+                 and to sql, queue, table, locks, elections, operations, serve and ui; \
+                 give keys in full",
             )),
             None => {
                 let variable = std::env::var_os("ASPEN_NAMESPACE").filter(|_| uses_layers);
@@ -249,34 +261,6 @@ impl Cli {
             }
         }
     }
-}
-
-/// Parses `10`, `1.5s`, `500ms`, `2m`, `1h 30m` or `7d`, at least a millisecond.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    match parse_time(text)? {
-        duration if duration >= Duration::from_millis(1) => Ok(duration),
-        _ => Err("expected at least 1ms".to_owned()),
-    }
-}
-
-/// Parses the same, without a minimum.
-pub(crate) fn parse_time(text: &str) -> Result<Duration, String> {
-    // `humantime` knows every unit, but neither numbers without a unit nor fractions.
-    if let Ok(duration) = humantime::parse_duration(text) {
-        return Ok(duration);
-    }
-    let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(unit_at);
-    let seconds_per_unit = match unit.trim() {
-        "" | "s" => 1.0,
-        "ms" => 0.001,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        "d" => 86_400.0,
-        other => return Err(format!("unknown unit {other:?}; use ms, s, m, h or d")),
-    };
-    let number: f64 = number.parse().map_err(|_| "expected a number, e.g. 10s".to_owned())?;
-    Duration::try_from_secs_f64(number * seconds_per_unit).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

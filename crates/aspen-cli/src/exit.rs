@@ -12,6 +12,7 @@ use aspen_import::ImportError;
 use aspen_layers::coordination::CoordinationError;
 use aspen_layers::document::DocumentError;
 use aspen_layers::time_series::TimeSeriesError;
+use aspen_text::txn::RunError;
 
 /// The exit codes, as `--help` documents them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +166,16 @@ impl CliError {
             Self::Import(error) if error.is_broken_pipe() => None,
             Self::At { source, .. } => source.message().map(|_| self.to_string()),
             other => Some(other.to_string()),
+        }
+    }
+}
+
+impl From<RunError> for CliError {
+    fn from(error: RunError) -> Self {
+        match error {
+            RunError::NotANumber(problem) => Self::Invalid(problem),
+            RunError::Read(error) => error.into(),
+            RunError::Write(error) => error.into(),
         }
     }
 }

@@ -22,17 +22,14 @@ mod exit;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
-mod number;
 mod outage;
 mod output;
-mod removal;
-mod text;
-mod txn;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use aspen_client::Ticket;
+use aspen_text::{number, removal, text, txn};
 use clap::Parser;
 
 use crate::args::Cli;

@@ -23,8 +23,7 @@ mod import;
 mod ingest;
 mod observer;
 mod reader;
-#[doc(hidden)]
-pub mod text;
+mod text;
 mod time;
 
 pub use error::ImportError;

@@ -1,44 +1,6 @@
 //! Bytes as text, for messages and state files.
 
-use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
-
-/// Bytes as text: UTF-8 as it is but for control characters, anything else escaped (`\xff`).
-pub fn escape(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
-        _ => bytes.escape_ascii().to_string(),
-    }
-}
-
-/// As [`escape`], cut after `max` characters.
-pub fn excerpt(bytes: &[u8], max: usize) -> String {
-    let text = escape(&bytes[..bytes.len().min(4 * max + 4)]);
-    match text.char_indices().nth(max) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
-    }
-}
-
-/// Quotes a word of a command that the user may paste into a shell.
-pub fn shell_word(word: &str) -> String {
-    let is_plain =
-        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./=".contains(&byte));
-    if is_plain && !word.is_empty() {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
-}
-
-/// Bytes in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    HEXLOWER.encode(bytes)
-}
-
-/// Parses hexadecimal digits of either case.
-pub fn parse_hex(text: &[u8]) -> Option<Vec<u8>> {
-    HEXLOWER_PERMISSIVE.decode(text).ok()
-}
+pub(crate) use aspen_text::text::{excerpt, hex, parse_hex, shell_word};
 
 /// What is wrong with a line that should be a JSON object, and how to mend it if that is known.
 pub(crate) fn json_problem(error: &serde_json::Error, line: &[u8]) -> String {
@@ -62,15 +24,6 @@ mod tests {
     use serde_json::{Map, Value as Json};
 
     use super::*;
-
-    #[test]
-    fn text_stays_and_the_rest_is_escaped() {
-        assert_eq!(escape("grün".as_bytes()), "grün");
-        assert_eq!(escape(b"a\xff\n"), "a\\xff\\n");
-        assert_eq!(escape(b"orders\x001"), "orders\\x001");
-        assert_eq!(excerpt("äöü".as_bytes(), 2), "äö…");
-        assert_eq!(excerpt(b"ab", 2), "ab");
-    }
 
     #[test]
     fn json_over_several_lines_is_explained() {

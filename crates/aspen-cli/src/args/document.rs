@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 
 use aspen_layers::index::Placement;
+use aspen_text::documents::parse_placement;
 use clap::{Args, Subcommand};
 
 pub(crate) const TEXTS: &str = "\
@@ -251,19 +252,6 @@ fn parse_whole_path(text: &str) -> Result<String, &'static str> {
     match text.split('/').any(str::is_empty) {
         true => Err("the path has an empty segment, perhaps from an unset variable"),
         false => Ok(text.to_owned()),
-    }
-}
-
-/// Parses `local`, `local:8` or `global`.
-fn parse_placement(text: &str) -> Result<Placement, String> {
-    match text.split_once(':') {
-        None if text == "global" => Ok(Placement::Global),
-        None if text == "local" => Ok(Placement::default()),
-        Some(("local", number)) => match number.parse() {
-            Ok(partitions) => Ok(Placement::Local { partitions }),
-            Err(_) => Err(format!("{number:?} is not a valid number of partitions")),
-        },
-        _ => Err("expected local, local:N or global".to_owned()),
     }
 }
 

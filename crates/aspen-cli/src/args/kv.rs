@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use aspen_core::LeaseId;
+use aspen_text::number::parse_lease;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::lease::parse_lease;
 use super::parse_duration;
 
 /// Read and write keys.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::LeaseId;
+use aspen_text::number::parse_lease;
 use clap::{Args, Subcommand};
 
 use super::parse_duration;
@@ -53,13 +54,4 @@ pub(crate) enum LeaseCommand {
     },
     /// List all leases, except those that back per-key TTLs.
     List,
-}
-
-/// Parses a lease's id, also in the quotes that it has in JSON.
-pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, String> {
-    let quoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
-    match quoted.unwrap_or(text).parse() {
-        Ok(0) | Err(_) => Err("expected a lease id (a positive integer)".to_owned()),
-        Ok(id) => Ok(LeaseId::new(id)),
-    }
 }

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use aspen_import::{DateOrder, IngestSettings, TimeUnit};
 use aspen_layers::time_series::{Aggregate, BATCH_POINTS_MAX, Matcher};
+use aspen_text::time_series::{
+    WindowWidth, parse_aggregate, parse_matcher, parse_width, parse_window,
+};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::data::parse_separator;
-use super::parse_time;
 
 const POINTS: &str = "\
 Input may be gzipped. A time is a number of --unit since 1970, optionally with a fraction,
@@ -240,36 +242,6 @@ pub(crate) struct DropArgs {
     pub(crate) all: bool,
 }
 
-/// Parses `500ms`, `1m`, `1h 30m` or `7d` into nanoseconds.
-pub(crate) fn parse_width(text: &str) -> Result<i64, String> {
-    match i64::try_from(parse_time(text)?.as_nanos()) {
-        Ok(width) if width > 0 => Ok(width),
-        _ => Err("expected a positive duration of less than 292 years".to_owned()),
-    }
-}
-
-/// The value of `--window`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WindowWidth {
-    Nanoseconds(i64),
-    Months(u16),
-}
-
-fn parse_window(text: &str) -> Result<WindowWidth, String> {
-    let calendar =
-        text.split(|character: char| !character.is_alphabetic()).find_map(|unit| match unit {
-            "M" | "mo" | "month" | "months" => Some((unit, 1)),
-            "y" | "Y" | "yr" | "yrs" | "year" | "years" => Some((unit, 12)),
-            _ => None,
-        });
-    let Some((unit, months)) = calendar else {
-        return parse_width(text).map(WindowWidth::Nanoseconds);
-    };
-    let count = text.strip_suffix(unit).and_then(|count| count.trim().parse::<u16>().ok());
-    let months = count.and_then(|count| count.checked_mul(months)).filter(|months| *months > 0);
-    Ok(WindowWidth::Months(months.ok_or("expected a whole number of months or years, like 3mo")?))
-}
-
 fn parse_retention(text: &str) -> Result<Retention, String> {
     match text {
         "forever" => Ok(Retention(None)),
@@ -283,45 +255,6 @@ fn parse_rollup(text: &str) -> Result<RollupArg, String> {
         None => (text, None),
     };
     Ok(RollupArg { width_ns: parse_width(width)?, retention_ns: retention })
-}
-
-fn parse_aggregate(text: &str) -> Result<(String, Aggregate), String> {
-    let aggregate = match text {
-        "count" => Aggregate::Count,
-        "sum" => Aggregate::Sum,
-        "avg" => Aggregate::Average,
-        "min" => Aggregate::Min,
-        "max" => Aggregate::Max,
-        "first" => Aggregate::First,
-        "last" => Aggregate::Last,
-        "rate" => Aggregate::Rate,
-        _ => {
-            let percent = text.strip_prefix('p').and_then(|percent| percent.parse().ok());
-            Aggregate::Percentile(percent.ok_or("unknown aggregate; see --help")?)
-        }
-    };
-    Ok((text.to_owned(), aggregate))
-}
-
-/// Parses `host=a,b`, `host!=a`, `host` or `!host`.
-fn parse_matcher(text: &str) -> Result<Matcher, String> {
-    let not = |matcher| Matcher::Not(Box::new(matcher));
-    let one_of = |tag: &str, values: &str| Matcher::In {
-        tag: tag.to_owned(),
-        values: values.split(',').map(str::to_owned).collect(),
-    };
-    let matcher = match (text.split_once("!="), text.split_once('='), text.strip_prefix('!')) {
-        (Some((tag, values)), ..) => not(one_of(tag, values)),
-        (_, Some((tag, values)), _) => one_of(tag, values),
-        (.., Some(tag)) => not(Matcher::Exists { tag: tag.to_owned() }),
-        _ => Matcher::Exists { tag: text.to_owned() },
-    };
-    let tag = text.trim_start_matches('!').split(['=', '!']).next();
-    if tag.is_none_or(str::is_empty) {
-        Err("the tag name is missing".to_owned())
-    } else {
-        Ok(matcher)
-    }
 }
 
 #[cfg(test)]

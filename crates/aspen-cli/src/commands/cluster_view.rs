@@ -25,23 +25,7 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     let (status, growth) = (&sample.status, sample.growth());
     let commit = |node: &NodeStatus| sample.commit(node.record.id);
     if output.is_json() {
-        let mut json = status_json(status);
-        for (at, node) in status.nodes.iter().enumerate() {
-            json["nodes"][at]["commit"] = json!(commit(node));
-            json["nodes"][at]["ailments"] = json!(sample.ailments_of(node.record.id));
-        }
-        json["growth"] =
-            json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
-        json["automatic_growth"] = json!(sample.auto_growth);
-        json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
-        json["resize"] = json!(sample.resize.as_ref().map(resize::json));
-        json["restore_unfinished"] = json!(!sample.restoring.is_empty());
-        json["backup"] = json!(sample.backup);
-        if sample.backup.is_some() {
-            json["backup"]["age_ms"] = json!(sample.backup_age_ms());
-        }
-        json["integrity"] = integrity::json(sample);
-        return output.json(&json);
+        return output.json(&sample_json(sample));
     }
     output.line(format!("cluster {}", status.cluster))?;
     let rows = status.nodes.iter().map(|node| {
@@ -66,6 +50,27 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
         .map(super::shard::auto::sentence)
         .try_for_each(|line| output.line(line))?;
     growth.map_or(Ok(()), |advice| output.line(format!("growth: {advice}")))
+}
+
+pub(super) fn sample_json(sample: &ClusterSample) -> Json {
+    let (status, growth) = (&sample.status, sample.growth());
+    let mut json = status_json(status);
+    for (at, node) in status.nodes.iter().enumerate() {
+        json["nodes"][at]["commit"] = json!(sample.commit(node.record.id));
+        json["nodes"][at]["ailments"] = json!(sample.ailments_of(node.record.id));
+    }
+    json["growth"] =
+        json!(growth.map(|it| json!({"shards": it.shards(), "advice": it.to_string()})));
+    json["automatic_growth"] = json!(sample.auto_growth);
+    json["upgrade_finished"] = json!(sample.upgrade.as_ref().map(|it| it.is_finished()));
+    json["resize"] = json!(sample.resize.as_ref().map(resize::json));
+    json["restore_unfinished"] = json!(!sample.restoring.is_empty());
+    json["backup"] = json!(sample.backup);
+    if sample.backup.is_some() {
+        json["backup"]["age_ms"] = json!(sample.backup_age_ms());
+    }
+    json["integrity"] = integrity::json(sample);
+    json
 }
 
 /// The nodes alone.

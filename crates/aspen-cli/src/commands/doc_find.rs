@@ -6,6 +6,7 @@ use aspen_layers::document::{
     Collection, Document, DocumentError, DocumentId, Found, JsonPath, Located, filter,
 };
 use aspen_layers::query::{Predicate, Query};
+use aspen_text::documents::parse_query;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::{Map, Value as Json, json};
 
@@ -51,14 +52,7 @@ pub(super) async fn get(
 
 /// The query that was typed, without a limit.
 pub(super) fn query(args: &DocQueryArgs) -> Result<Query, CliError> {
-    let mut query = Query::new(predicate(args.filter.as_deref())?);
-    for field in &args.order_by {
-        query = match field.strip_suffix(":desc") {
-            Some(field) => query.descending(field),
-            None => query.ascending(field.strip_suffix(":asc").unwrap_or(field)),
-        };
-    }
-    Ok(query)
+    Ok(parse_query(args.filter.as_deref(), &args.order_by)?)
 }
 
 fn predicate(text: Option<&str>) -> Result<Predicate, CliError> {

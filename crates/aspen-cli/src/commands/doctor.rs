@@ -19,7 +19,7 @@ use aspen_core::request::access::GetCookies;
 use aspen_core::request::contention::GetContendedKeys;
 use aspen_core::request::etcd::GetEtcdAlarms;
 use aspen_core::{ControlError, ErrorKind, KeyRange, runtime};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use self::finding::{Finding, Severity};
 use super::with_probe;
@@ -58,20 +58,7 @@ async fn examine_cluster(
     probe: &OutageProbe,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let observe = async {
-        let earlier = ClusterSample::take(client, probe).await?;
-        let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
-        let all_keys = GetContendedKeys { range: KeyRange::all() };
-        let (cookies, alarms, contended, ()) =
-            tokio::join!(cookies, alarms, ask(client, &all_keys), runtime::sleep(OBSERVATION));
-        let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
-        findings.extend(backup::job(&earlier));
-        findings.extend(cookies::examine(&cookies?));
-        findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
-        findings.extend(contention::examine(&contended.unwrap_or_default()));
-        Ok(findings)
-    };
-    match observe.await {
+    match observe(client, probe).await {
         Ok(findings) => report(findings, output),
         Err(error @ ControlError::Unavailable(_)) => {
             let tried = probe.run().await.join("\n    ");
@@ -91,6 +78,27 @@ async fn examine_cluster(
     }
 }
 
+async fn observe(client: &Client, probe: &OutageProbe) -> Result<Vec<Finding>, ControlError> {
+    let earlier = ClusterSample::take(client, probe).await?;
+    let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
+    let all_keys = GetContendedKeys { range: KeyRange::all() };
+    let (cookies, alarms, contended, ()) =
+        tokio::join!(cookies, alarms, ask(client, &all_keys), runtime::sleep(OBSERVATION));
+    let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
+    findings.extend(backup::job(&earlier));
+    findings.extend(cookies::examine(&cookies?));
+    findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
+    findings.extend(contention::examine(&contended.unwrap_or_default()));
+    Ok(findings)
+}
+
+pub(super) async fn cluster_json(
+    client: &Client,
+    probe: &OutageProbe,
+) -> Result<Json, ControlError> {
+    Ok(summarize(&mut observe(client, probe).await?).0)
+}
+
 /// Older and unreachable nodes report nothing, which other checks notice.
 async fn ask<R: Request<Response: Default>>(
     client: &Client,
@@ -104,16 +112,22 @@ async fn ask<R: Request<Response: Default>>(
     }
 }
 
-/// Prints the findings, the worst first, and ends with the exit code of that one.
-fn report(mut findings: Vec<Finding>, output: &mut Output) -> Result<(), CliError> {
+/// Sorts the findings, the worst first. Returns them as JSON, and the command's result.
+fn summarize(findings: &mut [Finding]) -> (Json, Result<(), CliError>) {
     findings.sort_by_key(|finding| finding.severity);
     let (status, outcome) = match findings.first().map(|finding| finding.severity) {
         Some(Severity::Critical) => ("critical", Err(CliError::Negative)),
         Some(Severity::Warning) => ("warning", Err(CliError::Warnings)),
         Some(Severity::Note) | None => ("ok", Ok(())),
     };
+    (json!({"status": status, "findings": findings}), outcome)
+}
+
+/// Prints the findings, the worst first, and ends with the exit code of that one.
+fn report(mut findings: Vec<Finding>, output: &mut Output) -> Result<(), CliError> {
+    let (json, outcome) = summarize(&mut findings);
     if output.is_json() {
-        return output.json(&json!({"status": status, "findings": findings})).and(outcome);
+        return output.json(&json).and(outcome);
     }
     findings.iter().try_for_each(|finding| output.line(finding))?;
     outcome.and_then(|()| output.line("no problems found"))

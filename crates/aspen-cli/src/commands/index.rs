@@ -7,7 +7,7 @@ use aspen_core::KeyValueStore;
 use aspen_layers::Namespace;
 use aspen_layers::document::{Collection, DocumentIndex};
 use aspen_layers::index::{CheckReport, Finding, IndexState, IndexStatistics, Progress};
-use aspen_layers::query::{AccessPath, Explanation, IndexPath, OrderSource};
+use aspen_text::documents::explanation_json;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value as Json, json};
 
@@ -243,41 +243,4 @@ pub(super) async fn explain(
         true => output.json(&explanation_json(&explanation)),
         false => output.line(explanation),
     }
-}
-
-fn explanation_json(explanation: &Explanation) -> Json {
-    let Explanation { access, order, filter, rows, cost, alternatives, unused } = explanation;
-    let order = match order {
-        OrderSource::Unordered => json!(null),
-        OrderSource::Index => json!("index"),
-        OrderSource::Sort { by } => json!({"sort": by}),
-    };
-    let alternatives: Vec<Json> = alternatives
-        .iter()
-        .map(|(access, cost)| json!({"access": access_json(access), "cost": cost}))
-        .collect();
-    let unused: Vec<Json> =
-        unused.iter().map(|(index, why)| json!({"index": index, "why": why})).collect();
-    json!({
-        "access": access_json(access), "order": order, "filter": filter, "documents": rows,
-        "cost": cost, "alternatives": alternatives, "unused": unused,
-    })
-}
-
-fn access_json(access: &AccessPath) -> Json {
-    let paths = |paths: &[IndexPath]| paths.iter().map(path_json).collect::<Vec<Json>>();
-    match access {
-        AccessPath::Scan { records } => json!({"scan": {"documents": records}}),
-        AccessPath::Index(path) => json!({"index": path_json(path)}),
-        AccessPath::Intersection(all) => json!({"intersection": paths(all)}),
-        AccessPath::Union(any) => json!({"union": paths(any)}),
-    }
-}
-
-fn path_json(path: &IndexPath) -> Json {
-    let IndexPath { index, conditions, ranges, is_covering, is_reverse, entries } = path;
-    json!({
-        "index": index, "conditions": conditions, "ranges": ranges, "covering": is_covering,
-        "reverse": is_reverse, "entries": entries,
-    })
 }

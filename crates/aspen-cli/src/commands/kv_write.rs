@@ -9,11 +9,12 @@ use aspen_core::{
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
+use aspen_text::Dialect;
 use serde_json::json;
 
 use super::input;
 use super::kv_value::value_from;
-use super::outcome::{outcome_json, print_branch, with_revision};
+use super::outcome::{print_branch, with_revision};
 use crate::args::kv::{CasArgs, DelArgs, SetArgs};
 use crate::exit::CliError;
 use crate::output::Output;
@@ -48,7 +49,7 @@ pub(super) async fn incr(
     let operation = AtomicOperation::Add(input::value(&by.to_le_bytes())?);
     let success = vec![Operation::Atomic { key: key.clone(), operation }, Operation::Get { key }];
     let outcome =
-        super::txn::write(store, Transaction { success, ..Transaction::default() }).await?;
+        crate::txn::write(store, Transaction { success, ..Transaction::default() }).await?;
     let number = match outcome.results.last() {
         Some(OperationResult::Get(Some(entry))) => number::number(entry.value.as_bytes()),
         _ => None,
@@ -149,7 +150,7 @@ pub(super) async fn cas(
 
 fn print_done(outcome: &TransactionOutcome, output: &mut Output) -> Result<(), CliError> {
     match output.is_json() {
-        true => output.json(&outcome_json(outcome)),
+        true => output.json(&Dialect::Cli.outcome(outcome)),
         false => output.line(with_revision("ok", outcome)),
     }
 }

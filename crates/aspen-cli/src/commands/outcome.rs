@@ -1,7 +1,7 @@
 //! The outcome of a write as text and JSON.
 
 use aspen_core::{KeyValue, OperationResult, TransactionOutcome};
-use serde_json::{Value as Json, json};
+use aspen_text::Dialect;
 
 use crate::exit::CliError;
 use crate::output::Output;
@@ -13,7 +13,7 @@ pub(super) fn print_branch(
     output: &mut Output,
 ) -> Result<(), CliError> {
     if output.is_json() {
-        output.json(&outcome_json(outcome))?;
+        output.json(&Dialect::Cli.outcome(outcome))?;
     } else {
         let branch = if outcome.succeeded { "succeeded" } else { "compare failed" };
         output.line(with_revision(branch, outcome))?;
@@ -47,29 +47,5 @@ pub(super) fn with_revision(done: &str, outcome: &TransactionOutcome) -> String 
     match text::revision(outcome.revision) {
         Some(revision) => format!("{done}, revision {revision}"),
         None => done.to_owned(),
-    }
-}
-
-pub(super) fn outcome_json(outcome: &TransactionOutcome) -> Json {
-    let results: Vec<Json> = outcome.results.iter().map(result_json).collect();
-    json!({
-        "succeeded": outcome.succeeded,
-        "revision": text::revision(outcome.revision),
-        "results": results,
-    })
-}
-
-fn result_json(result: &OperationResult) -> Json {
-    match result {
-        OperationResult::Put { version, create_revision } => {
-            let create_revision = text::revision(*create_revision);
-            json!({"put": {"version": version, "create_revision": create_revision}})
-        }
-        OperationResult::Deleted { count } => json!({"deleted": count}),
-        OperationResult::Get(entry) => json!({"get": entry.as_ref().map(text::entry_json)}),
-        OperationResult::Scan { entries, more } => {
-            let entries: Vec<Json> = entries.iter().map(text::entry_json).collect();
-            json!({"scan": {"entries": entries, "more": more}})
-        }
     }
 }

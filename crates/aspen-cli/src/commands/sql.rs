@@ -8,13 +8,12 @@ use aspen_core::{
     SqlRequest, SqlValue,
 };
 use aspen_layers::Namespace;
-use serde_json::{Map, Value as Json, json};
+use aspen_text::Dialect;
 
 use super::input;
 use crate::args::sql::SqlArgs;
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
-use crate::text;
 
 /// Runs on the shard that was named, or on all.
 pub(super) async fn run_in(
@@ -39,7 +38,7 @@ async fn run(
 ) -> Result<(), CliError> {
     let reply = aspen_layers::sql::query(store, namespace, request(args, timeout)?).await?;
     match output.is_json() {
-        true => output.json(&reply_json(&reply))?,
+        true => output.json(&Dialect::Cli.sql(&reply))?,
         false => print_table(&reply, output)?,
     }
     if reply.truncated && !output.is_json() {
@@ -93,26 +92,6 @@ fn cell(value: &SqlValue) -> Option<Cell> {
         SqlValue::Real(number) => Cell::json(number.to_string()),
         SqlValue::Text(text) => Cell::json(text.as_str()),
         SqlValue::Blob(bytes) => Cell::Bytes(bytes.to_vec()),
-    })
-}
-
-/// Rows are objects with the columns' names. Bytes that are not UTF-8 are under the name with
-/// `_base64`, as everywhere.
-fn reply_json(reply: &SqlReply) -> Json {
-    let columns = text::distinct_names(&reply.columns);
-    let row = |values: &[SqlValue]| {
-        let mut object = Map::new();
-        for (name, value) in columns.iter().zip(values) {
-            cell(value).unwrap_or(Cell::Json(Json::Null)).insert_into(&mut object, name);
-        }
-        Json::Object(object)
-    };
-    let rows: Vec<Json> = reply.rows.iter().map(|values| row(&values.0)).collect();
-    json!({
-        "revision": revision(reply),
-        "columns": columns,
-        "rows": rows,
-        "truncated": reply.truncated,
     })
 }
 

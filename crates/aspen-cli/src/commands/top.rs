@@ -6,7 +6,6 @@
 mod app;
 mod browser;
 mod input;
-mod key_tree;
 mod loader;
 mod screens;
 mod terminal;
@@ -17,6 +16,7 @@ use std::sync::Arc;
 
 use aspen_client::Client;
 use aspen_core::{ControlError, runtime};
+use aspen_text::key_tree;
 
 use self::app::{App, Message, Screen};
 use super::with_probe;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use aspen_client::txn::Database;
 use aspen_core::KeyValueStore;
 use aspen_layers::Namespace;
-use aspen_layers::time_series::{Matcher, Selector, Series, TimeSeriesLayer};
-use serde_json::{Map, Value as Json};
+use aspen_layers::time_series::TimeSeriesLayer;
+use aspen_text::time_series::{selector, series_json};
 
 use crate::args::ts::TsCommand;
 use crate::exit::CliError;
@@ -34,18 +34,6 @@ pub(super) async fn run(
         TsCommand::Retention(args) => manage::retention(&layer, args, output).await,
         TsCommand::Drop(args) => manage::drop(&layer, args, output).await,
     }
-}
-
-fn selector(metric: &str, matchers: Vec<Matcher>) -> Selector {
-    matchers.into_iter().fold(Selector::metric(metric), Selector::matching)
-}
-
-fn series_json(series: &Series) -> Map<String, Json> {
-    let tags = series.tags().iter().map(|(tag, value)| (tag.clone(), Json::from(value.as_str())));
-    let mut object = Map::new();
-    object.insert("metric".to_owned(), Json::from(series.metric()));
-    object.insert("tags".to_owned(), Json::Object(tags.collect()));
-    object
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use aspen_core::{
     KeyRange, KeyValue, KeyValueStore, Position, Revision, Watch, WatchChange, WatchEvent,
     WatchFilter, WatchRequest, WatchUpdate,
 };
-use serde_json::{Value as Json, json};
+use aspen_text::Dialect;
+use serde_json::json;
 
 use self::contact::Contact;
 use crate::args::watch::WatchArgs;
@@ -98,7 +99,7 @@ fn request(args: &WatchArgs) -> Result<WatchRequest, CliError> {
 
 fn print_event(event: &WatchEvent, args: &WatchArgs, output: &mut Output) -> Result<(), CliError> {
     if output.is_json() {
-        return output.json(&event_json(event));
+        return output.json(&Dialect::Cli.event(event));
     }
     let value = |entry: &KeyValue| match args.hex {
         true => text::hex(entry.value.as_bytes()),
@@ -113,20 +114,6 @@ fn print_event(event: &WatchEvent, args: &WatchArgs, output: &mut Output) -> Res
         Some(before) => output.line(format!("{line} (before: {})", value(before))),
         None => output.line(line),
     }
-}
-
-fn event_json(event: &WatchEvent) -> Json {
-    let mut json = match &event.change {
-        WatchChange::Put(entry) => text::entry_json(entry),
-        WatchChange::Delete { key, .. } => text::key_json(key),
-    };
-    json["type"] = json!(if event.is_delete() { "delete" } else { "put" });
-    json["revision"] = json!(event.revision().get());
-    json["created"] = json!(event.is_create());
-    if let Some(before) = &event.previous {
-        json["previous"] = text::entry_json(before);
-    }
-    json
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use aspen_core::{SqlError, SqlRow};
 use async_trait::async_trait;
 use clap::Parser;
+use serde_json::{Value as Json, json};
 
 use super::*;
 use crate::args::{Cli, Command};

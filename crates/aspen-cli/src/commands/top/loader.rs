@@ -24,6 +24,9 @@ use crate::text;
 /// How many changes are kept for the screen.
 const CHANGES_SHOWN_MAX: usize = 20;
 
+/// How many versions of a key are shown.
+const VERSIONS_SHOWN_MAX: usize = 5;
+
 /// The time between two updates of a folder that keeps changing.
 const CHANGES_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -168,7 +171,9 @@ impl ClusterLink {
 
     async fn history(self, key: Key) {
         self.tell(
-            key_tree::history(&*self.client, key).await.map_or_else(notice, Message::History),
+            key_tree::history(&*self.client, key, VERSIONS_SHOWN_MAX)
+                .await
+                .map_or_else(notice, Message::History),
         )
         .await;
     }
@@ -249,7 +254,7 @@ pub(super) async fn outage(probe: &OutageProbe) -> Message {
 pub(super) async fn load_keys(store: &dyn KeyValueStore, app: &mut App) -> Result<(), ReadError> {
     app.update(Message::Listing(key_tree::list(store, app.keys.start.clone()).await?));
     if let Some(key) = app.selected_key().cloned() {
-        app.update(Message::History(key_tree::history(store, key).await?));
+        app.update(Message::History(key_tree::history(store, key, VERSIONS_SHOWN_MAX).await?));
     }
     Ok(())
 }

@@ -3,10 +3,12 @@
 use aspen_layers::time_series::{
     Aggregate, Group, Point, Query, Selector, Series, TimeSeries, TimeSeriesLayer,
 };
-use serde_json::{Map, Value as Json, json};
+use aspen_text::Dialect;
+use aspen_text::time_series::{WindowWidth, finite, groups_json, points_json};
+use serde_json::{Value as Json, json};
 
-use super::{plot, selector, series_json, time};
-use crate::args::ts::{TsQueryArgs, WindowWidth};
+use super::{plot, selector, time};
+use crate::args::ts::TsQueryArgs;
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
 
@@ -42,7 +44,7 @@ pub(super) async fn query(
     }
     let names: Vec<&str> = args.aggregate.iter().map(|(name, _)| name.as_str()).collect();
     match (output.is_json(), args.plot) {
-        (true, _) => output.json(&groups_json(&groups, &names)),
+        (true, _) => output.json(&groups_json(&groups, &names, Dialect::Cli)),
         (false, true) => plot::plot(&groups, names.first().copied().unwrap_or_default(), output),
         (false, false) => table(&groups, &names, output),
     }
@@ -128,36 +130,6 @@ pub(super) fn name_of(group: &Group) -> String {
     tags.join(" ")
 }
 
-fn groups_json(groups: &[Group], names: &[&str]) -> Json {
-    let windows = |group: &Group| -> Vec<Json> {
-        let windows = group.windows.iter().map(|window| {
-            let values = names.iter().zip(&window.values);
-            let mut object: Map<String, Json> =
-                values.map(|(name, value)| ((*name).to_owned(), finite(*value))).collect();
-            object.insert("time_ns".to_owned(), json!(window.start_ns));
-            Json::Object(object)
-        });
-        windows.collect()
-    };
-    let groups: Vec<Json> = groups
-        .iter()
-        .map(|group| {
-            let tags = group.tags.iter().map(|(tag, value)| (tag.clone(), json!(value)));
-            let tags: Map<String, Json> = tags.collect();
-            json!({"tags": tags, "series": group.series, "windows": windows(group)})
-        })
-        .collect();
-    json!({ "groups": groups })
-}
-
-/// JSON has no infinity, which a sum may be.
-fn finite(value: Option<f64>) -> Json {
-    match value {
-        Some(value) if !value.is_finite() => json!(value.to_string()),
-        value => json!(value),
-    }
-}
-
 fn points(
     found: &[(Series, Vec<Point>)],
     limit: usize,
@@ -167,8 +139,10 @@ fn points(
         output.remark("there may be more points; use a larger --points");
     }
     if output.is_json() {
-        let found: Vec<Json> =
-            found.iter().map(|(series, points)| of_series(series, points)).collect();
+        let found: Vec<Json> = found
+            .iter()
+            .map(|(series, points)| points_json(series, points, Dialect::Cli))
+            .collect();
         return output.json(&json!({ "series": found }));
     }
     let rows = found.iter().flat_map(|(series, points)| {
@@ -181,11 +155,4 @@ fn points(
         })
     });
     output.rows(&["series", "time", "value"], rows)
-}
-
-fn of_series(series: &Series, points: &[Point]) -> Json {
-    let points: Vec<Json> = points.iter().map(|point| json!([point.at_ns, point.value])).collect();
-    let mut object = series_json(series);
-    object.insert("points".to_owned(), Json::from(points));
-    Json::Object(object)
 }

@@ -2,6 +2,7 @@
 
 use aspen_core::MemoryStore;
 use clap::Parser;
+use serde_json::Value as Json;
 use serde_json::json;
 
 use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_core::runtime;
 use aspen_import::parse_time;
 
-use crate::args::ts::parse_width;
+use aspen_text::time_series::parse_width;
 
 pub(super) use aspen_import::time_text as text;
 

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_core::{
-    Key, KeyRange, MemoryStore, ReadError, ReadReply, ScanPage, ScanRequest, ShardId, Value,
+    Key, KeyRange, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage, ScanRequest, ShardId,
+    TransactionOutcome, Value, WriteCommand, WriteError,
 };
 use async_trait::async_trait;
 

@@ -9,6 +9,7 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 use clap::Parser;
+use serde_json::Value as Json;
 
 use super::*;
 use crate::args::{Cli, Command};

@@ -23,8 +23,9 @@ type Values = BTreeMap<Key, Option<Value>>;
 
 /// A transaction for the values that were found.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Fitted {
-    pub(crate) transaction: Transaction,
+pub struct Fitted {
+    /// The transaction, with read conflicts for the numbers.
+    pub transaction: Transaction,
     /// The reasons why a branch cannot run. It is empty in the transaction, so that nothing is
     /// written if the compares choose it.
     success_refused: Option<String>,
@@ -32,7 +33,7 @@ pub(crate) struct Fitted {
 }
 
 /// The keys whose numbers a transaction changes.
-pub(crate) fn number_keys(transaction: &Transaction) -> Vec<Key> {
+pub fn number_keys(transaction: &Transaction) -> Vec<Key> {
     let operations = transaction.success.iter().chain(&transaction.failure);
     let keys: BTreeSet<&Key> = operations.filter_map(|it| Some(changed_number(it)?.0)).collect();
     keys.into_iter().cloned().collect()
@@ -53,7 +54,7 @@ fn changed_number(operation: &Operation) -> Option<(&Key, &AtomicOperation)> {
 
 impl Fitted {
     /// Fits a transaction to the values of its [`number_keys`].
-    pub(crate) fn new(transaction: &Transaction, keys: &[Key], found: &ReadReply) -> Self {
+    pub fn new(transaction: &Transaction, keys: &[Key], found: &ReadReply) -> Self {
         let values = found.values.iter().map(|entry| entry.as_ref().map(|it| it.value.clone()));
         let values: Values = keys.iter().cloned().zip(values).collect();
         let branch = |operations: &[Operation]| match fit(operations, values.clone()) {
@@ -71,7 +72,7 @@ impl Fitted {
     }
 
     /// The reason why the branch that the compares have chosen did not run.
-    pub(crate) fn refusal(&self, succeeded: bool) -> Option<&String> {
+    pub fn refusal(&self, succeeded: bool) -> Option<&String> {
         if succeeded { self.success_refused.as_ref() } else { self.failure_refused.as_ref() }
     }
 }

@@ -1,28 +1,24 @@
 //! The JSON format of transactions.
 
-use aspen_core::{
-    Compare, CompareTarget, Key, KeyRange, LeaseId, Operation, Revision, SCAN_RESULTS_DEFAULT,
-    Transaction, Value,
-};
-use data_encoding::BASE64;
-use serde_json::{Map, Value as Json};
+use aspen_core::{Compare, CompareTarget, Operation, Revision, SCAN_RESULTS_DEFAULT, Transaction};
+use serde_json::Value as Json;
 
-use super::TxnError;
 use super::atomic::{ATOMIC, Atomic};
 use super::operator;
-use crate::args::lease::parse_lease;
+use crate::fields::{InputError, Object, error, integer};
 use crate::number;
 use crate::removal::check_removal;
 
-fn error(path: &str, problem: impl Into<String>) -> TxnError {
-    super::error(if path.is_empty() { "the file" } else { path }, problem)
-}
-
 /// Parses a description.
-pub(super) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
+pub(super) fn parse(text: &[u8]) -> Result<Transaction, InputError> {
     let json: Json =
         serde_json::from_slice(text).map_err(|e| error("", format!("bad JSON: {e}")))?;
-    let file = Object::new("", &json, &["compare", "then", "else"])?;
+    transaction(&json)
+}
+
+/// Reads an object with the lists `compare`, `then` and `else`.
+pub fn transaction(json: &Json) -> Result<Transaction, InputError> {
+    let file = Object::new("", json, &["compare", "then", "else"])?;
     Ok(Transaction {
         compares: file.list("compare", compare)?,
         read_conflicts: Vec::new(),
@@ -31,109 +27,9 @@ pub(super) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
     })
 }
 
-/// A JSON object with the path that errors name.
-struct Object<'a> {
-    path: String,
-    fields: &'a Map<String, Json>,
-}
-
-impl<'a> Object<'a> {
-    fn new(path: &str, json: &'a Json, known: &[&str]) -> Result<Self, TxnError> {
-        let fields = json.as_object().ok_or_else(|| error(path, "expected an object"))?;
-        let object = Self { path: path.to_owned(), fields };
-        match fields.keys().find(|name| !known.contains(&name.as_str())) {
-            None => Ok(object),
-            Some(unknown) => {
-                let problem = format!("unknown field; expected {}", known.join(", "));
-                Err(error(&object.path_of(unknown), problem))
-            }
-        }
-    }
-
-    fn path_of(&self, name: &str) -> String {
-        if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) }
-    }
-
-    fn list<T>(
-        &self,
-        name: &str,
-        parse: fn(&str, &Json) -> Result<T, TxnError>,
-    ) -> Result<Vec<T>, TxnError> {
-        let path = self.path_of(name);
-        match self.fields.get(name) {
-            None => Ok(Vec::new()),
-            Some(Json::Array(items)) => {
-                let numbered = items.iter().enumerate();
-                numbered.map(|(at, item)| parse(&format!("{path}[{at}]"), item)).collect()
-            }
-            Some(_) => Err(error(&path, "expected a list")),
-        }
-    }
-
-    fn text(&self, name: &str) -> Result<Option<&'a str>, TxnError> {
-        match self.fields.get(name) {
-            None => Ok(None),
-            Some(Json::String(text)) => Ok(Some(text)),
-            Some(_) => Err(error(&self.path_of(name), "expected a string")),
-        }
-    }
-
-    fn number(&self, name: &str) -> Result<u64, TxnError> {
-        let number = self.fields.get(name).and_then(Json::as_u64);
-        number.ok_or_else(|| error(&self.path_of(name), "expected a non-negative number"))
-    }
-
-    /// A lease's id as a number, or as text: not every program writes large numbers exactly.
-    fn lease(&self, name: &str) -> Result<LeaseId, TxnError> {
-        match self.fields.get(name) {
-            Some(Json::String(text)) => {
-                parse_lease(text).map_err(|problem| error(&self.path_of(name), problem))
-            }
-            _ => Ok(LeaseId::new(self.number(name)?)),
-        }
-    }
-
-    /// The bytes of `name`, or of `name_base64`.
-    fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>, TxnError> {
-        let encoded = format!("{name}_base64");
-        match (self.text(name)?, self.text(&encoded)?) {
-            (Some(_), Some(_)) => {
-                Err(error(&self.path_of(&encoded), format!("not allowed together with {name:?}")))
-            }
-            (Some(text), None) => Ok(Some(text.as_bytes().to_vec())),
-            (None, Some(text)) => BASE64
-                .decode(text.as_bytes())
-                .map(Some)
-                .map_err(|e| error(&self.path_of(&encoded), format!("not base64: {e}"))),
-            (None, None) => Ok(None),
-        }
-    }
-
-    fn key(&self) -> Result<Key, TxnError> {
-        let path = self.path_of("key");
-        let bytes = self.bytes("key")?.ok_or_else(|| error(&path, "missing"))?;
-        Key::new(bytes).map_err(|e| error(&path, e.to_string()))
-    }
-
-    fn value(&self) -> Result<Value, TxnError> {
-        let path = self.path_of("value");
-        let bytes = self.bytes("value")?.ok_or_else(|| error(&path, "missing"))?;
-        Value::new(bytes).map_err(|e| error(&path, e.to_string()))
-    }
-
-    fn range(&self) -> Result<KeyRange, TxnError> {
-        match (self.bytes("prefix")?, self.bytes("from")?, self.bytes("to")?) {
-            (Some(prefix), None, None) => Ok(KeyRange::prefix(prefix)),
-            (None, Some(from), Some(to)) => Ok(KeyRange::half_open(from, to)),
-            (None, Some(from), None) => Ok(KeyRange::from_key(from)),
-            _ => Err(error(&self.path, "expected either prefix, or from with an optional to")),
-        }
-    }
-}
-
 const COMPARE_FIELDS: &[&str] = &["key", "key_base64", "target", "op", "value", "value_base64"];
 
-fn compare(path: &str, json: &Json) -> Result<Compare, TxnError> {
+fn compare(path: &str, json: &Json) -> Result<Compare, InputError> {
     let object = Object::new(path, json, COMPARE_FIELDS)?;
     let target = match object.text("target")?.unwrap_or("value") {
         "value" => CompareTarget::Value(object.value()?),
@@ -149,17 +45,18 @@ fn compare(path: &str, json: &Json) -> Result<Compare, TxnError> {
                 "unknown target {other:?}; expected value, version, create_revision, mod_revision \
                  or lease"
             );
-            return Err(error(&object.path_of("target"), problem));
+            return Err(error(object.path_of("target"), problem));
         }
     };
     let operator = operator::parse(object.text("op")?.unwrap_or("="))
-        .map_err(|problem| error(&object.path_of("op"), problem))?;
+        .map_err(|problem| error(object.path_of("op"), problem))?;
     Ok(Compare { key: object.key()?, target, operator })
 }
 
 const OPERATIONS: [&str; 5] = ["put", "delete", "delete_range", "get", "scan"];
 
-fn operation(path: &str, json: &Json) -> Result<Operation, TxnError> {
+/// Reads one operation. Errors name it by `path`.
+pub fn operation(path: &str, json: &Json) -> Result<Operation, InputError> {
     let known = [&OPERATIONS[..], &ATOMIC.map(|atomic| atomic.name)].concat();
     let outer = Object::new(path, json, &known)?;
     let mut fields = outer.fields.iter();
@@ -187,7 +84,7 @@ fn operation(path: &str, json: &Json) -> Result<Operation, TxnError> {
     })
 }
 
-fn put(put: &Object<'_>) -> Result<Operation, TxnError> {
+fn put(put: &Object<'_>) -> Result<Operation, InputError> {
     let (key, value) = (put.key()?, put.value()?);
     Ok(match (put.fields.contains_key("lease"), put.fields.contains_key("ttl_ms")) {
         (true, true) => return Err(error(&put.path, "expected a lease or a ttl_ms, not both")),
@@ -197,30 +94,29 @@ fn put(put: &Object<'_>) -> Result<Operation, TxnError> {
     })
 }
 
-fn scan(scan: &Object<'_>) -> Result<Operation, TxnError> {
+fn scan(scan: &Object<'_>) -> Result<Operation, InputError> {
     let limit = match scan.fields.contains_key("limit") {
         true => u32::try_from(scan.number("limit")?)
-            .map_err(|_| error(&scan.path_of("limit"), "too large"))?,
+            .map_err(|_| error(scan.path_of("limit"), "too large"))?,
         false => SCAN_RESULTS_DEFAULT,
     };
     Ok(Operation::Scan { range: scan.range()?, limit })
 }
 
-fn atomic(atomic: &Atomic, body: &Object<'_>) -> Result<Operation, TxnError> {
+fn atomic(atomic: &Atomic, body: &Object<'_>) -> Result<Operation, InputError> {
     let operand = match body.fields.get("number") {
         None => {
             let value = body.value()?;
             if atomic.takes_number && number::decimal(value.as_bytes()).is_some() {
                 let problem = "a number in digits belongs in \"number\"; here its text would be \
                                used as bytes";
-                return Err(error(&body.path_of("value"), problem));
+                return Err(error(body.path_of("value"), problem));
             }
             value
         }
         Some(number) => {
             let path = body.path_of("number");
-            let whole = number.as_i64().map(i128::from).or(number.as_u64().map(i128::from));
-            let whole = whole.ok_or_else(|| error(&path, "expected a whole number"))?;
+            let whole = integer(number).ok_or_else(|| error(&path, "expected a whole number"))?;
             if body.bytes("value")?.is_some() {
                 return Err(error(&path, "not allowed together with \"value\""));
             }
@@ -239,6 +135,8 @@ const SCAN_FIELDS: &[&str] =
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
+    use aspen_core::{KeyRange, LeaseId};
+
     use super::*;
 
     #[test]

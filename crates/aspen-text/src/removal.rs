@@ -4,7 +4,7 @@ use aspen_core::KeyRange;
 
 /// Refuses a range with an empty prefix or bound. In a script it comes from a variable that is not
 /// set, and reaches much further than was meant: an empty prefix takes every key.
-pub(crate) fn check_removal(range: &KeyRange) -> Result<(), String> {
+pub fn check_removal(range: &KeyRange) -> Result<(), String> {
     let is_empty = range.start.is_empty() || range.end.as_ref().is_some_and(|end| end.is_empty());
     match is_empty {
         true => {

@@ -1,16 +1,20 @@
 //! Transactions described in a file, as a script of lines or as JSON.
 
 mod atomic;
-mod json;
-pub(crate) mod numbers;
+pub mod json;
+pub mod numbers;
 mod operator;
+mod run;
 mod script;
 mod words;
 
 use aspen_core::Transaction;
 
+pub use self::run::{RunError, write};
+use crate::fields::InputError;
+
 /// Both formats, as `--help` shows them.
-pub(crate) const HELP: &str = r#"The file is a script, or JSON if it starts with {. Either lists the compares, the operations
+pub const HELP: &str = r#"The file is a script, or JSON if it starts with {. Either lists the compares, the operations
 to run if all of them hold, and those to run otherwise.
 
 Script: three sections separated by empty lines; trailing sections are optional. Start with an empty
@@ -45,26 +49,14 @@ then, else: put {key, value} with an optional lease (its id, a number or text) o
   max and min.
 Bytes that are not UTF-8: write "key_base64" or "value_base64" instead of "key" or "value"."#;
 
-/// An invalid description: where, and why.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {problem}")]
-pub(crate) struct TxnError {
-    place: String,
-    problem: String,
-}
-
-fn error(place: impl Into<String>, problem: impl Into<String>) -> TxnError {
-    TxnError { place: place.into(), problem: problem.into() }
-}
-
 /// Parses a description of either format, with or without the mark that some editors put first.
-pub(crate) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
+pub fn parse(text: &[u8]) -> Result<Transaction, InputError> {
     let text = without_mark(text);
     if is_json(text) { json::parse(text) } else { script::parse(text) }
 }
 
 /// Returns a warning about a description that parses, but may not mean what its author intended.
-pub(crate) fn warning(text: &[u8]) -> Option<String> {
+pub fn warning(text: &[u8]) -> Option<String> {
     Some(without_mark(text)).filter(|text| !is_json(text)).and_then(script::changed_meaning)
 }
 

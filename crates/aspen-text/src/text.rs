@@ -1,16 +1,31 @@
 //! The conversion of bytes to text and JSON, and back.
 
 use aspen_core::{Key, KeyValue, LeaseId, Revision};
-use data_encoding::BASE64;
+use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde_json::{Map, Value as Json, json};
 
-use crate::number;
+use crate::{Dialect, number};
 
-pub(crate) use aspen_import::text::{escape, excerpt, hex, parse_hex, shell_word};
+/// Bytes as text: UTF-8 as it is but for control characters, anything else escaped (`\xff`).
+pub fn escape(bytes: &[u8]) -> String {
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
+        _ => bytes.escape_ascii().to_string(),
+    }
+}
+
+/// As [`escape`], cut after `max` characters.
+pub fn excerpt(bytes: &[u8], max: usize) -> String {
+    let text = escape(&bytes[..bytes.len().min(4 * max + 4)]);
+    match text.char_indices().nth(max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
 
 /// Text for a terminal: line ends and tabs stay, other control characters, which a terminal would
 /// obey, and bytes that are not UTF-8 are escaped.
-pub(crate) fn printable(bytes: &[u8]) -> String {
+pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
@@ -27,22 +42,43 @@ pub(crate) fn printable(bytes: &[u8]) -> String {
 }
 
 /// A value for people: a counter as its number, anything else as [`escape`] has it.
-pub(crate) fn value(bytes: &[u8]) -> String {
+pub fn value(bytes: &[u8]) -> String {
     number::counter_text(bytes).unwrap_or_else(|| escape(bytes))
 }
 
 /// As [`value`], cut after `max` characters.
-pub(crate) fn value_excerpt(bytes: &[u8], max: usize) -> String {
+pub fn value_excerpt(bytes: &[u8], max: usize) -> String {
     number::counter_text(bytes).unwrap_or_else(|| excerpt(bytes, max))
 }
 
 /// The number of a revision; `None` for a reply over several shards, which has no single one.
-pub(crate) fn revision(revision: Revision) -> Option<u64> {
+pub fn revision(revision: Revision) -> Option<u64> {
     (revision != Revision::OF_SEVERAL_SHARDS).then_some(revision.get())
 }
 
+/// Quotes a word of a command that the user may paste into a shell.
+pub fn shell_word(word: &str) -> String {
+    let is_plain =
+        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./=".contains(&byte));
+    if is_plain && !word.is_empty() {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}
+
+/// Bytes in hexadecimal.
+pub fn hex(bytes: &[u8]) -> String {
+    HEXLOWER.encode(bytes)
+}
+
+/// Parses hexadecimal digits of either case.
+pub fn parse_hex(text: &[u8]) -> Option<Vec<u8>> {
+    HEXLOWER_PERMISSIVE.decode(text).ok()
+}
+
 /// Adds `name` to a JSON object when the bytes are UTF-8, `name_base64` when they are not.
-pub(crate) fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[u8]) {
+pub fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), json!(text)),
         Err(_) => object.insert(format!("{name}_base64"), json!(BASE64.encode(bytes))),
@@ -51,31 +87,18 @@ pub(crate) fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[
 
 /// Adds a lease's id to a JSON object, as a number and as text: many readers of JSON round numbers
 /// above 2^53.
-pub(crate) fn insert_lease(object: &mut Json, lease: LeaseId) {
+pub fn insert_lease(object: &mut Json, lease: LeaseId) {
     object["lease"] = json!(lease.get());
     object["lease_id"] = json!(lease.to_string());
 }
 
 /// A key with its value and counters as JSON. The value of a counter is there as a number, too.
-pub(crate) fn entry_json(entry: &KeyValue) -> Json {
-    let mut object = Map::new();
-    insert_bytes(&mut object, "key", entry.key.as_bytes());
-    insert_bytes(&mut object, "value", entry.value.as_bytes());
-    if let Some(number) = number::counter(entry.value.as_bytes()) {
-        object.insert("number".to_owned(), json!(number));
-    }
-    object.insert("version".to_owned(), json!(entry.version));
-    object.insert("create_revision".to_owned(), json!(revision(entry.create_revision)));
-    object.insert("mod_revision".to_owned(), json!(revision(entry.mod_revision)));
-    let mut object = Json::Object(object);
-    if let Some(lease) = entry.lease {
-        insert_lease(&mut object, lease);
-    }
-    object
+pub fn entry_json(entry: &KeyValue) -> Json {
+    Dialect::Cli.entry(entry)
 }
 
 /// Column names with a number appended to repeated ones, since a JSON object has each name once.
-pub(crate) fn distinct_names(names: &[impl AsRef<str>]) -> Vec<String> {
+pub fn distinct_names(names: &[impl AsRef<str>]) -> Vec<String> {
     let mut distinct: Vec<String> = Vec::with_capacity(names.len());
     for name in names.iter().map(AsRef::as_ref) {
         let numbered = (2..).map(|number| format!("{name}_{number}"));
@@ -86,7 +109,7 @@ pub(crate) fn distinct_names(names: &[impl AsRef<str>]) -> Vec<String> {
 }
 
 /// A key alone as JSON.
-pub(crate) fn key_json(key: &Key) -> Json {
+pub fn key_json(key: &Key) -> Json {
     let mut object = Map::new();
     insert_bytes(&mut object, "key", key.as_bytes());
     Json::Object(object)
@@ -96,6 +119,15 @@ pub(crate) fn key_json(key: &Key) -> Json {
 #[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn text_stays_and_the_rest_is_escaped() {
+        assert_eq!(escape("grün".as_bytes()), "grün");
+        assert_eq!(escape(b"a\xff\n"), "a\\xff\\n");
+        assert_eq!(escape(b"orders\x001"), "orders\\x001");
+        assert_eq!(excerpt("äöü".as_bytes(), 2), "äö…");
+        assert_eq!(excerpt(b"ab", 2), "ab");
+    }
 
     #[test]
     fn a_terminal_is_given_no_commands() {

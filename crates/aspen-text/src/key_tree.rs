@@ -10,27 +10,31 @@ use crate::text;
 /// How many items of a folder are listed at once. Each large folder among them costs a request.
 const LISTED_ITEMS_MAX: usize = 200;
 
-/// How many versions of a key are shown.
-const VERSIONS_SHOWN_MAX: usize = 5;
-
+/// An item of a folder.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum TreeItem {
+pub enum TreeItem {
+    /// A key directly in the folder.
     Key(Key),
+    /// A subfolder, by its prefix.
     Folder(Vec<u8>),
     /// The place from which the rest of the folder is listed.
     More(Vec<u8>),
 }
 
 /// The items of a folder from `start` on.
-pub(super) struct Listing {
-    pub(super) start: Vec<u8>,
-    pub(super) items: Vec<TreeItem>,
+pub struct Listing {
+    /// Where the listing starts.
+    pub start: Vec<u8>,
+    /// In key order.
+    pub items: Vec<TreeItem>,
 }
 
 /// The last versions of a key that can still be read, the newest first.
-pub(super) struct KeyHistory {
-    pub(super) key: Key,
-    pub(super) versions: Vec<KeyValue>,
+pub struct KeyHistory {
+    /// The key.
+    pub key: Key,
+    /// Empty if the key does not exist.
+    pub versions: Vec<KeyValue>,
 }
 
 impl TreeItem {
@@ -41,7 +45,8 @@ impl TreeItem {
         }
     }
 
-    pub(super) fn path(&self) -> &[u8] {
+    /// Returns the key, the prefix of the folder, or the place to continue from.
+    pub fn path(&self) -> &[u8] {
         match self {
             Self::Key(key) => key.as_bytes(),
             Self::Folder(path) | Self::More(path) => path,
@@ -56,7 +61,8 @@ impl TreeItem {
         }
     }
 
-    pub(super) fn name(&self) -> String {
+    /// Returns the last part of the path, for a terminal.
+    pub fn name(&self) -> String {
         let name = text::excerpt(&self.path()[folder_of(self.stem()).len()..], 200);
         match self {
             Self::Key(_) if name.is_empty() => "  (the folder's own key)".to_owned(),
@@ -74,16 +80,25 @@ impl TreeItem {
 }
 
 /// A path up to its last slash.
-pub(super) fn folder_of(path: &[u8]) -> &[u8] {
+pub fn folder_of(path: &[u8]) -> &[u8] {
     &path[..path.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1)]
 }
 
 /// Lists a folder. It skips what the folders in it hold, however much that is.
-pub(super) async fn list(store: &dyn KeyValueStore, start: Vec<u8>) -> Result<Listing, ReadError> {
-    let (folder, mut items) = (folder_of(&start), Vec::<TreeItem>::new());
+pub async fn list(store: &dyn KeyValueStore, start: Vec<u8>) -> Result<Listing, ReadError> {
+    list_prefix(store, folder_of(&start), start.clone()).await
+}
+
+/// Like [`list`], but only for the items that begin with `prefix`, as `start` must.
+pub async fn list_prefix(
+    store: &dyn KeyValueStore,
+    prefix: &[u8],
+    start: Vec<u8>,
+) -> Result<Listing, ReadError> {
+    let (folder, mut items) = (folder_of(prefix), Vec::<TreeItem>::new());
     while items.len() <= LISTED_ITEMS_MAX {
         let from = items.last().map_or_else(|| start.clone(), TreeItem::end);
-        let range = KeyRange { start: from.into(), ..KeyRange::prefix(folder.to_vec()) };
+        let range = KeyRange { start: from.into(), ..KeyRange::prefix(prefix.to_vec()) };
         let (limit, projection) = (LISTED_ITEMS_MAX as u32 + 1, Projection::KeysOnly);
         let page = store.scan(ScanRequest { limit, projection, ..ScanRequest::new(range) }).await?;
         items.extend(page.entries.into_iter().map(|entry| TreeItem::in_folder(folder, entry.key)));
@@ -99,10 +114,15 @@ pub(super) async fn list(store: &dyn KeyValueStore, start: Vec<u8>) -> Result<Li
     Ok(Listing { start, items })
 }
 
-pub(super) async fn history(store: &dyn KeyValueStore, key: Key) -> Result<KeyHistory, ReadError> {
+/// Reads up to `limit` versions of a key, back to its creation or the last compaction.
+pub async fn history(
+    store: &dyn KeyValueStore,
+    key: Key,
+    limit: usize,
+) -> Result<KeyHistory, ReadError> {
     let mut versions = Vec::from_iter(store.get(key.clone()).await?);
     while let Some(last) = versions.last().filter(|it| it.version > 1)
-        && versions.len() < VERSIONS_SHOWN_MAX
+        && versions.len() < limit
     {
         let before = Revision::new(last.mod_revision.get().saturating_sub(1));
         let request =

@@ -8,9 +8,9 @@ use aspen_core::{
 use super::atomic::{ATOMIC, Atomic};
 use super::operator;
 use super::words::{Word, words};
-use super::{TxnError, error};
-use crate::args::lease::parse_lease;
-use crate::args::parse_duration;
+use crate::duration::parse_duration;
+use crate::fields::{InputError, error};
+use crate::number::parse_lease;
 use crate::removal::check_removal;
 
 /// Lines that begin a section by its name, as JSON has it.
@@ -38,7 +38,7 @@ impl Section {
 
 /// Parses a script. Any number of empty lines ends a section; those behind a heading mean nothing,
 /// and neither do those before the compares.
-pub(super) fn parse(text: &[u8]) -> Result<Transaction, TxnError> {
+pub(super) fn parse(text: &[u8]) -> Result<Transaction, InputError> {
     let mut transaction = Transaction::default();
     let (mut section, mut is_begun, mut is_ended) = (Section::Compares, true, false);
     let mut is_first = true;
@@ -105,7 +105,7 @@ fn is_compare(line: &[u8]) -> bool {
 const COMPARED: [&str; 9] =
     ["value", "version", "ver", "create", "create_revision", "c", "mod", "mod_revision", "lease"];
 
-fn compare(place: &str, line: &[u8]) -> Result<Compare, TxnError> {
+fn compare(place: &str, line: &[u8]) -> Result<Compare, InputError> {
     let words = words(place, line, b"()=!<>")?;
     let plain = |at: usize| words.get(at).and_then(Word::plain);
     let shape = (plain(1), plain(3), words.len()) == (Some("("), Some(")"), 6);
@@ -133,7 +133,7 @@ fn compare(place: &str, line: &[u8]) -> Result<Compare, TxnError> {
     Ok(Compare { key: key(place, &words[2])?, target, operator })
 }
 
-fn operation(place: &str, line: &[u8]) -> Result<Operation, TxnError> {
+fn operation(place: &str, line: &[u8]) -> Result<Operation, InputError> {
     let words = words(place, line, b"")?;
     let Some((name, rest)) = words.split_first() else {
         return Err(error(place, "expected an operation"));
@@ -162,7 +162,7 @@ fn operation(place: &str, line: &[u8]) -> Result<Operation, TxnError> {
     }
 }
 
-fn put(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
+fn put(arguments: &Arguments<'_>) -> Result<Operation, InputError> {
     let place = arguments.place;
     let [key, value] = arguments.exactly(&["lease", "ttl"], "KEY and VALUE")?;
     let (key, value) = (self::key(place, key)?, self::value(place, value)?);
@@ -183,7 +183,7 @@ fn put(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
     }
 }
 
-fn delete(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
+fn delete(arguments: &Arguments<'_>) -> Result<Operation, InputError> {
     Ok(match arguments.keys(&[])? {
         Keys::One(key) => Operation::Delete { key },
         Keys::Range(range) => {
@@ -193,7 +193,7 @@ fn delete(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
     })
 }
 
-fn get(arguments: &Arguments<'_>) -> Result<Operation, TxnError> {
+fn get(arguments: &Arguments<'_>) -> Result<Operation, InputError> {
     let place = arguments.place;
     let keys = arguments.keys(&["limit"])?;
     match (keys, arguments.option("limit")) {
@@ -223,7 +223,7 @@ struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    fn new(place: &'a str, name: &'a str, rest: &'a [Word]) -> Result<Self, TxnError> {
+    fn new(place: &'a str, name: &'a str, rest: &'a [Word]) -> Result<Self, InputError> {
         let (mut words, mut options) = (Vec::new(), Vec::new());
         let mut rest = rest.iter();
         while let Some(word) = rest.next() {
@@ -254,7 +254,7 @@ impl<'a> Arguments<'a> {
         self.options.iter().find(|option| option.0 == name).map(|option| option.1)
     }
 
-    fn check_options(&self, known: &[&str]) -> Result<(), TxnError> {
+    fn check_options(&self, known: &[&str]) -> Result<(), InputError> {
         let mut seen: Vec<&str> = Vec::new();
         for (name, _) in &self.options {
             if !known.contains(name) {
@@ -278,14 +278,14 @@ impl<'a> Arguments<'a> {
         &self,
         options: &[&str],
         what: &str,
-    ) -> Result<[&'a Word; N], TxnError> {
+    ) -> Result<[&'a Word; N], InputError> {
         self.check_options(options)?;
         let words = <[&Word; N]>::try_from(self.words.clone());
         words.map_err(|_| error(self.place, format!("{} needs {what}", self.name)))
     }
 
     /// One key or a range.
-    fn keys(&self, options: &[&str]) -> Result<Keys, TxnError> {
+    fn keys(&self, options: &[&str]) -> Result<Keys, InputError> {
         self.check_options(&[options, &["prefix", "from"]].concat())?;
         let bytes = |bytes: &[u8]| bytes.to_vec();
         Ok(match (&self.words[..], self.option("prefix"), self.option("from")) {
@@ -303,15 +303,15 @@ impl<'a> Arguments<'a> {
     }
 }
 
-fn key(place: &str, word: &Word) -> Result<Key, TxnError> {
+fn key(place: &str, word: &Word) -> Result<Key, InputError> {
     Key::new(word.bytes.clone()).map_err(|problem| error(place, problem.to_string()))
 }
 
-fn value(place: &str, word: &Word) -> Result<Value, TxnError> {
+fn value(place: &str, word: &Word) -> Result<Value, InputError> {
     Value::new(word.bytes.clone()).map_err(|problem| error(place, problem.to_string()))
 }
 
-fn number<T: std::str::FromStr>(place: &str, bytes: &[u8]) -> Result<T, TxnError> {
+fn number<T: std::str::FromStr>(place: &str, bytes: &[u8]) -> Result<T, InputError> {
     let text = String::from_utf8_lossy(bytes);
     text.parse().map_err(|_| error(place, format!("{text:?} is not a number in the allowed range")))
 }

@@ -1,6 +1,6 @@
 //! The words of a script's line.
 
-use super::{TxnError, error};
+use crate::fields::{InputError, error};
 
 /// A word, and the byte from which on it was quoted: `"="` is no operator, `"--ttl"` no option.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Word {
 
 /// Splits a line at spaces. Each of the `symbols`, with `=` behind it if it is `=` or `!`, is a
 /// word of its own without spaces around it.
-pub(super) fn words(place: &str, line: &[u8], symbols: &[u8]) -> Result<Vec<Word>, TxnError> {
+pub(super) fn words(place: &str, line: &[u8], symbols: &[u8]) -> Result<Vec<Word>, InputError> {
     let (mut words, mut current) = (Vec::new(), None::<Word>);
     let mut rest = line;
     while let Some((&byte, after)) = rest.split_first() {
@@ -49,7 +49,7 @@ pub(super) fn words(place: &str, line: &[u8], symbols: &[u8]) -> Result<Vec<Word
 }
 
 /// Reads up to the closing quote; returns what follows it.
-fn quoted<'a>(place: &str, mut rest: &'a [u8], into: &mut Vec<u8>) -> Result<&'a [u8], TxnError> {
+fn quoted<'a>(place: &str, mut rest: &'a [u8], into: &mut Vec<u8>) -> Result<&'a [u8], InputError> {
     loop {
         rest = match rest {
             [] => return Err(error(place, "a quote (\") is not closed")),

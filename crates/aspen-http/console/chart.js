@@ -1,0 +1,104 @@
+// Line charts over time.
+
+import { el, fill, svg } from "./dom.js";
+import { clock, compact } from "./format.js";
+
+/** @typedef {[timeMs: number, value: number | null]} Point A null value leaves a gap. */
+/** @typedef {{name: string, points: Point[]}} Line */
+
+/** The stylesheet has this many colors. */
+export const LINES_MAX = 8;
+
+const SIZE = 1000;
+const DAY_MS = 86_400_000;
+
+/** Returns round values, from the top, that enclose zero and all points. @param {Line[]} lines */
+function ticks(lines) {
+  const values = lines.flatMap(({ points }) => points.map(([, value]) => value ?? 0));
+  const low = Math.min(0, ...values);
+  const high = Math.max(0, ...values) || (low ? 0 : 1);
+  const rough = high / 4 - low / 4;
+  const magnitude = 10 ** Math.floor(Math.log10(rough));
+  const step = magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= rough) ?? 10);
+  const [bottom, top] = [Math.floor(low / step), Math.ceil(high / step)];
+  return Array.from({ length: top - bottom + 1 }, (_, index) => (top - index) * step);
+}
+
+/** @param {Point[]} points @param {(time: number, value: number) => string} place */
+function outline(points, place) {
+  const steps = points.map(([time, value], index) => {
+    if (value === null) return "";
+    // The empty segment makes a single point visible.
+    return (points[index - 1]?.[1] ?? null) === null
+      ? `M${place(time, value)}h0`
+      : `L${place(time, value)}`;
+  });
+  return steps.join("");
+}
+
+/** @param {Line[]} lines @param {number} time */
+function legendAt(lines, time) {
+  return lines.map(({ name, points }, index) => {
+    const value = points.findLast(([at]) => at <= time)?.[1] ?? null;
+    const shown = el("strong", {}, value === null ? "–" : compact(value));
+    return el("span", {}, el("i", { class: `swatch line-${index}` }), name, shown);
+  });
+}
+
+/** @param {string} label @param {Line[]} lines @param {number} from @param {number} to */
+export function chart(label, lines, from, to) {
+  const marks = ticks(lines);
+  /** @param {number} value */
+  const y = (value) => (SIZE * (marks[0] - value)) / (marks[0] - marks[marks.length - 1]);
+  /** @param {number} time @param {number} value */
+  const place = (time, value) => `${Math.max(0, (SIZE * (time - from)) / (to - from))} ${y(value)}`;
+  /** @param {number} time */
+  const when = (time) =>
+    to - from < DAY_MS && Date.now() - from < DAY_MS
+      ? clock(time)
+      : new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" });
+  const legend = el("figcaption", { class: "legend" }, legendAt(lines, to));
+  const cursor = svg("path", { class: "cursor" });
+  const plot = svg(
+    "svg",
+    {
+      viewBox: `0 0 ${SIZE} ${SIZE}`,
+      preserveAspectRatio: "none",
+      role: "img",
+      "aria-label": label,
+    },
+    svg("path", { class: "grid", d: marks.map((mark) => `M0 ${y(mark)}H${SIZE}`).join("") }),
+    lines.map(({ points }, index) =>
+      svg("path", { class: `line line-${index}`, d: outline(points, place) }),
+    ),
+    cursor,
+  );
+  plot.addEventListener("pointermove", ({ offsetX }) => {
+    const share = offsetX / plot.clientWidth;
+    const time = from + share * (to - from);
+    cursor.setAttribute("d", `M${share * SIZE} 0V${SIZE}`);
+    fill(legend, legendAt(lines, time), when(time));
+  });
+  plot.addEventListener("pointerleave", () => {
+    cursor.removeAttribute("d");
+    fill(legend, legendAt(lines, to));
+  });
+  const values = axis("values", marks.map(compact));
+  return el(
+    "figure",
+    {},
+    legend,
+    values,
+    plot,
+    axis("times", [from, (from + to) / 2, to].map(when)),
+  );
+}
+
+/** @param {string} kind @param {string[]} labels */
+function axis(kind, labels) {
+  return el(
+    "div",
+    { class: `axis ${kind}` },
+    labels.map((label) => el("span", {}, label)),
+  );
+}

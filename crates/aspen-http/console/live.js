@@ -1,0 +1,107 @@
+// Regions that load data and say how current it is.
+
+import { watchOnce } from "./api.js";
+import { el, failure, fill } from "./dom.js";
+import { clock } from "./format.js";
+
+/** @typedef {import("./dom.js").Child | import("./dom.js").Child[]} Content */
+
+/** With a node down, a healthy cluster's status takes up to 4.5 s. */
+const PATIENCE_MS = 5000;
+
+/** Limits the reloads of keys that change all the time. */
+const PAUSE_MS = 400;
+
+/** @param {number} ms */
+function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+/** @param {AbortSignal} signal */
+function visible(signal) {
+  return new Promise((resolve) => {
+    document.addEventListener("visibilitychange", resolve, { once: true, signal });
+  });
+}
+
+function loading() {
+  return el("p", { class: "loading" }, "Loading…");
+}
+
+class Region {
+  status = el("div");
+  content = el("div", { class: "stack" }, loading());
+  element = el("div", { class: "region" }, this.status, this.content);
+  loadedAt = 0;
+
+  /** @param {Content} content */
+  show(content) {
+    this.loadedAt = Date.now();
+    this.content.classList.remove("stale");
+    fill(this.status);
+    fill(this.content, content);
+  }
+
+  /** @param {unknown} [error] Without one, an earlier error stays. */
+  markStale(error) {
+    if (!error && this.status.hasChildNodes()) return;
+    const waiting = el("p", { class: "notice warning", role: "status" }, "Waiting for a response…");
+    const notice = error ? failure(error) : waiting;
+    if (this.loadedAt)
+      notice.prepend(el("strong", {}, `Not updated since ${clock(this.loadedAt)}. `));
+    else fill(this.content);
+    this.content.classList.add("stale");
+    fill(this.status, notice);
+  }
+}
+
+/**
+ * Reloads a region until the signal aborts: periodically, and when the keys in `watch` change.
+ * @param {{signal: AbortSignal, everyMs: number, patienceMs?: number,
+ *   watch?: import("./api.js").Query}} options
+ * @param {() => Promise<Content>} load
+ */
+export function live({ signal, everyMs, patienceMs = PATIENCE_MS, watch }, load) {
+  const region = new Region();
+  /** @param {AbortSignal} round */
+  const reload = async (round) => {
+    const overdue = setTimeout(() => region.markStale(), patienceMs);
+    try {
+      // The watch starts first, so that it reports every change that the load misses.
+      const watched = watch && (await watchOnce(watch, round));
+      region.show(await load());
+      return watched ? [watched.changed] : [];
+    } catch (error) {
+      region.markStale(error);
+      return [];
+    } finally {
+      clearTimeout(overdue);
+    }
+  };
+  const run = async () => {
+    while (!signal.aborted) {
+      const round = new AbortController();
+      const changes = await reload(AbortSignal.any([signal, round.signal]));
+      await Promise.all([sleep(PAUSE_MS), Promise.race([sleep(everyMs), ...changes])]);
+      round.abort();
+      if (document.hidden) await visible(signal);
+      // The tab was hidden, or the computer asleep.
+      if (Date.now() - region.loadedAt > everyMs + patienceMs) region.markStale();
+    }
+  };
+  void run();
+  return region.element;
+}
+
+/** Loads content once, and labels it with the time. @param {() => Promise<Content>} load */
+export function once(load) {
+  const element = el("div", { class: "stack" }, loading());
+  const started = Date.now();
+  const stamp = () =>
+    el("p", { class: "muted" }, `Read at ${clock(started)} in ${Date.now() - started} ms`);
+  load().then(
+    (content) => fill(element, content, stamp()),
+    (error) => fill(element, failure(error)),
+  );
+  return element;
+}

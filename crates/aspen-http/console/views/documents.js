@@ -1,0 +1,96 @@
+// Queries of document collections, with their plans.
+
+import { request, requestExact } from "../api.js";
+import {
+  badge,
+  button,
+  card,
+  el,
+  empty,
+  field,
+  form,
+  input,
+  select,
+  table,
+  viewer,
+} from "../dom.js";
+import { plural, shortened } from "../format.js";
+import { once } from "../live.js";
+import { navigate } from "../route.js";
+
+/** @typedef {{id: string, document: Record<string, unknown>}} Found */
+
+const PAGE_SIZE = 50;
+const COLUMNS_MAX = 8;
+
+/** @param {import("../main.js").Context} context */
+export async function documentsView({ namespace, params, signal }) {
+  const options = { query: { namespace }, signal };
+  /** @type {{collections: string[]}} */
+  const { collections } = await request("/collections", options);
+  if (!collections.length) {
+    const example = `aspen doc create orders\naspen doc insert orders '{"customer": "ada", "total": 42}'`;
+    return [
+      empty("No collections yet", "A collection holds JSON documents and their indexes.", example),
+    ];
+  }
+  const name = collections.find((name) => name === params.name) ?? collections[0];
+  const filter = input(params.filter ?? "", 'state = "open" and total >= 10');
+  const order = input(params.order ?? "", "total:desc");
+  const toolbar = form(
+    () => navigate({ filter: filter.value, order: order.value, cursor: undefined }),
+    field(
+      "Collection",
+      select(collections, name, (name) =>
+        navigate({ name, filter: "", order: "", cursor: undefined }),
+      ),
+    ),
+    field("Filter", filter, "wide"),
+    field("Order by", order),
+    el("button", { class: "primary" }, "Find"),
+  );
+  const path = `/collections/${encodeURIComponent(name)}`;
+  const order_by = order.value
+    .split(",")
+    .map((part) => part.trim())
+    .filter(Boolean);
+  const body = { filter: filter.value.trim() || undefined, order_by, limit: PAGE_SIZE };
+  const result = once(async () => {
+    const [page, plan] = await Promise.all([
+      requestExact(`${path}/find`, { ...options, body: { ...body, cursor: params.cursor } }),
+      request(`${path}/explain`, { ...options, body }),
+    ]);
+    const access = plan.access.scan ? badge("note", "full scan") : badge("good", "uses an index");
+    const note = params.cursor && el("p", { class: "muted" }, "Shown as of the first page.");
+    return [
+      card("Plan", el("div", { class: "plan" }, el("code", {}, plan.text), access)),
+      results(page),
+      note,
+    ];
+  });
+  return [toolbar, result];
+}
+
+/** @param {{documents: Found[], cursor: string | null}} page */
+function results({ documents, cursor }) {
+  if (!documents.length)
+    return empty("No matching documents", "Strings in a filter need double quotes.");
+  const names = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))].slice(
+    0,
+    COLUMNS_MAX,
+  );
+  const rows = documents.map(({ id, document }) => [
+    button(
+      id,
+      () => viewer(id, el("pre", { class: "scroll" }, JSON.stringify(document, null, 2))),
+      "link",
+    ),
+    ...names.map(
+      (name) =>
+        Object.hasOwn(document, name) &&
+        el("code", {}, shortened(JSON.stringify(document[name]), 80)),
+    ),
+  ]);
+  const next = cursor && button("Next page", () => navigate({ cursor }));
+  return card(plural(documents.length, "document"), table(["@id", ...names], rows), next);
+}

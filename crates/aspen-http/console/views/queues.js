@@ -1,0 +1,75 @@
+// Queues, with their oldest messages and dead letters.
+
+import { request } from "../api.js";
+import { bytesOf, escaped, percentEncoded } from "../bytes.js";
+import { badge, card, el, empty, table } from "../dom.js";
+import { duration, plural, shortened } from "../format.js";
+import { live } from "../live.js";
+import { link } from "../route.js";
+
+/** @typedef {{ready: number, in_flight: number, dead: number}} Queue */
+/** @typedef {{id: string, attempts: number, age_s?: number | null}} Message */
+
+/** @param {import("../main.js").Context} context */
+export function queuesView({ namespace, params, signal }) {
+  const load = async () => {
+    /** @type {{queues: Queue[]}} */
+    const { queues } = await request("/queues", { query: { namespace }, signal });
+    if (!queues.length) {
+      return empty(
+        "No queued messages",
+        "A queue is listed while it has messages.",
+        "aspen queue send jobs hello",
+      );
+    }
+    const chosen = queues.find((queue) => bytesOf(queue, "name") === params.name) ?? queues[0];
+    const name = bytesOf(chosen, "name");
+    const [ready, dead] = await Promise.all(
+      [false, true].map((dead) =>
+        request(`/queues/${percentEncoded(name)}`, { query: { namespace, dead }, signal }),
+      ),
+    );
+    const rows = queues.map((queue) => queueRow(queue, queue === chosen));
+    const lists = [
+      messageCard(`Next in ${escaped(name)}`, "Age", ready.messages),
+      messageCard(`Dead letters in ${escaped(name)}`, "Attempts", dead.messages),
+    ];
+    return [
+      card(
+        plural(queues.length, "queue"),
+        table(["Queue", "Ready", "In flight", "Dead letters"], rows),
+      ),
+      el("div", { class: "columns" }, lists),
+    ];
+  };
+  return [live({ signal, everyMs: 2000 }, load)];
+}
+
+/** @param {Queue} queue @param {boolean} isChosen */
+function queueRow(queue, isChosen) {
+  const name = bytesOf(queue, "name");
+  const title = el(
+    "a",
+    { href: link({ name }), "data-id": name, "aria-current": isChosen },
+    escaped(name),
+  );
+  return [
+    title,
+    queue.ready.toLocaleString("en"),
+    queue.in_flight,
+    queue.dead && badge("warning", `${queue.dead}`),
+  ];
+}
+
+/** @param {string} title @param {string} detail @param {Message[]} messages */
+function messageCard(title, detail, messages) {
+  const rows = messages.map((message) => [
+    message.id,
+    typeof message.age_s === "number" ? duration(message.age_s * 1000) : message.attempts || "–",
+    el("code", {}, shortened(escaped(bytesOf(message, "body")))),
+  ]);
+  return card(
+    title,
+    rows.length ? table(["Id", detail, "Body"], rows) : el("p", { class: "muted" }, "None"),
+  );
+}

@@ -1,0 +1,63 @@
+// Read-only SQL.
+
+import { request } from "../api.js";
+import { bytesOf, escaped } from "../bytes.js";
+import { button, card, el, empty, field, form, table, viewer } from "../dom.js";
+import { plural, shortened } from "../format.js";
+import { once } from "../live.js";
+import { remember } from "../route.js";
+
+/** @typedef {Record<string, string | number | null>} Row */
+
+const EXAMPLE = "SELECT key, value, version FROM kv WHERE key >= ' ' LIMIT 20";
+
+/** @param {import("../main.js").Context} context */
+export function sqlView({ ticket, namespace, params, signal }) {
+  if (ticket.scoped)
+    return [empty("This ticket is scoped", "SQL needs a ticket without prefixes.")];
+  const advice = "Select from `kv`, `kv_history`, or any collection or typed table by its name.";
+  const output = el("div", {}, empty("Run a read-only query", advice));
+  const editor = el("textarea", { rows: 5, spellcheck: "false" }, params.query ?? EXAMPLE);
+  const run = () => {
+    const body = { query: editor.value };
+    remember(body);
+    output.replaceChildren(
+      once(async () => results(await request("/sql", { query: { namespace }, body, signal }))),
+    );
+  };
+  editor.addEventListener("keydown", (event) => {
+    if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) run();
+  });
+  const submit = el(
+    "button",
+    { class: "primary" },
+    "Run",
+    el("kbd", { "aria-hidden": true }, "Ctrl+Enter"),
+  );
+  return [form(run, field("Query", editor, "full"), submit), output];
+}
+
+/** @param {{columns: string[], rows: Row[], truncated: boolean}} reply */
+function results({ columns, rows, truncated }) {
+  const title = truncated ? `The first ${plural(rows.length, "row")}` : plural(rows.length, "row");
+  return card(
+    title,
+    table(
+      columns,
+      rows.map((row) => columns.map((column) => cell(row, column))),
+    ),
+  );
+}
+
+/** @param {Row} row @param {string} column */
+function cell(row, column) {
+  if (row[column] === null) return el("span", { class: "muted" }, "NULL");
+  const text = escaped(bytesOf(row, column));
+  const expand = () => viewer(column, el("pre", { class: "scroll" }, text));
+  return el(
+    "code",
+    {},
+    shortened(text),
+    shortened(text) !== text && button("Show all", expand, "link"),
+  );
+}

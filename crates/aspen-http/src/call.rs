@@ -1,0 +1,123 @@
+//! An authenticated request, as handlers see it.
+
+use std::sync::Arc;
+
+use aspen_client::txn::Database;
+use aspen_client::{Client, ShardClient};
+use aspen_core::{InvalidRequest, KeyValueStore, VALUE_BYTES_MAX, Value};
+use aspen_layers::Namespace;
+use aspen_layers::coordination::Coordinator;
+use axum::body::Body;
+use axum::http::HeaderMap;
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use axum::http::request::Parts;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde_json::{Value as Json, json};
+
+use crate::Server;
+use crate::body::{self, JSON_SIZE, SizeLimit};
+use crate::clients::Caller;
+use crate::limits::Permit;
+use crate::params::Params;
+use crate::problem::{Code, Result, invalid};
+use crate::routes::{Kind, Route};
+
+pub(crate) struct Call {
+    pub(crate) server: Arc<Server>,
+    pub(crate) caller: Arc<Caller>,
+    pub(crate) params: Params,
+    pub(crate) namespace: Namespace,
+    headers: HeaderMap,
+    /// The mutex only makes the call `Sync`.
+    body: Mutex<Body>,
+    memory: Permit,
+}
+
+impl Call {
+    pub(crate) fn new(
+        server: Arc<Server>,
+        caller: Arc<Caller>,
+        route: &Route,
+        head: Parts,
+        body: Body,
+    ) -> Result<Self> {
+        let Parts { uri, headers, .. } = head;
+        let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        if is_conditional && route.kind != Kind::Key {
+            let detail = "only single keys and table entries support If-Match and If-None-Match";
+            return Err(Code::Invalid.because(detail));
+        }
+        let params = Params::parse(route.path, route.query, &uri)?;
+        let namespace = params.bytes("namespace").map(Namespace::new).transpose()?;
+        let namespace = namespace.unwrap_or_else(|| server.namespace.clone());
+        let memory = server.limits.memory.take(0)?;
+        Ok(Self { server, caller, params, namespace, headers, body: Mutex::new(body), memory })
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.caller.client
+    }
+
+    pub(crate) fn database(&self) -> &Database {
+        &self.caller.database
+    }
+
+    pub(crate) fn coordinator(&self) -> Coordinator {
+        self.caller.coordinator.clone().in_namespace(&self.namespace)
+    }
+
+    /// Returns the etcd keyspace if the request selects it.
+    pub(crate) async fn etcd(&self) -> Result<Option<ShardClient>> {
+        if !self.params.flag("etcd")? {
+            return Ok(None);
+        }
+        let keyspace = Box::pin(self.client().etcd_keyspace()).await?;
+        keyspace.map(Some).ok_or_else(|| Code::NotFound.because("the cluster has no etcd keyspace"))
+    }
+
+    /// Returns the keyspace that the request reads.
+    pub(crate) async fn store(&self) -> Result<Arc<dyn KeyValueStore>> {
+        Ok(match self.etcd().await? {
+            Some(etcd) => Arc::new(etcd),
+            None => self.database().store().clone(),
+        })
+    }
+
+    pub(crate) fn header(&self, name: &'static str) -> Result<Option<&str>> {
+        let mut values = self.headers.get_all(name).iter();
+        match (values.next().map(|value| value.to_str()).transpose(), values.next()) {
+            (Ok(value), None) => Ok(value),
+            _ => Err(invalid(name, "expected a single header in ASCII")),
+        }
+    }
+
+    /// Receives the body as a value, byte for byte.
+    pub(crate) async fn value(&mut self) -> Result<Value> {
+        let bytes = self.receive(("VALUE_BYTES_MAX", VALUE_BYTES_MAX)).await?;
+        Ok(Value::new(bytes).map_err(InvalidRequest::from)?)
+    }
+
+    /// Receives the body as JSON, whatever its content type: `curl -d` declares a form.
+    pub(crate) async fn json(&mut self) -> Result<Json> {
+        let text = self.receive(JSON_SIZE).await?;
+        body::parse(text, &self.server.limits.memory, &mut self.memory).await
+    }
+
+    /// Receives a JSON object. An empty body stands for an empty object.
+    pub(crate) async fn arguments(&mut self) -> Result<Json> {
+        let text = self.receive(JSON_SIZE).await?;
+        if text.is_empty() {
+            return Ok(json!({}));
+        }
+        let json = body::parse(text, &self.server.limits.memory, &mut self.memory).await?;
+        if json.is_object() { Ok(json) } else { Err(invalid("the body", "expected an object")) }
+    }
+
+    async fn receive(&mut self, limit: SizeLimit) -> Result<Bytes> {
+        let body = std::mem::take(self.body.get_mut());
+        let (bytes, permit) = body::receive(body, limit, &self.server.limits.memory).await?;
+        self.memory.merge(permit);
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,30 @@
+//! Aspen's HTTP API and web console.
+//!
+//! A [`Server`] is a client of the cluster. A request passes through `listener` (connections),
+//! `dispatch` (credentials and limits), and one handler in `routes`. `openapi.yaml` describes the
+//! routes, and `console/` holds the files that the browser loads.
+//!
+//! Architecture invariant: any server can answer any request. Transactions, cursors, watches,
+//! locks and deliveries keep their state in the cluster or in what the caller sends back.
+//! Nodes enforce all rights, because every request uses the caller's own grant.
+
+#![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
+
+mod body;
+mod call;
+mod clients;
+mod console;
+mod dispatch;
+mod limits;
+mod listener;
+mod opaque;
+mod params;
+mod problem;
+mod reply;
+mod routes;
+mod server;
+mod tls;
+mod transaction;
+
+pub use server::{Diagnostics, Report, Server};
+pub use tls::Tls;

@@ -1,0 +1,135 @@
+//! The table of routes. Add a new one here and to `openapi.yaml`.
+
+mod browse;
+mod cluster;
+mod collections;
+mod documents;
+mod keys;
+mod leases;
+mod locks;
+mod queues;
+mod ranges;
+mod sql;
+mod tables;
+#[cfg(test)]
+mod tests;
+mod time_series;
+mod transactions;
+mod watch;
+
+use axum::routing::MethodFilter;
+use futures_util::future::BoxFuture;
+
+use crate::call::Call;
+use crate::problem::Result;
+use crate::reply::Reply;
+
+pub(crate) struct Route {
+    pub(crate) method: MethodFilter,
+    pub(crate) path: &'static str,
+    /// The allowed query parameters, separated by spaces.
+    pub(crate) query: &'static str,
+    pub(crate) kind: Kind,
+    pub(crate) handler: fn(&mut Call) -> BoxFuture<'_, Result<Reply>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Reads or writes one key, and supports conditional headers.
+    Key,
+    /// Only reads, but possibly a lot.
+    Query,
+    Write,
+    /// Spends most of its time waiting.
+    Wait,
+}
+
+impl Route {
+    pub(crate) fn writes(&self) -> bool {
+        self.method != MethodFilter::GET && self.kind != Kind::Query
+    }
+
+    /// Returns whether the handler stops if the caller disconnects. An abandoned commit or snapshot
+    /// would leave keys locked for seconds, so routes that may have one run to their end.
+    pub(crate) fn is_cancellable(&self) -> bool {
+        matches!(self.kind, Kind::Key | Kind::Wait)
+    }
+}
+
+macro_rules! routes {
+    ($($method:ident $path:literal $query:literal => $kind:ident $handler:path;)+) => {
+        &[$(Route {
+            method: MethodFilter::$method,
+            path: concat!("/v1", $path),
+            query: $query,
+            kind: Kind::$kind,
+            handler: |call| Box::pin($handler(call)),
+        }),+]
+    };
+}
+
+pub(crate) static ROUTES: &[Route] = routes! {
+    GET "/kv/{*key}" "raw etcd" => Key keys::get;
+    PUT "/kv/{*key}" "ttl_ms lease" => Key keys::put;
+    DELETE "/kv/{*key}" "" => Key keys::delete;
+    GET "/range" "prefix from to limit reverse cursor keys_only etcd" => Query ranges::page;
+    DELETE "/range" "prefix from to" => Write ranges::delete;
+    GET "/count" "prefix from to etcd" => Query ranges::count;
+    GET "/tree" "prefix from etcd" => Query browse::tree;
+    GET "/history" "key limit etcd" => Query browse::history;
+    GET "/watch" "key prefix from to after previous etcd" => Wait watch::open;
+
+    POST "/read" "" => Query transactions::read;
+    POST "/commit" "" => Write transactions::commit;
+    POST "/txn" "" => Write transactions::conditional;
+
+    POST "/leases" "" => Write leases::grant;
+    GET "/leases/{lease}" "keys" => Query leases::status;
+    DELETE "/leases/{lease}" "" => Write leases::revoke;
+    POST "/leases/{lease}/keep-alive" "" => Write leases::keep_alive;
+
+    GET "/locks" "namespace" => Query locks::list;
+    GET "/locks/{name}" "namespace" => Query locks::holder;
+    POST "/locks/{name}" "namespace" => Wait locks::acquire;
+
+    GET "/queues" "namespace" => Query queues::list;
+    GET "/queues/{name}" "namespace limit dead" => Query queues::peek;
+    POST "/queues/{name}" "namespace" => Write queues::send;
+    POST "/queues/{name}/receive" "namespace" => Wait queues::receive;
+    POST "/queues/{name}/ack" "namespace" => Write queues::ack;
+    POST "/queues/{name}/extend" "namespace" => Write queues::extend;
+    POST "/queues/{name}/retry" "namespace" => Write queues::retry;
+
+    GET "/tables" "namespace" => Query tables::list;
+    GET "/tables/{name}" "namespace key_type from to limit reverse cursor" => Query tables::page;
+    GET "/tables/{name}/{key}" "namespace key_type" => Key tables::get;
+    PUT "/tables/{name}/{key}" "namespace key_type ttl_ms lease" => Key tables::put;
+    DELETE "/tables/{name}/{key}" "namespace key_type" => Key tables::delete;
+
+    GET "/collections" "namespace" => Query collections::list;
+    GET "/collections/{name}" "namespace" => Query collections::describe;
+    PUT "/collections/{name}" "namespace" => Write collections::create;
+    DELETE "/collections/{name}" "namespace" => Write collections::remove;
+    POST "/collections/{name}/find" "namespace" => Query documents::find;
+    POST "/collections/{name}/explain" "namespace" => Query documents::explain;
+    POST "/collections/{name}/documents" "namespace id" => Write documents::insert;
+    GET "/collections/{name}/documents/{id}" "namespace" => Query documents::get;
+    PUT "/collections/{name}/documents/{id}" "namespace" => Write documents::put;
+    PATCH "/collections/{name}/documents/{id}" "namespace" => Write documents::patch;
+    DELETE "/collections/{name}/documents/{id}" "namespace" => Write documents::delete;
+
+    GET "/timeseries" "namespace" => Query time_series::list;
+    GET "/timeseries/{name}" "namespace" => Query time_series::series;
+    PUT "/timeseries/{name}" "namespace" => Write time_series::create;
+    DELETE "/timeseries/{name}" "namespace" => Write time_series::remove;
+    POST "/timeseries/{name}" "namespace" => Write time_series::ingest;
+    POST "/timeseries/{name}/query" "namespace" => Query time_series::query;
+    POST "/timeseries/{name}/read" "namespace" => Query time_series::read;
+
+    POST "/sql" "namespace" => Query sql::query;
+
+    GET "/ticket" "" => Wait cluster::ticket;
+    GET "/cluster" "" => Query cluster::status;
+    GET "/cluster/doctor" "" => Query cluster::doctor;
+    GET "/cluster/load" "" => Wait cluster::load;
+};

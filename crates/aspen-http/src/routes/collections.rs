@@ -1,0 +1,70 @@
+//! Collections of documents.
+
+use aspen_layers::document::{Collection, CollectionOptions, Collections, DocumentIndex};
+use aspen_text::documents::parse_placement;
+use aspen_text::fields::{InputError, Object};
+use futures_util::future::BoxFuture;
+use serde_json::{Value as Json, json};
+
+use crate::call::Call;
+use crate::problem::{Problem, Result, invalid};
+use crate::reply::Reply;
+
+fn path(call: &Call) -> Result<Vec<String>> {
+    let path: Vec<_> = call.params.required("name")?.split('/').map(str::to_owned).collect();
+    // An empty part may come from an unset variable, and must not select the parent.
+    if path.iter().any(String::is_empty) {
+        return Err(invalid("name", "a part of the path is empty"));
+    }
+    Ok(path)
+}
+
+pub(super) fn open(call: &Call) -> BoxFuture<'_, Result<Collection>> {
+    Box::pin(async {
+        Ok(Collections::in_namespace(&call.namespace).open(call.database(), path(call)?).await?)
+    })
+}
+
+pub(super) async fn list(call: &Call) -> Result<Reply> {
+    let collections = &Collections::in_namespace(&call.namespace);
+    let list = |tx| async move { collections.list(&tx, Vec::<String>::new()).await };
+    let paths: Json = call.database().run(list).await?.iter().map(|path| path.join("/")).collect();
+    Ok(json!({"collections": paths}).into())
+}
+
+pub(super) async fn describe(call: &Call) -> Result<Reply> {
+    let CollectionOptions { schema, placement, indexes } = open(call).await?.options();
+    Ok(json!({"placement": placement.to_string(), "indexes": indexes, "schema": schema}).into())
+}
+
+pub(super) async fn create(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &["schema", "indexes", "placement"])?;
+    let placement = body.text("placement")?.map(parse_placement).transpose();
+    let options = CollectionOptions {
+        schema: body.get("schema").cloned(),
+        indexes: body.list("indexes", parse_index)?,
+        placement: placement.map_err(|problem| invalid("placement", problem))?.unwrap_or_default(),
+    };
+    Collections::in_namespace(&call.namespace)
+        .create(call.database(), path(call)?, options)
+        .await?;
+    Ok(json!({}).into())
+}
+
+pub(super) async fn remove(call: &Call) -> Result<Reply> {
+    let collections = Collections::in_namespace(&call.namespace);
+    collections.drop(call.database(), path(call)?).await.map_err(Problem::of_partial)?;
+    Ok(json!({}).into())
+}
+
+fn parse_index(path: &str, json: &Json) -> Result<DocumentIndex, InputError> {
+    let index = Object::new(path, json, &["name", "fields", "unique", "covering", "only"])?;
+    Ok(DocumentIndex {
+        name: index.required("name", Object::text)?.to_owned(),
+        fields: index.texts("fields")?,
+        unique: index.flag("unique")?,
+        covering: index.texts("covering")?,
+        only: index.text("only")?.map(str::to_owned),
+    })
+}

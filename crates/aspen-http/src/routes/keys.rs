@@ -1,0 +1,132 @@
+//! Single keys. The ETag of a key is its `mod_revision`, which resizes and restores preserve.
+
+use aspen_core::{
+    Compare, CompareOperator, Key, KeyValue, KeyValueStore, Operation, OperationResult,
+    ReadRequest, Revision, Transaction, TransactionOutcome, Value, WriteCommand,
+};
+use aspen_text::Dialect::Http;
+use axum::http::StatusCode;
+use axum::http::header::ETAG;
+use serde_json::{Value as Json, json};
+
+use crate::call::Call;
+use crate::problem::{Code, Problem, Result, invalid};
+use crate::reply::Reply;
+use crate::transaction::Token;
+
+pub(super) async fn get(call: &Call) -> Result<Reply> {
+    let is_raw = call.params.flag("raw")?;
+    let (entry, token) = read(call, call.params.key()?).await?;
+    let reply = if is_raw {
+        Reply::new("application/octet-stream", entry.value.clone())
+    } else {
+        let mut json = Http.entry(&entry);
+        json["token"] = token;
+        json.into()
+    };
+    conditional_reply(call, &entry, reply)
+}
+
+pub(super) async fn put(call: &mut Call) -> Result<Reply> {
+    let (key, value) = (call.params.key()?, call.value().await?);
+    set(call, key, value).await
+}
+
+pub(super) async fn delete(call: &Call) -> Result<Reply> {
+    remove(call, call.params.key()?).await
+}
+
+/// Returns a key and its token. The problem for an absent key has a token too.
+pub(super) async fn read(call: &Call, key: Key) -> Result<(KeyValue, Json)> {
+    let mut reply = call.store().await?.read(ReadRequest::one(key.clone())).await?;
+    let token = token_json(call, &Token::of_keys(reply.revision.into(), &[key], &reply.values))?;
+    match reply.values.pop().flatten() {
+        Some(entry) => Ok((entry, token)),
+        None => Err(Code::NotFound.because("the key does not exist").with(json!({"token": token}))),
+    }
+}
+
+/// The etcd keyspace takes no part in commits, so its reads have no token.
+pub(super) fn token_json(call: &Call, token: &Token) -> Result<Json> {
+    if call.params.flag("etcd")? {
+        return Ok(Json::Null);
+    }
+    Ok(token.encode(call.caller.ticket.cluster)?.into())
+}
+
+/// Applies the conditional headers of a read.
+pub(super) fn conditional_reply(call: &Call, entry: &KeyValue, reply: Reply) -> Result<Reply> {
+    let holds = |compare: Option<Compare>| compare.is_none_or(|compare| compare.holds(Some(entry)));
+    match preconditions(call, &entry.key)?.map(holds) {
+        [false, _] => Err(precondition_failed()),
+        [_, false] => Ok(tagged(reply, entry.mod_revision).with_status(StatusCode::NOT_MODIFIED)),
+        _ => Ok(tagged(reply, entry.mod_revision)),
+    }
+}
+
+pub(super) async fn set(call: &Call, key: Key, value: Value) -> Result<Reply> {
+    let conditions = preconditions(call, &key)?;
+    let operation = match (call.params.number("ttl_ms")?, call.params.bytes("lease")) {
+        (None, None) => Operation::put(key, value),
+        (Some(ttl_ms), None) => Operation::PutTtl { key, value, ttl_ms },
+        (None, Some(_)) => Operation::Put { key, value, lease: Some(call.params.lease()?) },
+        (Some(_), Some(_)) => return Err(invalid("lease", "not allowed together with ttl_ms")),
+    };
+    let revision = write_if(call, conditions, operation).await?.revision;
+    Ok(tagged(json!({"revision": Http.revision(revision)}).into(), revision))
+}
+
+pub(super) async fn remove(call: &Call, key: Key) -> Result<Reply> {
+    Ok(deleted(&write_if(call, preconditions(call, &key)?, Operation::Delete { key }).await?))
+}
+
+pub(super) fn deleted(outcome: &TransactionOutcome) -> Reply {
+    let count = match outcome.results.first() {
+        Some(OperationResult::Deleted { count }) => *count,
+        _ => 0,
+    };
+    json!({"deleted": count, "revision": Http.revision(outcome.revision)}).into()
+}
+
+async fn write_if(
+    call: &Call,
+    conditions: [Option<Compare>; 2],
+    operation: Operation,
+) -> Result<TransactionOutcome> {
+    let compares = conditions.into_iter().flatten().collect();
+    let transaction = Transaction { compares, success: vec![operation], ..Transaction::default() };
+    let outcome = call.client().write(WriteCommand::Transaction(transaction)).await?;
+    if outcome.succeeded { Ok(outcome) } else { Err(precondition_failed()) }
+}
+
+/// Returns the conditions of `If-Match` and `If-None-Match`.
+fn preconditions(call: &Call, key: &Key) -> Result<[Option<Compare>; 2]> {
+    let condition = |name, must_match: bool| {
+        let (revision, must_equal) = match call.header(name)? {
+            None => return Ok(None),
+            Some("*") => (Revision::ZERO, !must_match),
+            Some(tag) => {
+                let expected =
+                    || invalid(name, r#"expected * or one ETag in quotes, such as "17""#);
+                (parse_tag(tag).ok_or_else(expected)?, must_match)
+            }
+        };
+        let operator = if must_equal { CompareOperator::Equal } else { CompareOperator::NotEqual };
+        Ok::<_, Problem>(Some(Compare { operator, ..Compare::mod_revision(key.clone(), revision) }))
+    };
+    Ok([condition("if-match", true)?, condition("if-none-match", false)?])
+}
+
+fn parse_tag(tag: &str) -> Option<Revision> {
+    // Proxies that compress a response mark its tag as weak.
+    let digits = tag.strip_prefix("W/").unwrap_or(tag).strip_prefix('"')?.strip_suffix('"')?;
+    digits.parse().ok().map(Revision::new).filter(|revision| *revision != Revision::ZERO)
+}
+
+fn tagged(reply: Reply, revision: Revision) -> Reply {
+    reply.with_header(ETAG, &format!("\"{revision}\""))
+}
+
+fn precondition_failed() -> Problem {
+    Code::PreconditionFailed.because("the key is not in the expected state; read it again")
+}

@@ -1,0 +1,94 @@
+//! Ranges of keys, in pages that all show the same state.
+
+use aspen_core::{
+    Cursor, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, Revision,
+    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, WriteCommand, codec,
+};
+use aspen_text::Dialect::Http;
+use aspen_text::removal::check_removal;
+use bytes::Bytes;
+use serde_json::{Value as Json, json};
+
+use super::keys::{deleted, token_json};
+use crate::call::Call;
+use crate::opaque;
+use crate::problem::{Code, Result, invalid};
+use crate::reply::Reply;
+use crate::transaction::{Reads, Token, scan};
+
+/// Identifies the cluster, keyspace, range and order that a cursor belongs to.
+type ScanId = [u8; 8];
+
+pub(super) async fn page(call: &Call) -> Result<Reply> {
+    let keys_only = call.params.flag("keys_only")?;
+    let projection = if keys_only { Projection::KeysOnly } else { Projection::Full };
+    let (entries, mut page) = read_page(call, call.params.range()?, projection).await?;
+    let entry_json = |entry| {
+        let mut json = Http.entry(entry);
+        if keys_only && let Json::Object(fields) = &mut json {
+            fields.retain(|name, _| name != "value");
+        }
+        json
+    };
+    page["entries"] = entries.iter().map(entry_json).collect();
+    Ok(page.into())
+}
+
+pub(super) async fn count(call: &Call) -> Result<Reply> {
+    let range = call.params.range()?;
+    let request =
+        ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) };
+    let (page, position) = scan(&call.store().await?, request, None).await?;
+    let token = token_json(call, &Token { position, reads: Reads::Range(range) })?;
+    Ok(json!({"count": page.count, "token": token}).into())
+}
+
+pub(super) async fn delete(call: &Call) -> Result<Reply> {
+    let range = call.params.range()?;
+    check_removal(&range).map_err(|detail| Code::Invalid.because(detail))?;
+    Ok(deleted(&call.client().write(WriteCommand::DeleteRange { range }).await?))
+}
+
+/// Returns the entries of a page, and an object with its cursor, position and token.
+pub(super) async fn read_page(
+    call: &Call,
+    range: KeyRange,
+    projection: Projection,
+) -> Result<(Vec<KeyValue>, Json)> {
+    let order = if call.params.flag("reverse")? { ScanOrder::Reverse } else { ScanOrder::Forward };
+    let limit = call.params.limit(SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX)?;
+    let mut request = ScanRequest { order, limit, projection, ..ScanRequest::new(range) };
+    let id = scan_id(call, &request)?;
+    let at =
+        call.params.text("cursor")?.map(|cursor| resume(&mut request, id, cursor)).transpose()?;
+    let mut covered = request.range.clone();
+    let (page, position) = scan(&call.store().await?, request, at).await?;
+    let mut json = json!({"cursor": null, "position": position.to_string()});
+    if let Some(Cursor { last_key, .. }) = page.cursor {
+        json["cursor"] = opaque::encode("cursor", &(id, position.encode()?, &last_key))?.into();
+        match order {
+            ScanOrder::Forward => covered.end = Some(last_key.successor()),
+            ScanOrder::Reverse => covered.start = last_key.into_bytes(),
+        }
+    }
+    json["token"] = token_json(call, &Token { position, reads: Reads::Range(covered) })?;
+    Ok((page.entries, json))
+}
+
+/// Narrows a scan to the keys after a cursor, and returns the cursor's position.
+fn resume(request: &mut ScanRequest, id: ScanId, cursor: &str) -> Result<Position> {
+    let (origin, position, last_key): (ScanId, Bytes, Key) = opaque::decode("cursor", cursor)?;
+    if origin != id {
+        return Err(invalid("cursor", "it belongs to another range, order or cluster"));
+    }
+    let cursor = Some(Cursor::new(Revision::ZERO, last_key));
+    request.range = ScanRequest { cursor, ..request.clone() }.remaining_range();
+    Ok(Position::decode(&position)?)
+}
+
+fn scan_id(call: &Call, request: &ScanRequest) -> Result<ScanId> {
+    let scan =
+        (call.caller.ticket.cluster, call.params.flag("etcd")?, &request.range, request.order);
+    let hash = blake3::hash(&codec::encode(&scan).map_err(|error| Code::Internal.because(error))?);
+    Ok(std::array::from_fn(|index| hash.as_bytes()[index]))
+}

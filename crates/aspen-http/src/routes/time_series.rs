@@ -1,0 +1,139 @@
+//! Time series.
+
+use std::ops::Range;
+
+use aspen_core::runtime;
+use aspen_layers::time_series::{
+    Point, PointBatch, Query, Selector, Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions,
+};
+use aspen_text::Dialect::Http;
+use aspen_text::fields::{InputError, Object, error};
+use aspen_text::time_series::{
+    WindowWidth, groups_json, parse_aggregate, parse_matcher, parse_width, parse_window,
+    points_json, selector, series_json,
+};
+use futures_util::future::BoxFuture;
+use serde_json::{Map, Value as Json, json};
+
+use crate::call::Call;
+use crate::params::within;
+use crate::problem::{Problem, Result, invalid};
+use crate::reply::Reply;
+
+const HTTP_SERIES_POINTS_MAX: u32 = 10_000;
+const MILLISECOND_NS: i64 = 1_000_000;
+const HOUR_NS: i64 = 3_600_000 * MILLISECOND_NS;
+
+fn layer(call: &Call) -> TimeSeriesLayer {
+    TimeSeriesLayer::new(call.database()).in_namespace(&call.namespace)
+}
+
+fn open(call: &Call) -> BoxFuture<'_, Result<TimeSeries>> {
+    Box::pin(async { Ok(layer(call).open(call.params.required("name")?).await?) })
+}
+
+pub(super) async fn list(call: &Call) -> Result<Reply> {
+    let names = layer(call).list().await?;
+    Ok(json!({"collections": names}).into())
+}
+
+pub(super) async fn series(call: &Call) -> Result<Reply> {
+    let series: Json = open(call).await?.all_series().await?.iter().map(series_json).collect();
+    Ok(Json::from_iter([("series", series)]).into())
+}
+
+pub(super) async fn create(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let retain = Object::new("", &body, &["retain"])?.text("retain")?.map(parse_width);
+    let retention_ns = retain.transpose().map_err(|problem| invalid("retain", problem))?;
+    let options = TimeSeriesOptions { retention_ns, ..TimeSeriesOptions::default() };
+    layer(call).create(call.params.required("name")?, options).await?;
+    Ok(json!({}).into())
+}
+
+pub(super) async fn remove(call: &Call) -> Result<Reply> {
+    layer(call).remove(call.params.required("name")?).await.map_err(Problem::of_partial)?;
+    Ok(json!({}).into())
+}
+
+pub(super) async fn ingest(call: &mut Call) -> Result<Reply> {
+    let points =
+        Object::new("", &call.arguments().await?, &["points"])?.list("points", parse_point)?;
+    let mut batch = PointBatch::new();
+    points.into_iter().try_for_each(|(series, point)| batch.push(&series, point))?;
+    let ingested = open(call).await?.ingest(batch).await.map_err(Problem::of_partial)?;
+    Ok(json!({"points": ingested.points, "too_old": ingested.too_old}).into())
+}
+
+pub(super) async fn query(call: &mut Call) -> Result<Reply> {
+    let known = ["metric", "where", "from_ns", "to_ns", "window", "aggregate", "by", "by_series"];
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &known)?;
+    let mut names = body.texts("aggregate")?;
+    if names.is_empty() {
+        names.push("avg".to_owned());
+    }
+    let query = parse_query(&body, &names)?;
+    let groups = open(call).await?.query(&query).await?;
+    Ok(groups_json(&groups, &names.iter().map(String::as_str).collect::<Vec<_>>(), Http).into())
+}
+
+pub(super) async fn read(call: &mut Call) -> Result<Reply> {
+    let body = call.arguments().await?;
+    let body = Object::new("", &body, &["metric", "where", "from_ns", "to_ns", "limit"])?;
+    let limit =
+        within("limit", body.integer("limit")?.unwrap_or(1_000), 1..=HTTP_SERIES_POINTS_MAX)?;
+    let (selector, times) = selection(&body)?;
+    let found = open(call).await?.points(&selector, times, limit as usize).await?;
+    let series = found.iter().map(|(series, points)| points_json(series, points, Http).to_string());
+    Ok(Reply::json_text(format!("{{\"series\":[{}]}}", series.collect::<Vec<_>>().join(","))))
+}
+
+fn parse_query(body: &Object<'_>, names: &[String]) -> Result<Query> {
+    let (selector, times) = selection(body)?;
+    let aggregates: Result<Vec<_>, String> =
+        names.iter().map(|name| Ok(parse_aggregate(name)?.1)).collect();
+    let aggregates = aggregates.map_err(|problem| invalid("aggregate", problem))?;
+    let query = Query::new(selector, times.start, times.end).aggregates(aggregates);
+    let query = match body.text("window")?.map(parse_window) {
+        None => query,
+        Some(Ok(WindowWidth::Nanoseconds(width))) => query.windows(width),
+        Some(Ok(WindowWidth::Months(months))) => query.calendar_months(months),
+        Some(Err(problem)) => return Err(invalid("window", problem)),
+    };
+    match (body.flag("by_series")?, body.texts("by")?.as_slice()) {
+        (false, []) => Ok(query),
+        (false, tags) => Ok(query.group_by(tags)),
+        (true, []) => Ok(query.by_series()),
+        (true, _) => Err(invalid("by", "not allowed together with by_series")),
+    }
+}
+
+fn selection(body: &Object<'_>) -> Result<(Selector, Range<i64>)> {
+    let matchers: Result<_, _> =
+        body.texts("where")?.iter().map(|text| parse_matcher(text)).collect();
+    let matchers = matchers.map_err(|problem| invalid("where", problem))?;
+    // The end is exclusive, and a point of this millisecond counts.
+    let to_ns = body.integer("to_ns")?.unwrap_or_else(|| now_ns() + MILLISECOND_NS);
+    let from_ns = body.integer("from_ns")?.unwrap_or(to_ns.saturating_sub(HOUR_NS));
+    Ok((selector(body.required("metric", Object::text)?, matchers), from_ns..to_ns))
+}
+
+fn parse_point(path: &str, json: &Json) -> Result<(Series, Point), InputError> {
+    let fields = Object::new(path, json, &["metric", "tags", "time_ns", "value"])?;
+    let none = Map::new();
+    let tags = fields.get("tags").map_or(Some(&none), Json::as_object).and_then(|tags| {
+        tags.iter().map(|(tag, value)| Some((tag, value.as_str()?))).collect::<Option<Vec<_>>>()
+    });
+    let tags =
+        tags.ok_or_else(|| error(fields.path_of("tags"), "expected an object of strings"))?;
+    let value = fields.get("value").and_then(Json::as_f64);
+    let value = value.ok_or_else(|| error(fields.path_of("value"), "expected a number"))?;
+    let point = Point::new(fields.integer("time_ns")?.unwrap_or_else(now_ns), value);
+    let series = point.validate().and(Series::new(fields.required("metric", Object::text)?, tags));
+    Ok((series.map_err(|problem| error(path, problem.to_string()))?, point))
+}
+
+fn now_ns() -> i64 {
+    runtime::unix_time_ms().cast_signed() * MILLISECOND_NS
+}

@@ -1,0 +1,111 @@
+//! Reads that see one consistent state, also across shards.
+
+use std::sync::Arc;
+
+use aspen_client::txn::Database;
+use aspen_core::{
+    Consistency, Key, KeyRange, KeyValue, KeyValueStore, Position, ReadError, ReadRequest,
+    Revision, ScanPage, ScanRequest, ShardRevisions,
+};
+
+use super::{Token, commit};
+use crate::clients::Caller;
+use crate::problem::{Code, Problem, Result};
+
+/// After this many conflicts, a read takes a snapshot, which may briefly hold back writers.
+const OPTIMISTIC_ATTEMPTS: u32 = 3;
+
+type Found = (Vec<Option<KeyValue>>, Token);
+
+pub(crate) async fn read_keys(caller: &Caller, keys: &[Key]) -> Result<Found> {
+    let (Some(first), Some(last)) = (keys.iter().min(), keys.iter().max()) else {
+        return Err(Code::Invalid.because("keys: expected at least one"));
+    };
+    for _ in 0..OPTIMISTIC_ATTEMPTS {
+        match read_and_validate(caller, keys).await {
+            Err(problem) if matches!(problem.code, Code::Conflict | Code::TokenExpired) => {}
+            result => return result,
+        }
+    }
+    let span = KeyRange::half_open(first.clone().into_bytes(), last.successor());
+    let snapshot = match caller.database.snapshot_of(&span).await.map_err(Problem::from) {
+        // The keys are under different prefixes of a scoped ticket.
+        Err(problem) if problem.code == Code::Denied => {
+            return read_and_validate(caller, keys).await;
+        }
+        snapshot => snapshot?,
+    };
+    let found = snapshot.get_many(keys).await?;
+    let token = Token::of_keys(snapshot.position().clone(), keys, &found);
+    Ok((found, token))
+}
+
+async fn read_and_validate(caller: &Caller, keys: &[Key]) -> Result<Found> {
+    let (found, position) = match read_shards(caller.database.store(), keys.to_vec()).await {
+        Err(moved @ ReadError::Moved(_)) => return Err(Code::Conflict.because(moved)),
+        read => read?,
+    };
+    let token = Token::of_keys(position, keys, &found);
+    if token.position.revision() == Revision::OF_SEVERAL_SHARDS {
+        commit(caller, std::slice::from_ref(&token), &[]).await?;
+    }
+    Ok((found, token))
+}
+
+/// Reads each shard at its own latest revision.
+async fn read_shards(
+    store: &Arc<dyn KeyValueStore>,
+    keys: Vec<Key>,
+) -> Result<(Vec<Option<KeyValue>>, Position), ReadError> {
+    let store = fixed(store, None).await?;
+    if let Some(shards) = store.shards() {
+        let read = shards.read_at(keys, &Default::default()).await?;
+        return Ok((read.found, ShardRevisions::from(read.revisions).into()));
+    }
+    let reply = store.read(ReadRequest { keys, consistency: Consistency::Linearizable }).await?;
+    Ok((reply.values, reply.revision.into()))
+}
+
+/// Reads a page at a position, or else at a new snapshot of the range.
+pub(crate) async fn scan(
+    store: &Arc<dyn KeyValueStore>,
+    request: ScanRequest,
+    at: Option<Position>,
+) -> Result<(ScanPage, Position)> {
+    if at.is_none() && store.sole_shard(&request.range).is_some() {
+        let page = store.scan(request.clone()).await?;
+        // A resize may have split the range meanwhile.
+        if page.revision != Revision::OF_SEVERAL_SHARDS {
+            let position = page.revision.into();
+            return Ok((page, position));
+        }
+    }
+    let position = match at {
+        Some(position) => position,
+        None => Database::new(store.clone()).snapshot_of(&request.range).await?.position().clone(),
+    };
+    let store = fixed(store, Some(&position)).await?;
+    let page = match (store.shards(), &position) {
+        (Some(shards), Position::OfShards(revisions)) => {
+            shards.scan_at(request, &revisions.clone().into()).await.map(|read| read.found)
+        }
+        _ => {
+            let consistency = Consistency::AtRevision(position.revision());
+            store.scan(ScanRequest { consistency, ..request }).await
+        }
+    };
+    match page {
+        Err(ReadError::Moved(_)) => {
+            Err(Code::Compacted.because("the cursor's shards were resized"))
+        }
+        page => Ok((page?, position)),
+    }
+}
+
+/// Returns the store with shards that a concurrent resize does not change.
+pub(super) async fn fixed(
+    store: &Arc<dyn KeyValueStore>,
+    at: Option<&Position>,
+) -> Result<Arc<dyn KeyValueStore>, ReadError> {
+    Ok(store.with_fixed_shards(at).await?.unwrap_or_else(|| store.clone()))
+}

@@ -1,0 +1,21 @@
+//! The text and JSON forms that the `aspen` command and the HTTP API share.
+//!
+//! [`txn`], [`fields`] and [`duration`] parse input. [`Dialect`], [`text`] and [`key_tree`] present
+//! stored data. [`documents`] and [`time_series`] do both for their layers.
+//!
+//! Architecture invariant: this crate knows nothing of terminals, files or HTTP.
+
+#![allow(clippy::result_large_err, reason = "errors are rare, and passed up instead of stored")]
+
+mod dialect;
+pub mod documents;
+pub mod duration;
+pub mod fields;
+pub mod key_tree;
+pub mod number;
+pub mod removal;
+pub mod text;
+pub mod time_series;
+pub mod txn;
+
+pub use dialect::Dialect;

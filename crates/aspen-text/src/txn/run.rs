@@ -1,0 +1,73 @@
+//! Runs a transaction whose `add`, `max` and `min` may meet numbers that are stored as text.
+
+use aspen_core::runtime::{self, Backoff};
+use aspen_core::{
+    Consistency, KeyValueStore, ReadError, ReadRequest, Rejection, Transaction, TransactionOutcome,
+    WriteCommand, WriteError, WriteFailure,
+};
+
+use super::numbers::{Fitted, number_keys};
+
+/// An error from [`write()`].
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// An operation on a number met another value. Nothing was written.
+    #[error("{0}")]
+    NotANumber(String),
+    /// The numbers could not be read. Nothing was written.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The write failed.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+/// How often a transaction is tried whose numbers others change at the same time.
+const NUMBER_ATTEMPTS_MAX: u32 = 100;
+
+/// The pauses between these attempts, in milliseconds: together some seconds.
+const PAUSE_MS: std::ops::Range<u64> = 1..100;
+
+/// Runs a transaction, on numbers as they are stored.
+pub async fn write(
+    store: &dyn KeyValueStore,
+    transaction: Transaction,
+) -> Result<TransactionOutcome, RunError> {
+    let keys = number_keys(&transaction);
+    if keys.is_empty() {
+        return Ok(store.write(WriteCommand::Transaction(transaction)).await?);
+    }
+    let mut pauses = Backoff::new(PAUSE_MS.start, PAUSE_MS.end);
+    let mut attempt = 1;
+    loop {
+        let read = ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
+        let fitted = Fitted::new(&transaction, &keys, &store.read(read).await?);
+        match write_fitted(store, fitted).await {
+            Err(RunError::Write(error)) if is_conflict(&error) && attempt < NUMBER_ATTEMPTS_MAX => {
+                attempt += 1;
+                runtime::sleep(pauses.pause()).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn write_fitted(
+    store: &dyn KeyValueStore,
+    fitted: Fitted,
+) -> Result<TransactionOutcome, RunError> {
+    let refused = |refusal: Option<&String>| match refusal {
+        Some(problem) => Err(RunError::NotANumber(problem.clone())),
+        None => Ok(()),
+    };
+    if fitted.transaction.compares.is_empty() {
+        refused(fitted.refusal(true))?;
+    }
+    let outcome = store.write(WriteCommand::Transaction(fitted.transaction.clone())).await?;
+    refused(fitted.refusal(outcome.succeeded))?;
+    Ok(outcome)
+}
+
+fn is_conflict(error: &WriteError) -> bool {
+    matches!(error.failure, WriteFailure::Rejected(Rejection::Conflict(_)))
+}
