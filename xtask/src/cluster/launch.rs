@@ -1,5 +1,6 @@
 //! `cargo xtask cluster launch`: the build, start, supervision and removal of a local cluster.
 
+use super::console::Console;
 use super::next_steps::next_steps;
 use super::{Binaries, Client, Interrupt, Layout, Profile, Running};
 use crate::failure::{Failure, Outcome};
@@ -99,6 +100,8 @@ fn run_in(
     match running.wait_until_serving(interrupt) {
         Ok(client) => {
             println!("{}", next_steps(&running, &client));
+            let _console = Console::start(&client)
+                .inspect_err(|cause| eprintln!("the console did not start: {cause}"));
             watch(&mut running, &client, interrupt);
         }
         // Ctrl-C before the cluster served is no failure of the cluster.

@@ -3,6 +3,7 @@
 mod binaries;
 mod build_progress;
 mod client;
+mod console;
 mod cookie;
 #[cfg(test)]
 pub(crate) mod fixture;
