@@ -16,6 +16,7 @@ mod exec;
 mod failure;
 mod fix;
 mod full;
+mod http;
 mod lint;
 mod rustdoc_filter;
 mod scope;
@@ -45,6 +46,8 @@ enum Task {
     Lint,
     /// Check that the public API is compatible with the last release.
     Api(api::ApiArguments),
+    /// Lint and type-check the console, and test the HTTP API. Part of `test --extended`.
+    Http,
     /// Run the lints and build the documentation. Does not modify files.
     Verify,
     /// Format the code and apply clippy's automatic fixes.
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
         Task::Test(arguments) => test::run(&arguments),
         Task::Lint => lint::run(),
         Task::Api(arguments) => api::run(&arguments),
+        Task::Http => http::run(),
         Task::Verify => verify::run(),
         Task::Fix => fix::run(),
         Task::Tidy => tidy::run(),

@@ -8,6 +8,7 @@ use crate::check::{CLIENT_ONLY, Check, DENY, DOCS, PACKAGES, Verdict, run_all};
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
+use crate::http::{CONSOLE, HTTP};
 use crate::lint::LINTS;
 use crate::rustdoc_filter;
 use crate::scope::Scope;
@@ -51,7 +52,7 @@ const IGNORED_TESTS: Check =
     Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCS, PACKAGES, DENY];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 const TARGETS: [&str; 2] = ["--workspace", "--tests"];
@@ -64,7 +65,7 @@ const EXTENDED_FILTER: &str = "(test(/(^|::)slow_/) or (package(aspen-tests) and
 const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 fn full_steps() -> Vec<Check> {
-    let last = [SLOW_SIMULATION, IGNORED_TESTS, CLIENT_ONLY, API];
+    let last = [SLOW_SIMULATION, IGNORED_TESTS, CONSOLE, CLIENT_ONLY, API];
     [&[TOOLS], LINTS, DEFAULT, EXTENDED, &last].concat()
 }
 

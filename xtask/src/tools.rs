@@ -8,14 +8,18 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 16] = [
+const FROM_SYSTEM: [(&str, &str); 20] = [
+    ("chromium", "chromium"),
+    ("curl", "curl"),
     ("dpkg", "dpkg"),
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
     ("etcdutl", "etcd-server"),
     ("git", "git"),
     ("ip", "iproute2"),
+    ("jq", "jq"),
     ("node", "nodejs"),
+    ("npm", "npm"),
     ("openssl", "openssl"),
     ("patroni", "patroni"),
     ("promtool", "prometheus"),
@@ -28,7 +32,8 @@ const FROM_SYSTEM: [(&str, &str); 16] = [
 ];
 
 /// Programs that Debian does not have.
-const FROM_ELSEWHERE: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "minio"];
+const FROM_ELSEWHERE: [&str; 4] =
+    ["kube-apiserver", "kube-controller-manager", "minio", "schemathesis"];
 
 /// Installs what cargo can install, and fails with the names of the other missing programs.
 pub(crate) const TOOLS: Check = Check {

@@ -1,0 +1,212 @@
+// The routes, on four shards. Two servers take turns, which shows that neither keeps state.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { Cluster, ENV, eventually, keysOf, numbered, ROOT, run } from "./cluster.js";
+
+const cluster = await Cluster.start();
+const [api, other] = [await cluster.serve(), await cluster.serve()];
+after(() => cluster.stop());
+
+test("the guide's examples print what they say", async () => {
+  const page = readFileSync(`${ROOT}/docs/guide/http.md`, "utf8");
+  const examples = [...page.matchAll(/```sh\n(.*?)```/gs)].map((match) => match[1]).join("");
+  const expected = [...examples.matchAll(/# => (.*)/g)].map((match) => `=> ${match[1]}`);
+  const script = `exec 2>/dev/null\n${examples.replace(/# => .*/g, () => '| echo "=> $(cat)"')}`;
+  const env = { ...ENV, ASPEN_URL: api.url, ASPEN_TICKET: api.ticket };
+  const { stdout } = await run("bash", ["--norc", "-euo", "pipefail", "-c", script], { env });
+  assert.deepEqual(stdout.match(/=> .*/g), expected);
+  assert.doesNotMatch(stdout, /may_have_applied/);
+});
+
+test("all bytes and 64-bit integers survive", async () => {
+  const bytes = Buffer.from([...Array(256).keys()]);
+  const [encoded, base64] = [bytes.toString("hex").replace(/../g, "%$&"), bytes.toString("base64")];
+  await api.ok(`PUT kv/${encoded}`, bytes);
+  const { entries } = await api.ok(`GET range?prefix=${encoded}`);
+  assert.deepEqual([entries[0].key_base64, entries[0].value_base64], [base64, base64]);
+  assert.deepEqual(
+    (await api.ok("POST read", { keys: [{ key_base64: base64 }] })).entries,
+    entries,
+  );
+  assert(
+    bytes.equals(Buffer.from(await (await api.fetch(`GET kv/${encoded}?raw=true`)).arrayBuffer())),
+  );
+
+  const large = "9007199254740993";
+  await api.ok("PUT kv/text", "1");
+  const writes = ["binary", "text"].map((key) => ({ add: { key, number: large } }));
+  await api.ok("POST commit", { tokens: [], writes });
+  assert.equal((await api.ok("GET kv/binary")).number, large);
+  assert.equal((await api.ok("GET kv/text")).value, "9007199254740994");
+  const { rows } = await api.ok("POST sql", { query: `SELECT -${large} a, 1 b, x'ff' c` });
+  assert.deepEqual(rows, [{ a: `-${large}`, b: 1, c_base64: "/w==" }]);
+});
+
+test("conditional requests", async () => {
+  await api.fails("412 precondition_failed", "PUT kv/tagged", "", { "if-match": "*" });
+  const tag = (await api.fetch("PUT kv/tagged", "1", { "if-none-match": "*" })).headers.get("etag");
+  await api.fails("412 precondition_failed", "PUT kv/tagged", "", { "if-none-match": "*" });
+  assert.equal((await api.fetch("GET kv/tagged", undefined, { "if-none-match": tag })).status, 304);
+  assert.equal((await other.ok("DELETE kv/tagged", "", { "if-match": tag })).deleted, 1);
+  await api.ok("PUT kv/tagged", "1");
+  await api.fails("412 precondition_failed", "PUT kv/tagged", "", { "if-match": tag });
+  await api.fails("400 invalid", "PUT kv/tagged", "", { "if-match": "" });
+  await api.fails("400 invalid", "DELETE range?prefix=tagged", "", { "if-match": tag });
+  await api.fails("400 invalid", "DELETE range?prefix=");
+});
+
+test("pages show the state of the first one", async () => {
+  for (const prefix of ["spread/", "partition\0"]) {
+    for (const reverse of [false, true]) {
+      const [keys, range] = [numbered(prefix, 10), `range?prefix=${encodeURIComponent(prefix)}`];
+      await api.putAll(keys);
+      const route = `GET ${range}&limit=3&reverse=${reverse}`;
+      let page = await api.ok(route);
+      await api.fails("400 invalid", `GET range?cursor=${page.cursor}`);
+      assert.equal((await api.ok(`DELETE ${range}`)).deleted, 10);
+      const found = keysOf(page.entries);
+      while (page.cursor) {
+        page = await other.ok(`${route}&cursor=${page.cursor}`);
+        found.push(...keysOf(page.entries));
+      }
+      assert.deepEqual(found, reverse ? keys.toReversed() : keys);
+    }
+  }
+});
+
+test("a watch delivers whole transactions, and resumes from every id", async () => {
+  for (const [query, keys] of [
+    ["prefix=w/", numbered("w/", 8)],
+    ["key=watched", ["watched"]],
+  ]) {
+    let { id } = await (await api.watch(query))("progress");
+    const values = ["1", "two\n\ndata: lines", "3"];
+    for (const value of values) await api.putAll(keys, value);
+    for (const [index, value] of values.entries()) {
+      const change = await (await other.watch(`${query}&previous=true`, { "last-event-id": id }))(
+        "change",
+      );
+      assert.deepEqual(keysOf(change.events), keys);
+      assert.deepEqual(
+        [change.events[0].value, change.events[0].previous?.value],
+        [value, values[index - 1]],
+      );
+      id = change.id;
+    }
+  }
+});
+
+test("leases and TTLs", async () => {
+  const { lease } = await api.ok("POST leases", { ttl_ms: 600_000 });
+  for (const key of numbered("leased/", 4)) await other.ok(`PUT kv/${key}?lease=${lease}`);
+  assert.deepEqual(
+    keysOf((await api.ok(`GET leases/${lease}?keys=true`)).keys),
+    numbered("leased/", 4),
+  );
+  assert.equal((await api.ok(`DELETE leases/${lease}`)).deleted, 4);
+  await api.fails("404 not_found", `POST leases/${lease}/keep-alive`);
+  await api.fails("404 not_found", `PUT kv/late?lease=${lease}`);
+  await api.ok("PUT kv/brief?ttl_ms=1000");
+  await eventually(() => api.fails("404 not_found", "GET kv/brief"));
+});
+
+test("a lock passes to a waiter, expires unless renewed, and forgets callers that leave", async () => {
+  const first = await api.ok("POST locks/l", { ttl_ms: 600_000, identity: "first" });
+  assert.equal((await other.ok("GET locks/l")).holder.identity, "first");
+  const contenders = (count) =>
+    eventually(async () => assert.equal((await api.ok("GET locks")).contenders.length, count));
+  const leaving = new AbortController();
+  const left = api.fetch("POST locks/l", { ttl_ms: 600_000, wait_ms: 30_000 }, {}, leaving.signal);
+  await contenders(2);
+  leaving.abort();
+  await assert.rejects(left);
+  const second = other.ok("POST locks/l", { ttl_ms: 5000, wait_ms: 30_000, identity: "second" });
+  await eventually(async () =>
+    assert.equal((await api.ok("GET locks")).contenders[1].identity, "second"),
+  );
+  await other.ok(`DELETE leases/${first.lease}`);
+  assert(BigInt((await second).fencing_token) > BigInt(first.fencing_token));
+  await contenders(0);
+});
+
+test("a receipt settles only its own delivery", async () => {
+  const receive = async () =>
+    (await api.ok("POST queues/q/receive", { attempts_max: 1, visibility_ms: 600_000 })).message;
+  const { id } = await api.ok("POST queues/q", "job");
+  const { receipt } = await receive();
+  await other.ok("POST queues/q/extend", { receipt, visibility_ms: 500_000 });
+  await other.ok("POST queues/q/extend", { receipt, visibility_ms: 0 });
+  assert.equal(await receive(), null);
+  assert.deepEqual((await api.ok("GET queues/q?dead=true")).messages, [
+    { id, body: "job", attempts: 1 },
+  ]);
+  await api.ok("POST queues/q/retry", { id });
+  const again = await receive();
+  await other.fails("404 not_found", "POST queues/q/ack", { receipt });
+  await other.ok("POST queues/q/ack", { receipt: again.receipt });
+  assert(
+    (await api.ok("GET queues")).queues.every(({ ready, in_flight }) => ready + in_flight === 0),
+  );
+});
+
+test("tables sort by their key's type, and take part in commits", async () => {
+  await api.ok('PUT tables/t/["a",10]?key_type=json', { n: 1 });
+  const absent = await api.fails("404 not_found", 'GET tables/t/["a",9]?key_type=json');
+  const commit = {
+    tokens: [absent.token],
+    writes: [{ put: { key_base64: absent.stored_key_base64, value: "2" } }],
+  };
+  await api.ok("POST commit", commit);
+  await api.fails("409 conflict", "POST commit", commit);
+  assert.deepEqual(keysOf((await api.ok("GET tables/t")).entries).map(String), ["a,9", "a,10"]);
+  assert.equal((await api.ok('GET tables/t?key_type=json&to=["a",10]')).entries.length, 1);
+  assert.match(await cluster.aspen("table scan t --json"), /"key":\["a",10\],"value":{"n":1}/);
+  await api.fails("400 invalid", "PUT tables/t/k", "not json");
+});
+
+test("documents obey their schema and indexes, and are paged at one state", async () => {
+  const path = "collections/shop%2Fitems";
+  await api.ok(`PUT ${path}`, {
+    schema: { required: ["n"] },
+    indexes: [{ name: "n", fields: ["n"], unique: true }],
+  });
+  for (const n of [1, 2, 3]) await api.ok(`POST ${path}/documents?id=d${n}`, { n });
+  await api.fails("409 exists", `POST ${path}/documents`, { n: 1 });
+  await api.fails("400 invalid", `POST ${path}/documents`, {});
+  await api.fails("409 conflict", `PATCH ${path}/documents/d1`, [
+    { op: "test", path: "/n", value: 2 },
+  ]);
+  const query = { order_by: ["n:desc"], limit: 2 };
+  const { cursor } = await api.ok(`POST ${path}/find`, query);
+  await api.ok(`DELETE ${path}/documents/d1`);
+  await api.fails("404 not_found", `GET ${path}/documents/d1`);
+  const last = await other.ok(`POST ${path}/find`, { ...query, cursor });
+  assert.deepEqual(last, { cursor: null, documents: [{ id: "d1", document: { n: 1 } }] });
+  await api.fails("400 invalid", `DELETE ${path}%2F`);
+  await api.ok(`DELETE ${path}`);
+  await api.fails("404 not_found", `GET ${path}`);
+});
+
+test("points keep their nanoseconds", async () => {
+  const time_ns = "1700000000000000001";
+  await api.ok("PUT timeseries/exact");
+  const points = ["a", "b"].map((host, value) => ({ metric: "m", tags: { host }, time_ns, value }));
+  await api.ok("POST timeseries/exact", { points });
+  const { series } = await api.ok("POST timeseries/exact/read", {
+    metric: "m",
+    where: ["host=b"],
+    from_ns: time_ns,
+  });
+  assert.deepEqual(series, [{ metric: "m", tags: { host: "b" }, points: [[time_ns, 1]] }]);
+  await api.ok("DELETE timeseries/exact");
+  await api.fails("404 not_found", "GET timeseries/exact");
+});
+
+test("the status and findings are those of the command line", async () => {
+  const printed = JSON.parse(await cluster.aspen("cluster status --json"));
+  assert.deepEqual(Object.keys(await api.ok("GET cluster")), Object.keys(printed));
+  assert((await api.ok("GET cluster/doctor")).findings.some(({ check }) => check === "few_voters"));
+  assert.equal((await api.ok("GET cluster/load")).nodes, 1);
+});

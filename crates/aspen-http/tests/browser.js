@@ -1,0 +1,28 @@
+// The console in Chromium.
+
+import { chromium } from "playwright-core";
+import { lines, PATIENCE_MS, run } from "./cluster.js";
+
+export async function launch() {
+  const executablePath = process.env.CHROMIUM ?? (await run("which", ["chromium"])).stdout.trim();
+  return chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+}
+
+/** Starts `aspen ui`, and returns its link and a page that records what must never happen. */
+export async function startConsole(browser, cluster, ...flags) {
+  const child = cluster.spawn("aspen", ["ui", ...flags], "ignore");
+  const link = await lines(child.stdout)();
+  const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
+  page.setDefaultTimeout(PATIENCE_MS);
+  const faults = [];
+  page.on("pageerror", (error) => faults.push(error.stack));
+  page.on(
+    "console",
+    (message) => /Security Policy|Trusted/.test(message.text()) && faults.push(message.text()),
+  );
+  page.on(
+    "request",
+    (request) => request.url().startsWith(link.split("#")[0]) || faults.push(request.url()),
+  );
+  return { page, link, child, faults };
+}

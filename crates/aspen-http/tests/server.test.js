@@ -1,0 +1,107 @@
+// Limits, TLS, outages and shutdown.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { text } from "node:stream/consumers";
+import { after, test } from "node:test";
+import { Cluster, eventually, run } from "./cluster.js";
+
+const cluster = await Cluster.start({ shards: 1 });
+const api = await cluster.serve();
+after(() => cluster.stop());
+
+function send(bytes) {
+  const socket = connect(new URL(api.url).port, "127.0.0.1");
+  socket.write(bytes);
+  return socket;
+}
+
+function head(route, length) {
+  return `${route} HTTP/1.1\r\nhost: a\r\nauthorization: Bearer ${api.ticket}\r\ncontent-length: ${length}\r\n\r\n`;
+}
+
+test("bad requests are refused with the field or the limit", async () => {
+  for (const [expected, detail, ...request] of [
+    ["400 invalid", /^prefx: unknown/, "GET range?prefx=a"],
+    [
+      "400 invalid",
+      /^writes\[0\].put.value: missing/,
+      "POST commit",
+      { tokens: [], writes: [{ put: { key: "a" } }] },
+    ],
+    ["400 invalid", /recursion limit/, "POST txn", "[".repeat(100_000)],
+    ["400 invalid", /KEY_BYTES_MAX/, `PUT kv/${"%ff".repeat(8193)}`],
+    ["413 too_large", /HTTP_JSON_VALUES_MAX/, "POST read", { keys: Array(700_000).fill(0) }],
+    ["404 no_route", /openapi/, "GET nothing"],
+    ["405 method_not_allowed", /Allow/, "POST kv/a"],
+  ]) {
+    assert.match((await api.fails(expected, ...request)).detail, detail);
+  }
+  await api.ok(`PUT kv/${"%ff".repeat(8192)}`, Buffer.alloc(1 << 20));
+  assert.match(
+    await text(send(head("PUT /v1/kv/a", (1 << 20) + 1))),
+    /^HTTP\S+ 413.*VALUE_BYTES_MAX/s,
+  );
+  assert.match(await text(send(head("POST /v1/txn", 1e12))), /^HTTP\S+ 413.*HTTP_BODY_BYTES_MAX/s);
+});
+
+test("slow requests are ended", async () => {
+  const [silent, headers, body] = await Promise.all(
+    ["", "GET /hea", `${head("PUT /v1/kv/slow", 2)}a`].map(send).map(text),
+  );
+  assert.deepEqual([silent, headers], ["", ""]);
+  assert.match(body, /^HTTP\S+ 408/);
+  await api.fails("404 not_found", "GET kv/slow");
+});
+
+test("too many queries are refused, and the server recovers", async () => {
+  // A megabyte of each body keeps its request open for 20 seconds.
+  const sockets = Array.from({ length: 65 }, () =>
+    send(head("POST /v1/read", 2e6) + " ".repeat(1e6)).on("error", () => {}),
+  );
+  const refusal = await Promise.any(sockets.map((socket) => once(socket, "data")));
+  assert.match(`${refusal}`, /^HTTP\S+ 429.*retry-after/s);
+  await api.ok("PUT kv/unaffected");
+  for (const socket of sockets) socket.destroy();
+  await eventually(() => api.ok("GET count"));
+});
+
+test("TLS", async () => {
+  const request =
+    "req -x509 -newkey ed25519 -nodes -keyout key -out cert -subj /CN=aspen -addext subjectAltName=IP:127.0.0.1";
+  await run("openssl", request.split(" "), cluster.options());
+  const { url } = await cluster.serve("--tls-cert", "cert", "--tls-key", "key");
+  assert.match(url, /^https:/);
+  const args = ["--cacert", "cert", "--oauth2-bearer", api.ticket, `${url}/v1/ticket`];
+  assert.equal(JSON.parse((await run("curl", args, cluster.options())).stdout).rights, "admin");
+  await assert.rejects(
+    cluster.aspen("serve --listen 127.0.0.1:0 --tls-cert key --tls-key cert"),
+    /expected a certificate/,
+  );
+});
+
+test("SIGTERM ends watches and lets requests finish", async () => {
+  const stopping = await cluster.serve();
+  const { lease } = await api.ok("POST locks/l", { ttl_ms: 600_000 });
+  const waiting = stopping.ok("POST locks/l", { ttl_ms: 600_000, wait_ms: 30_000 });
+  await eventually(async () => assert.equal((await api.ok("GET locks")).contenders.length, 2));
+  const [next, exit] = [await stopping.watch("key=quiet"), once(stopping.child, "exit")];
+  stopping.child.kill("SIGTERM");
+  assert.equal(await next("change"), undefined);
+  await api.ok(`DELETE leases/${lease}`);
+  const { fencing_token } = await waiting;
+  assert.deepEqual(await exit, [0, null]);
+  assert.equal((await api.ok("GET locks/l")).holder.fencing_token, fencing_token);
+});
+
+test("a write that a node may have received has an unknown outcome", async () => {
+  const [hasty, node] = [await cluster.serve("--timeout", "1s"), cluster.nodes.get(1)];
+  await eventually(async () => {
+    node.kill("SIGCONT");
+    await hasty.ok("PUT kv/a");
+    node.kill("SIGSTOP");
+    await hasty.fails("504 outcome_unknown", "PUT kv/a");
+  });
+  await hasty.fails("503 unavailable", "GET kv/a");
+});

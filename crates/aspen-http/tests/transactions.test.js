@@ -1,0 +1,149 @@
+// Isolation, also through compactions, resizes, restores and the loss of a node.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Cluster, ENV, eventually, keysOf, lines, numbered, puts, ROOT, run } from "./cluster.js";
+
+async function start(t, options) {
+  const cluster = await Cluster.start(options);
+  t.after(() => cluster.stop());
+  return [cluster, await cluster.serve()];
+}
+
+/** Checks that a commit fails both with and without writes. */
+async function isRefused(api, expected, ...tokens) {
+  await api.fails(expected, "POST commit", { tokens });
+  await api.fails(expected, "POST commit", { tokens, writes: puts(numbered("never/", 4)) });
+  assert.equal((await api.ok("GET count?prefix=never/")).count, 0);
+}
+
+for (const shards of [1, 4]) {
+  test(`a commit notices every change to its reads, on ${shards} shards`, async (t) => {
+    const [cluster, api] = await start(t, { shards });
+    const other = await cluster.serve();
+    const keys = numbered("k/", 8);
+    await api.putAll(keys);
+    for (const [read, harmless, change, body] of [
+      ["GET kv/k/000", "k/001", "PUT kv/k/000"],
+      ["GET kv/absent", "k/001", "PUT kv/absent"],
+      ["POST read", "k/008", "DELETE kv/k/005", { keys }],
+      ["GET range?prefix=k/", "l", "PUT kv/k/phantom"],
+      ["GET range?prefix=empty/", "l", "PUT kv/empty/phantom"],
+      ["GET range?prefix=p%00", "p", "PUT kv/p%00phantom"],
+      ["GET count?prefix=k/", "l", "DELETE kv/k/phantom"],
+      ["GET range?prefix=k/&limit=2", "k/002", "PUT kv/k/001"],
+      ["GET range?prefix=k/&limit=2&reverse=true", "k/006", "PUT kv/k/007"],
+    ]) {
+      const tokens = [
+        (await api.ok("GET kv/k/004")).token,
+        (await (await api.fetch(read, body)).json()).token,
+      ];
+      await other.ok("POST commit", { tokens, writes: puts([harmless]) });
+      await other.ok("POST commit", { tokens });
+      await api.ok(change);
+      await isRefused(other, "409 conflict", ...tokens);
+    }
+
+    const { token } = await api.fails("404 not_found", "GET kv/fleeting");
+    await api.ok("PUT kv/fleeting");
+    await api.ok("DELETE kv/fleeting");
+    await api.fails("409 conflict", "POST commit", { tokens: [token] });
+    for (const damaged of ["", null, token.slice(0, -2)])
+      await isRefused(api, "400 invalid", damaged);
+    await api.fails("400 invalid", "POST commit", { writes: puts(keys) });
+
+    // Write skew: each commit reads all keys, and writes a different one.
+    const tokens = [(await api.ok("POST read", { keys })).token];
+    const commits = await Promise.all(
+      keys.map((key) => api.fetch("POST commit", { tokens, writes: puts([key]) })),
+    );
+    assert.deepEqual(commits.map(({ status }) => status).sort(), [200, ...Array(7).fill(409)]);
+  });
+}
+
+test("a single read never sees part of a transaction, even with read rights", async (t) => {
+  const [cluster, api] = await start(t);
+  const reader = api.as(await cluster.aspen("ticket --rights read"));
+  const keys = numbered("k/", 8);
+  await api.putAll(keys);
+  let isDone = false;
+  const write = async () => {
+    for (let round = 0; round < 60; round++) await eventually(() => api.putAll(keys, `${round}`));
+    isDone = true;
+  };
+  const read = async (...request) => {
+    while (!isDone) {
+      const { entries } = await eventually(() => reader.ok(...request));
+      assert.equal(new Set(entries.map(({ value }) => value)).size, 1);
+    }
+  };
+  await Promise.all([write(), read("POST read", { keys }), read("GET range?prefix=k/")]);
+});
+
+test("a resize keeps ETags, cursors and watches, and hides no change from a token", async (t) => {
+  const [cluster, api] = await start(t, { shards: 1 });
+  const keys = numbered("k/", 8);
+  for (const shards of [4, 2, 1]) {
+    await api.putAll(keys);
+    const [page, changed, kept] = await Promise.all(
+      ["range?prefix=k/&limit=4", "kv/k/000", "kv/k/007"].map((path) => api.ok(`GET ${path}`)),
+    );
+    await api.ok("DELETE kv/k/000");
+    await cluster.aspen(`shard resize ${shards}`);
+    // The first server still knows the old shards.
+    for (const server of [api, await cluster.serve()]) {
+      await isRefused(server, "409 token_expired", page.token);
+      await server.fails("409 conflict", "POST commit", {
+        tokens: [changed.token],
+        writes: puts(["x"]),
+      });
+      await server.ok("POST commit", { tokens: [kept.token], writes: puts(["x"]) });
+      assert.deepEqual(
+        keysOf((await server.ok(`GET range?prefix=k/&cursor=${page.cursor}`)).entries),
+        keys.slice(4),
+      );
+    }
+    const tag = { "if-match": `"${kept.mod_revision}"` };
+    await api.ok("PUT kv/k/007", "new", tag);
+    await api.fails("412 precondition_failed", "PUT kv/k/007", "newer", tag);
+    const next = await api.watch(`prefix=k/&after=${page.position}`);
+    for (const key of ["k/000", "k/007"])
+      assert.deepEqual(keysOf((await next("change")).events), [key]);
+  }
+});
+
+test("compactions and restores expire tokens", async (t) => {
+  const [cluster, api] = await start(t, { shards: 2 });
+  await api.putAll(numbered("k/", 8));
+  const page = await api.ok("GET range?prefix=k/&limit=2");
+  await cluster.aspen("backup saved");
+  await api.ok("DELETE range?prefix=k/");
+  const emptied = await api.ok("GET range?prefix=k/");
+  await cluster.aspen(`compact ${emptied.position}`);
+  await isRefused(api, "409 token_expired", page.token);
+  await api.fails("410 compacted", `GET range?prefix=k/&cursor=${page.cursor}`);
+  await eventually(() => api.fails("410 compacted", `GET watch?prefix=k/&after=${page.position}`));
+  // The restored keys are older than the read that found none.
+  await cluster.aspen("restore saved --prefix k/");
+  await isRefused(api, "409 token_expired", emptied.token);
+
+  const [copy, restored] = await start(t, { shards: 2 });
+  await copy.aspen("restore", `${cluster.dir}/saved`);
+  await isRefused(restored, "409 token_expired", (await api.ok("GET range?prefix=k/")).token);
+  await restored.ok("PUT kv/k/000", "new", { "if-match": `"${page.entries[0].mod_revision}"` });
+  await restored.as(api.ticket).fails("401 unauthorized", "GET kv/k/000");
+});
+
+test("curl and jq keep the bank's total while a node is killed", async (t) => {
+  const [cluster, api] = await start(t, { nodes: 3 });
+  const { shards } = await api.ok("GET cluster");
+  const env = { ...ENV, ASPEN_URL: api.url, ASPEN_TICKET: api.ticket };
+  const bank = run("bash", [`${ROOT}/docs/examples/http-bank.sh`, "4"], { env });
+  const nextLine = lines(bank.child.stdout);
+  for (let count = 0; count < 10; count++) await nextLine();
+  await cluster.kill(shards.list[0].leader);
+  assert.equal((await bank).stdout, "total 3200\n".repeat(64));
+  const { entries, position } = await eventually(() => api.ok("GET range?prefix=bank/"));
+  assert(entries.reduce((writes, { version }) => writes + Number(version) - 1, 0) >= 2 * 64);
+  assert.match(position, /^0:[1-9]\d*,1:[1-9]\d*,2:[1-9]\d*,3:[1-9]\d*$/);
+});

@@ -1,0 +1,51 @@
+//! `cargo xtask http`: the checks of the HTTP API and the console, which need Node.js.
+
+use crate::check::{Check, Verdict, run_all};
+use crate::exec::{self, cargo, require};
+use crate::failure::Outcome;
+use crate::scope::Scope;
+use crate::workspace;
+use std::process::Command;
+
+pub(crate) const HTTP: Check =
+    Check { id: "http", name: "JavaScript lints and the HTTP API", run: api };
+pub(crate) const CONSOLE: Check =
+    Check { id: "console", name: "the console in Chromium, and Schemathesis", run: console };
+
+pub(crate) fn run() -> Outcome {
+    run_all(&[HTTP], &Scope::Workspace)
+}
+
+fn api(scope: &Scope) -> Outcome<Verdict> {
+    if !scope.includes("aspen-cli") && !scope.includes("aspen-node") {
+        return Ok(Verdict::Skipped("the programs have not changed"));
+    }
+    install_packages()?;
+    exec::run(in_crate("npm").args(["run", "lint"]))?;
+    run_tests(&["api", "transactions", "access", "server"])
+}
+
+fn console(_: &Scope) -> Outcome<Verdict> {
+    install_packages()?;
+    run_tests(&["console", "openapi"])
+}
+
+fn install_packages() -> Outcome {
+    require("npm", "install Node.js 20 or later")?;
+    exec::run(in_crate("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]))
+}
+
+fn run_tests(names: &[&str]) -> Outcome<Verdict> {
+    // The other tests build the programs in the same way, so this usually has nothing to do.
+    exec::run(&mut cargo(["build", "--workspace", "--tests"]))?;
+    let mut node = in_crate("node");
+    node.args(["--test", "--test-concurrency=1", "--test-timeout=900000", "--test-reporter=spec"]);
+    node.args(names.iter().map(|name| format!("tests/{name}.test.js")));
+    exec::run(node.env("ASPEN_BIN", workspace::target().join("debug"))).map(|()| Verdict::Passed)
+}
+
+fn in_crate(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(workspace::root().join("crates/aspen-http"));
+    command
+}
