@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
+use rustix::process::{Pid, Signal, getpid, kill_process};
 use tokio::process::{Child, Command};
 
 use super::interrupt::is_in_foreground;
@@ -109,7 +109,7 @@ fn marked_processes(mark: &str) -> Vec<Pid> {
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "the standard library has no other way to prepare a process")]
 fn end_with_parent(command: &mut Command) {
-    use rustix::process::set_parent_process_death_signal;
+    use rustix::process::{getppid, set_parent_process_death_signal};
     let parent = getpid();
     let prepare = move || {
         set_parent_process_death_signal(Some(Signal::KILL))?;
