@@ -87,6 +87,11 @@ impl Client {
         Self { shared, shards: Arc::default() }
     }
 
+    /// Returns the client's transport, so that a custom [`Channel`] can forward to it.
+    pub fn channel(&self) -> Arc<dyn Channel> {
+        self.shared.channel.clone()
+    }
+
     /// Sends a control request, which reads or changes the cluster itself.
     ///
     /// # Errors

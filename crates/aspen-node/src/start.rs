@@ -72,7 +72,7 @@ impl Started {
     /// Checks the configuration and takes the data directory.
     pub(crate) async fn prepare(builder: NodeBuilder) -> Result<Self, StartError> {
         let NodeBuilder { options: NodeOptions { mut config, open }, network } = builder;
-        if matches!(network, NetworkMode::Offline) {
+        if matches!(network, NetworkMode::Offline | NetworkMode::Private) {
             network::prepare_offline(&mut config, &open)?;
         }
         for warning in config.validate()? {
@@ -197,6 +197,12 @@ impl Started {
         if matches!(self.network, NetworkMode::Offline) {
             let net = network::offline(&self.dir).await?;
             return Ok((net.clone(), net));
+        }
+        if matches!(self.network, NetworkMode::Private) {
+            let net = self.net.insert(network::private(&self.config, &self.dir).await?).clone();
+            // The firewall blocks nothing; it frees the port while clients of the node still exist.
+            let net = self.filtered.insert(RestrictedNet::filtered(net, Firewall::default()));
+            return Ok((net.clone(), net.clone()));
         }
         let net =
             self.net.insert(network::bind(&self.config, &self.open, &self.dir).await?).clone();

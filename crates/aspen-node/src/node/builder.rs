@@ -109,6 +109,13 @@ impl NodeBuilder {
         Self { network: NetworkMode::Offline, ..self }
     }
 
+    /// Like [`NodeBuilder::offline`], but also accepts clients on a free loopback port. The cookie
+    /// is random, so no node can join, and tickets are valid only until the node stops.
+    #[must_use]
+    pub fn private(self) -> Self {
+        Self { network: NetworkMode::Private, ..self }
+    }
+
     /// Passes messages to other nodes through a firewall, with which tests create partitions.
     /// Such a node also frees its port at shutdown while clones of its client still exist.
     #[must_use]

@@ -1,5 +1,6 @@
 //! The node's network endpoint.
 
+use std::net::Ipv4Addr;
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ pub(super) async fn bind(
     Ok(net)
 }
 
-/// Adapts the settings to a node without a socket.
+/// Adapts the settings to an offline or private node.
 pub(super) fn prepare_offline(config: &mut Config, open: &OpenSettings) -> Result<(), ConfigError> {
     if open.seeds.is_some() {
         return Err(ConfigError::invalid("seeds", "cannot be used by an offline node"));
@@ -49,7 +50,7 @@ pub(super) fn prepare_offline(config: &mut Config, open: &OpenSettings) -> Resul
     if config.join.is_some() || config.join_file.is_some() || !config.peer.0.is_empty() {
         return Err(ConfigError::invalid("join", "cannot be used by an offline node"));
     }
-    // Validation requires one, and nothing uses it.
+    // Validation requires one, and it signs a private node's tickets.
     config.cookie =
         SecretText::new(format!("{:032x}", u128::from_le_bytes(runtime::random_bytes())));
     config.cookie_file = None;
@@ -58,6 +59,21 @@ pub(super) fn prepare_offline(config: &mut Config, open: &OpenSettings) -> Resul
 
 /// Returns the network of a node without a socket.
 pub(super) async fn offline(dir: &DataDir) -> Result<Arc<RestrictedNet>, StartError> {
+    Ok(RestrictedNet::offline(only_node(dir)?, secret_key(dir).await?.public()))
+}
+
+/// Opens an endpoint on a free loopback port. The last run's port may have been taken since.
+pub(super) async fn private(config: &Config, dir: &DataDir) -> Result<Arc<NodeNet>, StartError> {
+    let options = NodeNetOptions {
+        listen: (Ipv4Addr::LOCALHOST, 0).into(),
+        reach: Reach::Loopback,
+        ..NodeNetOptions::new(only_node(dir)?, secret_key(dir).await?, cookie(config).await?)
+    };
+    Ok(NodeNet::bind(options).await?)
+}
+
+/// Returns the directory's node, unless its cluster has others.
+fn only_node(dir: &DataDir) -> Result<NodeId, StartError> {
     let id = dir.identity().node;
     if dir.peers().iter().any(|peer| peer.id != id) {
         let detail = format!(
@@ -67,7 +83,7 @@ pub(super) async fn offline(dir: &DataDir) -> Result<Arc<RestrictedNet>, StartEr
         );
         return Err(ConfigError::invalid("dir", detail).into());
     }
-    Ok(RestrictedNet::offline(id, secret_key(dir).await?.public()))
+    Ok(id)
 }
 
 async fn secret_key(dir: &DataDir) -> Result<SecretKey, StartError> {

@@ -43,6 +43,7 @@ pub(crate) enum NetworkMode {
     #[default]
     Open,
     Offline,
+    Private,
     Filtered(Firewall),
 }
 
