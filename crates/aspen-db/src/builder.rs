@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::embedded::{EmbeddedNode, StoppingOnDrop, is_any_stopping};
 use crate::files::with_file;
+use crate::sharing::{self, Sharing};
 use crate::{Aspen, Error, Result};
 
 /// How long a node may take to serve after it has started.
@@ -20,6 +21,9 @@ const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long that goes on.
 const LOCK_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a killed host may take to release the directory's other locks after the first.
+const HOST_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Aspen {
     /// Opens the database in a directory, creating both if needed. It opens no socket.
@@ -46,14 +50,18 @@ impl Aspen {
     /// If the number of shards is out of range.
     pub async fn memory_with_shards(shards: u16) -> Result<Self> {
         let node = MemoryNode::start(shards).await?;
-        let is_serving = node.wait_until_serving(SERVING_TIMEOUT).await.is_ok();
-        serving(EmbeddedNode::handle(node.client(), true, node.shutdown()), is_serving).await
+        if node.wait_until_serving(SERVING_TIMEOUT).await.is_err() {
+            node.shutdown().await;
+            return Err(not_serving(true));
+        }
+        Ok(EmbeddedNode::handle(node.client(), true, node.shutdown()))
     }
 
     /// Returns a builder for the database in a directory.
     pub fn builder(dir: impl Into<PathBuf>) -> Builder {
         let dir = dir.into();
-        Builder { node: NodeBuilder::new(1, &dir), dir, listens: false, joins: false }
+        let node = NodeBuilder::new(1, &dir);
+        Builder { node, dir, address: None, joins: false, sharing: Sharing::Exclusive }
     }
 }
 
@@ -83,10 +91,11 @@ impl Aspen {
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Builder {
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     node: NodeBuilder,
-    listens: bool,
+    pub(crate) address: Option<SocketAddr>,
     joins: bool,
+    pub(crate) sharing: Sharing,
 }
 
 impl Builder {
@@ -103,7 +112,7 @@ impl Builder {
         let reach = if is_local { ReachSetting::Loopback } else { ReachSetting::Lan };
         // The firewall blocks nothing; it frees the port while closed handles still exist.
         let node = self.node.listen(address).reach(reach).firewall(&Firewall::default());
-        Self { node: node.cookie(cookie), listens: true, ..self }
+        Self { node: node.cookie(cookie), address: Some(address), ..self }
     }
 
     /// Joins the ticket's cluster if the directory is new. This needs [`Builder::listen`].
@@ -114,6 +123,36 @@ impl Builder {
     pub fn join(self, node_id: u64, ticket: impl Into<String>) -> Self {
         let node = self.node.join(ticket).configure(|config| config.id = node_id);
         Self { node, joins: true, ..self }
+    }
+
+    /// Lets several processes of one user open the directory at once, all with the same options.
+    ///
+    /// The first one hosts the node, and the others connect to it: over loopback, unless it
+    /// [listens](Builder::listen) elsewhere. When the host closes the database or dies, another
+    /// process takes over. Requests, watches and locks continue as they do across a failover.
+    ///
+    /// ```
+    /// use aspen_db::Aspen;
+    ///
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir()?;
+    /// let first = Aspen::builder(dir.path()).shared().open().await?;
+    /// let second = Aspen::builder(dir.path()).shared().open().await?;
+    /// first.put("greeting", "hello").await?;
+    /// first.close().await;
+    /// assert_eq!(second.get("greeting").await?.unwrap(), "hello");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn shared(self) -> Self {
+        Self { sharing: Sharing::HostOrGuest, ..self }
+    }
+
+    /// Like [`Builder::shared`], but this process never hosts the node. Opening and requests fail
+    /// if no other process does.
+    pub fn guest(self) -> Self {
+        Self { sharing: Sharing::Guest, ..self }
     }
 
     /// Changes any other setting of the node, such as its timeouts or metrics address.
@@ -128,7 +167,7 @@ impl Builder {
     /// If a setting is invalid, the directory cannot be used, the cluster refuses the node, or the
     /// node does not serve within 60 seconds.
     pub async fn open(self) -> Result<Aspen> {
-        if self.joins && !self.listens {
+        if self.joins && self.address.is_none() {
             return Err(Error::invalid("`Builder::join` needs `Builder::listen`"));
         }
         if self.dir.as_os_str().is_empty() {
@@ -149,20 +188,38 @@ impl Builder {
     async fn open_node(self, is_abandoned: impl Fn() -> bool) -> Result<Aspen> {
         let create_parent = |dir: &Path| dir.parent().map_or(Ok(()), std::fs::create_dir_all);
         with_file(&self.dir, create_parent).await?;
+        if self.sharing != Sharing::Exclusive {
+            // The working directory may change before a takeover.
+            let dir = with_file(&self.dir, |dir| std::path::absolute(dir)).await?;
+            let node = self.node.configure(|config| config.dir.clone_from(&dir));
+            return sharing::open(Self { dir, node, ..self }).await;
+        }
+        let node = self.serve(is_abandoned).await?;
+        Ok(EmbeddedNode::handle(node.client(), self.address.is_none(), node.shutdown()))
+    }
+
+    /// Starts the node, and waits until it serves.
+    pub(crate) async fn serve(&self, is_abandoned: impl Fn() -> bool) -> Result<Node> {
         let node = self.start(is_abandoned).await?;
-        let is_serving = node.wait_until_serving(SERVING_TIMEOUT).await.is_ok();
-        serving(EmbeddedNode::handle(node.client(), !self.listens, node.shutdown()), is_serving)
-            .await
+        if node.wait_until_serving(SERVING_TIMEOUT).await.is_err() {
+            node.shutdown().await;
+            return Err(not_serving(self.address.is_none()));
+        }
+        Ok(node)
     }
 
     async fn start(&self, is_abandoned: impl Fn() -> bool) -> Result<Node> {
         let mut node = if self.joins { self.node.clone() } else { self.node.clone().bootstrap() };
-        if !self.listens {
-            node = node.offline();
+        let is_shared = self.sharing != Sharing::Exclusive;
+        if self.address.is_none() {
+            node = if is_shared { node.private() } else { node.offline() };
         }
-        let deadline = runtime::now() + LOCK_RETRY_TIMEOUT;
+        let began = runtime::now();
+        let deadline = began + LOCK_RETRY_TIMEOUT;
         loop {
-            let may_retry = is_any_stopping() && !is_abandoned() && runtime::now() < deadline;
+            let may_be_freed =
+                is_any_stopping() || (is_shared && runtime::now() < began + HOST_EXIT_TIMEOUT);
+            let may_retry = may_be_freed && !is_abandoned() && runtime::now() < deadline;
             // Boxed: the future is large, and callers hold it in theirs.
             match Box::pin(node.clone().start()).await {
                 Err(StartError::DataDir(DataDirError::InUse { .. })) if may_retry => {
@@ -192,18 +249,14 @@ impl Builder {
     }
 }
 
-async fn serving(db: Aspen, is_serving: bool) -> Result<Aspen> {
-    if is_serving {
-        return Ok(db);
-    }
-    let advice = if db.shared.node.as_ref().is_some_and(|node| node.is_offline) {
+fn not_serving(is_alone: bool) -> Error {
+    let advice = if is_alone {
         "if `log.redb` was lost or emptied, restore a backup into a new directory"
     } else {
         "check that a majority of the cluster's nodes is running and reachable, with the same \
          cookie"
     };
-    db.close().await;
     let message =
         format!("the node was not ready within {} s; {advice}", SERVING_TIMEOUT.as_secs());
-    Err(Error::new(ErrorKind::Unavailable, message))
+    Error::new(ErrorKind::Unavailable, message)
 }

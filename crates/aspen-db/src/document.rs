@@ -31,7 +31,7 @@
 
 use std::fmt;
 
-use aspen_layers::document::{Collections, TypedCollection};
+use aspen_layers::document::{self as layer, CollectionOptions, Collections, TypedCollection};
 use aspen_layers::index::{IndexState, Reader};
 use futures_util::{Stream, TryStreamExt, future, stream};
 
@@ -55,18 +55,39 @@ impl Aspen {
     /// If the collection has an index with the same name and another definition, or existing
     /// documents violate a new unique index.
     pub async fn collection<T: DocumentType>(&self, name: &str) -> Result<Collection<T>> {
+        let stored = self.open_collection(name, T::options(), T::indexes()).await?;
+        Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
+    }
+
+    /// Like [`Aspen::collection`], for documents without a Rust type. Keep a handle alive while you
+    /// use the result.
+    pub async fn raw_collection(
+        &self,
+        name: &str,
+        options: CollectionOptions,
+    ) -> Result<layer::Collection> {
+        let indexes = options.indexes.clone();
+        self.open_collection(name, options, indexes).await
+    }
+
+    async fn open_collection(
+        &self,
+        name: &str,
+        options: CollectionOptions,
+        indexes: Vec<DocumentIndex>,
+    ) -> Result<layer::Collection> {
         let collections = Collections::in_namespace(&self.layers.namespace);
         let stored =
-            collections.create_or_open(self.if_open()?.database(), [name], T::options()).await?;
+            collections.create_or_open(self.if_open()?.database(), [name], options).await?;
         let existing = stored.indexes().await?;
-        for index in T::indexes() {
+        for index in indexes {
             match existing.iter().find(|(other, _)| other.name == index.name) {
                 Some((other, _)) if *other != index => return Err(redefined(name, &index)),
                 Some((_, IndexState::Readable)) => continue,
                 _ => stored.create_index(index, |_| {}).await?,
             };
         }
-        Ok(Collection { documents: TypedCollection::new(stored), db: self.clone() })
+        Ok(stored)
     }
 }
 

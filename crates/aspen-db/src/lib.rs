@@ -81,6 +81,8 @@ mod handle;
 mod json;
 mod keys;
 mod scan;
+#[cfg(feature = "node")]
+mod sharing;
 mod sql;
 mod table;
 mod table_key;

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::{KeyValueStore, Projection, ScanRequest};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -110,6 +111,15 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
     /// Deletes all entries, atomically; at most 100,000 of each shard.
     pub async fn clear(&self) -> Result<()> {
         self.db.delete_prefix(self.codec.all().start).await
+    }
+
+    /// Counts the entries. This visits every key, but transfers none. Each shard is counted at a
+    /// slightly different time.
+    #[doc(alias = "len")]
+    pub async fn count(&self) -> Result<u64> {
+        let request =
+            ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(self.codec.all()) };
+        Ok(self.db.if_open()?.client().scan(request).await?.count)
     }
 
     /// Reads all entries.

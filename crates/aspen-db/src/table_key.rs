@@ -1,11 +1,11 @@
 //! The types that can be keys of a table.
 
-use aspen_layers::tuple::{PackElement, UnpackElement, Uuid};
+use aspen_layers::tuple::{Element, PackElement, UnpackElement, Uuid};
 use bytes::Bytes;
 
 /// A key type of a [`Table`](crate::Table): a string, bytes, an integer other than `usize` and
 /// `isize`, a float, a `bool`, a [`Uuid`], or a tuple of up to six of them.
-/// Keys sort as their values do.
+/// Keys sort as their values do. [`Element`] holds a key of any of these types.
 ///
 /// For a type of your own, implement [`PackElement`], [`UnpackElement`] and `AsKey<Self>`.
 pub trait TableKey: UnpackElement + 'static {}
@@ -34,7 +34,11 @@ macro_rules! scalars {
 }
 
 scalars!(i8, i16, i32, i64, i128, u8, u16, u32, u64, u128, f32, f64, bool);
-scalars!(String, Vec<u8>, Bytes, Uuid);
+scalars!(String, Vec<u8>, Bytes, Uuid, Element);
+
+impl CompositeKey for Element {
+    type First = Self;
+}
 
 macro_rules! tuples {
     ($(($($key:ident $given:ident),*))*) => {

@@ -7,6 +7,7 @@ mod cluster;
 mod embedded;
 mod keys;
 mod layers;
+mod sharing;
 mod sql;
 mod tables;
 

@@ -1,0 +1,186 @@
+//! A directory that several processes open at once.
+//!
+//! The process that locks the host file runs the node, and announces its ticket there. The others
+//! are guests: they connect with that ticket, and keep trying the lock.
+//!
+//! A handle keeps one [`Client`] for its whole life, and only the channel below it changes. To the
+//! client, a takeover is a restart of the node: its sessions deduplicate the retried writes, its
+//! watches resume at their revisions, and its leases are renewed.
+
+mod host_channel;
+mod host_file;
+mod state_files;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_client::{Client, ClientOptions, PeerAddress, Ticket};
+use aspen_core::{ErrorKind, KeyValueStore, Rights, runtime};
+use aspen_node::Node;
+use tokio::sync::oneshot;
+
+use crate::builder::SERVING_TIMEOUT;
+use crate::embedded::EmbeddedNode;
+use crate::{Aspen, Builder, Error, Result};
+use host_channel::HostChannel;
+use host_file::{Announcement, HostFile, HostState};
+
+/// How often a guest checks the host file.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause after a failed takeover, in which another process can try.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// How long closing waits for the directory to be released. It then continues in the background.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The roles that a process may have in a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    Exclusive,
+    HostOrGuest,
+    Guest,
+}
+
+pub(crate) async fn open(builder: Builder) -> Result<Aspen> {
+    let is_private = builder.address.is_none();
+    let file = HostFile::open(&builder.dir).await?;
+    let mut participant =
+        Participant { builder, file, channel: Arc::default(), host: None, node: None };
+    let ticket = participant.find_host().await?;
+    let client = Client::over(participant.channel.clone(), ticket, ClientOptions::default());
+    let (stop, stopped) = oneshot::channel();
+    let running = runtime::spawn(participant.run(stopped));
+    let db = EmbeddedNode::handle(client.clone(), is_private, async move {
+        client.close().await;
+        drop(stop);
+        let _ = runtime::timeout(HANDOVER_TIMEOUT, running).await;
+    });
+    db.client().learn_shards().await?;
+    Ok(db)
+}
+
+/// One handle's part in a shared directory.
+struct Participant {
+    builder: Builder,
+    file: HostFile,
+    channel: Arc<HostChannel>,
+    /// The ticket of the latest host, which may be this one.
+    host: Option<Ticket>,
+    node: Option<Node>,
+}
+
+impl Participant {
+    async fn find_host(&mut self) -> Result<Ticket> {
+        // Outlasts a host that fails to serve, so that this process gets to see the cause.
+        let deadline = runtime::now() + 2 * SERVING_TIMEOUT;
+        while runtime::now() < deadline {
+            self.check().await?;
+            if let Some(ticket) = &self.host {
+                return Ok(ticket.clone());
+            }
+            runtime::sleep(CHECK_INTERVAL).await;
+        }
+        Err(self.unavailable("is locked by a process that does not serve it; is it suspended?"))
+    }
+
+    /// Follows the host until this process takes over, and hosts until `stopped` resolves.
+    async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
+        let mut pause = CHECK_INTERVAL;
+        while self.node.is_none() && runtime::timeout(pause, &mut stopped).await.is_err() {
+            pause = CHECK_INTERVAL;
+            if let Err(error) = self.check().await {
+                self.channel.disconnect(error.to_string());
+                (self.host, pause) = (None, FAILURE_PAUSE);
+            }
+        }
+        if let Some(node) = self.node {
+            let _ = stopped.await;
+            self.channel.set_local(None);
+            node.shutdown().await;
+            state_files::closed(&self.builder.dir).await;
+            self.file.unlock().await;
+        }
+    }
+
+    async fn check(&mut self) -> Result<()> {
+        match self.file.try_lock().await? {
+            HostState::Starting => Ok(()),
+            HostState::Serving(host) => self.follow(host).await,
+            HostState::Acquired if self.builder.sharing == Sharing::Guest => {
+                self.file.unlock().await;
+                Err(self.unavailable(
+                    "has no host, and this process is only a guest; open it in a new process",
+                ))
+            }
+            HostState::Acquired => {
+                let result = self.take_over().await;
+                if result.is_err() {
+                    // Bounded, because the logs may be those of another process.
+                    let closed = state_files::closed(&self.builder.dir);
+                    let _ = runtime::timeout(FAILURE_PAUSE, closed).await;
+                    self.file.unlock().await;
+                }
+                result
+            }
+        }
+    }
+
+    async fn follow(&mut self, host: Announcement) -> Result<()> {
+        if self.host.as_ref() == Some(&host.ticket) {
+            return Ok(());
+        }
+        if host.address != self.builder.address {
+            return self.refuse(host).await;
+        }
+        let remote = Client::connect_with(host.ticket.clone(), ClientOptions::default()).await?;
+        self.channel.connect(remote.channel(), host.ticket.peers.clone());
+        self.host = Some(host.ticket);
+        Ok(())
+    }
+
+    /// Refuses a host with other options, because a takeover would change the node's address.
+    async fn refuse(&self, host: Announcement) -> Result<()> {
+        // A new host may be about to erase the announcement of a killed one.
+        runtime::sleep(CHECK_INTERVAL).await;
+        if self.file.read().await?.as_ref() != Some(&host) {
+            return Ok(());
+        }
+        let how = match host.address {
+            Some(address) => format!("with `listen` set to {address}"),
+            None => "without `listen`".to_owned(),
+        };
+        let dir = self.builder.dir.display();
+        Err(Error::invalid(format!("{dir} is already open {how}; open it with the same options")))
+    }
+
+    async fn take_over(&mut self) -> Result<()> {
+        self.channel.disconnect("this process is taking over the directory".to_owned());
+        let node = self.builder.serve(|| false).await?;
+        match self.announce(&node).await {
+            Ok(ticket) => {
+                self.channel.set_local(Some(node.client().channel()));
+                (self.host, self.node) = (Some(ticket), Some(node));
+                Ok(())
+            }
+            Err(error) => {
+                node.shutdown().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn announce(&self, node: &Node) -> Result<Ticket> {
+        let issued = node.ticket(Rights::Admin)?.parse();
+        let issued: Ticket = issued.map_err(|error| Error::new(ErrorKind::Bug, error))?;
+        // The registry may still have the previous host's address.
+        let ticket = Ticket { peers: vec![PeerAddress::from(&node.record())], ..issued };
+        let announcement = Announcement { address: self.builder.address, ticket };
+        self.file.announce(&announcement).await?;
+        Ok(announcement.ticket)
+    }
+
+    fn unavailable(&self, problem: &str) -> Error {
+        Error::new(ErrorKind::Unavailable, format!("{} {problem}", self.builder.dir.display()))
+    }
+}
