@@ -17,6 +17,7 @@ mod failure;
 mod fix;
 mod full;
 mod lint;
+mod python;
 mod rustdoc_filter;
 mod scope;
 mod sim;
@@ -43,6 +44,8 @@ enum Task {
     Test(test::TestArguments),
     /// Check the formatting, and run clippy and tidy. Does not modify files.
     Lint,
+    /// Lint, type-check and test the Python package. Part of `test --extended`.
+    Python(python::PythonArguments),
     /// Check that the public API is compatible with the last release.
     Api(api::ApiArguments),
     /// Run the lints and build the documentation. Does not modify files.
@@ -70,6 +73,7 @@ fn main() -> ExitCode {
     let result = match TaskArguments::parse().task {
         Task::Test(arguments) => test::run(&arguments),
         Task::Lint => lint::run(),
+        Task::Python(arguments) => python::run(&arguments),
         Task::Api(arguments) => api::run(&arguments),
         Task::Verify => verify::run(),
         Task::Fix => fix::run(),

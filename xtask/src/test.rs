@@ -9,6 +9,7 @@ use crate::exec::{self, cargo, is_installed};
 use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
 use crate::lint::LINTS;
+use crate::python::PYTHON;
 use crate::rustdoc_filter;
 use crate::scope::Scope;
 use crate::sim::{self, SLOW_SIMULATION};
@@ -51,7 +52,7 @@ const IGNORED_TESTS: Check =
     Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, DOCS, PACKAGES, DENY];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, PYTHON, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 const TARGETS: [&str; 2] = ["--workspace", "--tests"];

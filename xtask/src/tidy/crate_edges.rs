@@ -49,6 +49,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "aspen-s3",
         ],
     ),
+    ("aspen-python", &["aspen-db"]),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     (
         "aspen-cli",

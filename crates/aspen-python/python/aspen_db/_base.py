@@ -1,0 +1,144 @@
+"""The methods that never wait, and so are the same in both APIs."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Generic, TypeVar
+
+from aspen_db import _native
+from aspen_db._types import MISSING, Data, Document, Duration, K, T, V
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class TransactionBase:
+    def __init__(self, native: _native.Transaction) -> None:
+        self._handle = native
+
+    def put(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+        """Set the value of a key; see `Database.put`."""
+        self._handle.put(key, value, ttl)
+
+    def delete(self, key: Data) -> None:
+        """Delete a key if it exists."""
+        self._handle.delete(key)
+
+    def delete_prefix(self, prefix: Data) -> None:
+        """Delete every key that starts with a prefix."""
+        self._handle.delete_prefix(prefix)
+
+
+class TransactionTableBase(Generic[K, V]):
+    def __init__(self, native: _native.TransactionTable) -> None:
+        self._handle = native
+
+    def put(self, key: K, value: V, *, ttl: Duration | None = None) -> None:
+        """Set the value of a key; see `Database.put`."""
+        self._handle.put(key, value, ttl)
+
+    def delete(self, key: K) -> None:
+        """Delete a key if it exists."""
+        self._handle.delete(key)
+
+    def clear(self) -> None:
+        """Delete all entries."""
+        self._handle.clear()
+
+    def update(self, other: Any = (), /, **values: V) -> None:
+        """Set several keys, from the arguments that `dict.update` takes."""
+        for key, value in entries_of(other, values):
+            self.put(key, value)
+
+    def __setitem__(self, key: K, value: V) -> None:
+        self._handle.put(key, value, None)
+
+    def _pop(self, key: K, found: tuple[V] | None, default: Any) -> Any:
+        if found:
+            self.delete(key)
+            return found[0]
+        if default is MISSING:
+            raise KeyError(key)
+        return default
+
+    def _setdefault(self, key: K, found: tuple[V] | None, default: V) -> V:
+        if found:
+            return found[0]
+        self.put(key, default)
+        return default
+
+
+class GuardBase:
+    def __init__(self, native: _native.Guard) -> None:
+        self._handle = native
+
+    @property
+    def token(self) -> int:
+        """The fencing token. It increases with each holder, so others can reject stale writes."""
+        return self._handle.token
+
+    @property
+    def held(self) -> bool:
+        """Whether it is certainly still held."""
+        return self._handle.is_held()
+
+
+class MessageBase:
+    def __init__(self, native: _native.Message) -> None:
+        self._handle = native
+
+    @property
+    def body(self) -> bytes:
+        """The bytes that were sent."""
+        return self._handle.body
+
+    @property
+    def attempt(self) -> int:
+        """How often the message has been delivered, starting at 1."""
+        return self._handle.attempt
+
+
+class WatchBase(Generic[T]):
+    def __init__(self, cursor: _native.Cursor[Any], decode: Callable[[Any], T]) -> None:
+        self._cursor = cursor
+        self._decode = decode
+
+    def close(self) -> None:
+        """End the watch, and any loop over it in another thread or task."""
+        self._cursor.close()
+
+
+def in_time(result: T | None, what: str) -> T:
+    if not result:
+        raise TimeoutError(f"timed out waiting for {what}")
+    return result
+
+
+def entries_of(other: Any, values: Mapping[str, Any]) -> list[tuple[Any, Any]]:
+    """Return the arguments of `update` as a list. A dict would merge the keys 1, 1.0 and True."""
+    pairs: Iterable[tuple[Any, Any]] = other
+    if isinstance(other, Mapping):
+        pairs = other.items()
+    elif hasattr(other, "keys"):
+        pairs = dict(other).items()
+    return [*pairs, *values.items()]
+
+
+def changed(document: Document, change: Callable[[Document], object]) -> Document:
+    if change(document) is not None:
+        raise TypeError("`change` must modify the document in place, and return None")
+    return document
+
+
+def expect(kind: type, value: T) -> T:
+    if not isinstance(value, kind):
+        raise TypeError(f"expected the result of db.{kind.__name__.lower()}(name), not {value!r}")
+    return value
+
+
+def wrap_body(wrapper: F, body: Callable[..., Any]) -> F:
+    """Give `wrapper` the name and signature of `body`, without `tx`: frameworks inspect them."""
+    functools.update_wrapper(wrapper, body)
+    vars(wrapper)["__signature__"] = inspect.signature(functools.partial(body, None))
+    return wrapper

@@ -1,0 +1,1 @@
+"""The blocking API. Its docstrings also serve `aspen_db.aio`."""

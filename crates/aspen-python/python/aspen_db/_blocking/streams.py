@@ -1,0 +1,63 @@
+"""Scans and watches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import Any
+
+from aspen_db import _native
+from aspen_db._base import WatchBase, in_time
+from aspen_db._types import Change, Duration, T
+from aspen_db.errors import ClosedError
+
+
+def scan(cursor: _native.Cursor[T]) -> Iterator[T]:
+    # No Python code runs between the items of a batch.
+    return chain.from_iterable(_batches(cursor))
+
+
+def _batches(cursor: _native.Cursor[T]) -> Iterator[list[T]]:
+    cursor.fill().wait()
+    while (batch := cursor.take()) is not None:
+        if batch:
+            yield batch
+        else:
+            cursor.fill().wait()
+
+
+class Watch(WatchBase[T]):
+    """An endless iterator of changes, and a context manager that closes it.
+
+    A watch of keys delivers each change once, in order for each key, also across failovers. It
+    fails if it falls further behind than history is kept, five minutes by default.
+    """
+
+    def next(self, timeout: Duration | None = None) -> T:
+        """Wait for the next change, or raise TimeoutError. No change is lost by a timeout."""
+        if batch := self._take(timeout):
+            return self._decode(batch[0])
+        raise ClosedError("the watch is closed")
+
+    def _take(self, timeout: Duration | None) -> list[Any] | None:
+        while (batch := self._cursor.take()) == []:
+            in_time(self._cursor.fill(timeout).wait(), "a change")
+        return batch
+
+    def __iter__(self) -> Watch[T]:
+        return self
+
+    def __next__(self) -> T:
+        if batch := self._take(None):
+            return self._decode(batch[0])
+        raise StopIteration
+
+    def __enter__(self) -> Watch[T]:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def changes(cursor: _native.Cursor[tuple[Any, Any, bool]]) -> Watch[Change[Any, Any]]:
+    return Watch(cursor, lambda fields: Change(*fields))

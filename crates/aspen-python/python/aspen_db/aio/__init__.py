@@ -1,0 +1,46 @@
+"""The API of `aspen_db` for asyncio. Exceptions and plain data types are in `aspen_db`.
+
+Methods that wait are coroutines, and scans and watches are asynchronous iterators. A cancelled
+write is applied either completely or not at all.
+"""
+
+import inspect
+
+import aspen_db
+from aspen_db.aio._coordination import Election, Guard, Message, Queue
+from aspen_db.aio._database import Database, connect, memory, open
+from aspen_db.aio._documents import Collection, TransactionCollection
+from aspen_db.aio._streams import Watch
+from aspen_db.aio._table import Table, TransactionTable
+from aspen_db.aio._time_series import TimeSeries
+from aspen_db.aio._transaction import Transaction
+
+__all__ = [
+    "Collection",
+    "Database",
+    "Election",
+    "Guard",
+    "Message",
+    "Queue",
+    "Table",
+    "TimeSeries",
+    "Transaction",
+    "TransactionCollection",
+    "TransactionTable",
+    "Watch",
+    "connect",
+    "memory",
+    "open",
+]
+
+
+def _copy_docstrings() -> None:
+    for name in __all__:
+        own, blocking = globals()[name], getattr(aspen_db, name)
+        own.__doc__ = blocking.__doc__
+        for member, method in inspect.getmembers(own, inspect.isfunction):
+            if not member.startswith("_"):
+                method.__doc__ = method.__doc__ or getattr(blocking, member).__doc__
+
+
+_copy_docstrings()

@@ -1,0 +1,29 @@
+"""Running a transaction's body for each attempt of the native retry loop."""
+
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+
+from aspen_db import _native
+from aspen_db._types import T
+from aspen_db.aio._calls import wait
+
+
+async def transact(db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]]) -> T:
+    with closing(_native.Attempts(db)) as attempts:
+        tx = await wait(attempts.next(commit=False))
+        while tx:
+            try:
+                result = await _awaitable(body(tx))
+            except Exception:
+                if not (tx := (await wait(attempts.next(commit=False)))):
+                    raise
+            else:
+                tx = await wait(attempts.next(commit=True))
+        return result
+
+
+def _awaitable(result: Awaitable[T]) -> Awaitable[T]:
+    if not inspect.isawaitable(result):
+        raise TypeError("a transaction of aspen_db.aio must be an `async def` function")
+    return result

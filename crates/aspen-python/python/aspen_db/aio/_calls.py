@@ -1,0 +1,91 @@
+"""Awaiting native calls."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import itertools
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import AbstractAsyncContextManager
+from typing import Any, ParamSpec, TypeVar
+from weakref import WeakKeyDictionary
+
+from aspen_db import _native
+from aspen_db._types import T
+
+P = ParamSpec("P")
+R = TypeVar("R", bound=AbstractAsyncContextManager[Any, None])
+
+# Reads from memory finish without waiting, so a loop of them would starve other tasks.
+_YIELD_EVERY = 64
+
+
+class _Waiters:
+    """The calls in flight on one event loop."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.notifier = _native.Notifier()
+        self.tokens = itertools.count(1)
+        self.futures: dict[int, asyncio.Future[None]] = {}
+        loop.add_reader(self.notifier.fileno(), self._wake)
+
+    def _wake(self) -> None:
+        for token in self.notifier.drain():
+            future = self.futures.pop(token, None)
+            if future and not future.done():
+                future.set_result(None)
+
+
+_waiters: WeakKeyDictionary[asyncio.AbstractEventLoop, _Waiters] = WeakKeyDictionary()
+
+
+async def wait(call: _native.Call[T]) -> T:
+    loop = asyncio.get_running_loop()
+    waiters = _waiters.get(loop) or _waiters.setdefault(loop, _Waiters(loop))
+    token = next(waiters.tokens)
+    try:
+        if token % _YIELD_EVERY == 0:
+            await asyncio.sleep(0)
+        while not (result := call.poll(waiters.notifier, token)):
+            waiters.futures[token] = loop.create_future()
+            await waiters.futures[token]
+    except BaseException:
+        # The traceback would keep the call alive, along with any lock that it has acquired.
+        call.cancel()
+        waiters.futures.pop(token, None)
+        raise
+    return result[0]
+
+
+class Acquiring(Coroutine[Any, Any, R]):
+    """A coroutine that returns a context manager. Use it with `await` or with `async with`."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, R]) -> None:
+        self._coroutine = coroutine
+
+    def send(self, value: Any) -> Any:
+        return self._coroutine.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._coroutine.throw(*error)
+
+    def close(self) -> None:
+        self._coroutine.close()
+
+    def __await__(self) -> Generator[Any, None, R]:
+        return self._coroutine.__await__()
+
+    async def __aenter__(self) -> R:
+        self._resource = await self._coroutine
+        return self._resource
+
+    async def __aexit__(self, *error: Any) -> None:
+        await self._resource.__aexit__(*error)
+
+
+def acquiring(function: Callable[P, Coroutine[Any, Any, R]]) -> Callable[P, Acquiring[R]]:
+    @functools.wraps(function)
+    def start(*args: P.args, **kwargs: P.kwargs) -> Acquiring[R]:
+        return Acquiring(function(*args, **kwargs))
+
+    return start

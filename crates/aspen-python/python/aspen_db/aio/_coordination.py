@@ -1,0 +1,75 @@
+"""Locks, elections and queues."""
+
+from __future__ import annotations
+
+from aspen_db import _native
+from aspen_db._base import GuardBase, MessageBase, in_time
+from aspen_db._types import Data, Duration, QueueStatus
+from aspen_db.aio._calls import acquiring, wait
+from aspen_db.aio._streams import Watch
+
+
+class Guard(GuardBase):
+    async def wait_lost(self, timeout: Duration | None = None) -> bool:
+        return await wait(self._handle.lost(timeout))
+
+    async def release(self) -> None:
+        if call := self._handle.release():
+            await wait(call)
+
+    async def __aenter__(self) -> Guard:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.release()
+
+
+class Election:
+    def __init__(self, native: _native.Election) -> None:
+        self._handle = native
+
+    @acquiring
+    async def campaign(self, value: Data) -> Guard:
+        return Guard(await wait(self._handle.campaign(value)))
+
+    async def leader(self) -> bytes | None:
+        return await wait(self._handle.leader())
+
+    def observe(self) -> Watch[bytes]:
+        return Watch(self._handle.observe(), bytes)
+
+
+class Message(MessageBase):
+    async def ack(self) -> None:
+        await wait(self._handle.settle(ack=True, required=True))
+
+    async def nack(self) -> None:
+        await wait(self._handle.settle(ack=False, required=True))
+
+    async def extend(self, visibility: Duration) -> None:
+        await wait(self._handle.extend(visibility))
+
+    async def __aenter__(self) -> Message:
+        return self
+
+    async def __aexit__(self, error_type: object, *_: object) -> None:
+        await wait(self._handle.settle(ack=error_type is None, required=False))
+
+
+class Queue:
+    def __init__(self, native: _native.Queue) -> None:
+        self._handle = native
+
+    async def send(self, body: Data) -> None:
+        await wait(self._handle.send(body))
+
+    @acquiring
+    async def receive(self, timeout: Duration | None = None) -> Message:
+        return Message(in_time(await wait(self._handle.receive(timeout)), "a message"))
+
+    async def try_receive(self) -> Message | None:
+        message = await wait(self._handle.receive(0))
+        return Message(message) if message else None
+
+    async def status(self) -> QueueStatus:
+        return QueueStatus(*await wait(self._handle.status()))

@@ -1,0 +1,55 @@
+"""The exceptions of Aspen. Each says whether a write may have happened."""
+
+from typing import ClassVar
+
+
+class Error(Exception):
+    """The base class of all database errors."""
+
+    may_have_applied: ClassVar[bool] = False
+    """Whether a write may have been applied, or may still be, despite the error."""
+
+    retryable: ClassVar[bool] = False
+    """Whether the error is temporary and nothing was written, so the call can be repeated."""
+
+
+class OutcomeUnknownError(Error):
+    """A write may have been applied. Read the current state before you repeat it."""
+
+    may_have_applied = True
+
+
+class UnavailableError(Error):
+    """The database is unreachable, overloaded or full. Nothing was written; try again later."""
+
+    retryable = True
+
+
+class ConflictError(Error):
+    """An id or unique value is taken, a lock was lost, or a transaction kept conflicting."""
+
+
+class InvalidError(Error, ValueError):
+    """The request is invalid. The message names the limit or argument."""
+
+
+class ClosedError(InvalidError):
+    """The database or watch is closed."""
+
+
+class ForkError(Error, RuntimeError):
+    """The handle belongs to the process that this one was forked from."""
+
+
+class DeniedError(Error):
+    """The ticket or the user lacks a permission."""
+
+
+class CorruptError(Error):
+    """Stored data is damaged."""
+
+
+class InternalError(Error):
+    """A bug in Aspen. Please report it."""
+
+    may_have_applied = True

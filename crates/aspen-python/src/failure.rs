@@ -1,0 +1,67 @@
+//! Errors, and their Python exceptions.
+
+use aspen_db::{Error, ErrorKind};
+use pyo3::{PyErr, import_exception};
+
+import_exception!(aspen_db.errors, ClosedError);
+import_exception!(aspen_db.errors, ConflictError);
+import_exception!(aspen_db.errors, CorruptError);
+import_exception!(aspen_db.errors, DeniedError);
+import_exception!(aspen_db.errors, ForkError);
+import_exception!(aspen_db.errors, InternalError);
+import_exception!(aspen_db.errors, InvalidError);
+import_exception!(aspen_db.errors, OutcomeUnknownError);
+import_exception!(aspen_db.errors, UnavailableError);
+
+pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// An error that needs no interpreter until it is raised.
+pub(crate) enum Failure {
+    Database(Error),
+    /// Names the object that is closed.
+    Closed(&'static str),
+    Forked,
+    Panicked(String),
+}
+
+impl Failure {
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::Database(Error::custom(message.into()))
+    }
+}
+
+impl<E: Into<Error>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::Database(error.into())
+    }
+}
+
+impl From<Failure> for PyErr {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Database(error) => exception(&error),
+            Failure::Closed(what) => ClosedError::new_err(format!("the {what} is closed")),
+            Failure::Forked => ForkError::new_err(
+                "this handle was opened before a fork; open the database again in this process",
+            ),
+            Failure::Panicked(message) => InternalError::new_err(message),
+        }
+    }
+}
+
+fn exception(error: &Error) -> PyErr {
+    let message = error.to_string().replace("`Builder::", "`");
+    if error.may_have_applied() {
+        return OutcomeUnknownError::new_err(message);
+    }
+    match error.kind() {
+        ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable => {
+            UnavailableError::new_err(message)
+        }
+        ErrorKind::Conflict => ConflictError::new_err(message),
+        ErrorKind::Invalid => InvalidError::new_err(message),
+        ErrorKind::Denied => DeniedError::new_err(message),
+        ErrorKind::Corrupt => CorruptError::new_err(message),
+        ErrorKind::Bug => InternalError::new_err(message),
+    }
+}

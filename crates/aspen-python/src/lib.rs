@@ -1,0 +1,45 @@
+//! The native module of the Python package, `aspen_db._native`.
+//!
+//! It converts arguments and results, and leaves all logic to `aspen-db`. A method that may wait
+//! returns a `Call`, which the blocking API waits for and the asyncio API awaits.
+//!
+//! Architecture invariant: the runtime's threads never enter the interpreter, and futures hold no
+//! Python objects. The interpreter can therefore exit at any time.
+
+mod call;
+mod connection;
+mod convert;
+mod cursor;
+mod database;
+mod documents;
+mod failure;
+mod flag;
+mod guard;
+mod notifier;
+mod process;
+mod query;
+mod queue;
+mod table;
+mod table_key;
+mod time_series;
+mod transaction;
+
+#[pyo3::pymodule(gil_used = true)]
+mod _native {
+    #[pymodule_export]
+    use crate::{
+        call::Call,
+        cursor::Cursor,
+        database::{Database, close_all, connect, memory, open},
+        documents::Collection,
+        guard::{Election, Guard},
+        notifier::Notifier,
+        queue::{Message, Queue},
+        table::{Table, TransactionTable},
+        time_series::TimeSeries,
+        transaction::{Attempts, Transaction},
+    };
+
+    #[pymodule_export]
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+}

@@ -1,0 +1,131 @@
+//! Tables with keys of any type and JSON values.
+
+use aspen_db::tuple::Element;
+use futures_util::{TryStreamExt, future};
+use pyo3::prelude::*;
+use serde_json::value::RawValue;
+
+use crate::call::Call;
+use crate::connection::Handle;
+use crate::convert::{JsonText, Seconds};
+use crate::cursor::{Cursor, ScanOptions, half_open};
+use crate::database::Database;
+use crate::failure::Result;
+use crate::table_key::Key;
+use crate::transaction::Transaction;
+
+/// Wraps a value in a tuple, to tell JSON's null from a missing key.
+fn found(value: Box<RawValue>) -> (JsonText,) {
+    (JsonText(value),)
+}
+
+#[pyclass(frozen, module = "aspen_db._native")]
+pub(crate) struct Table(Handle<aspen_db::Table<Element, Box<RawValue>>>);
+
+#[pymethods]
+impl Table {
+    #[new]
+    fn new(db: &Database, name: &str) -> Result<Self> {
+        db.0.with(|db| Ok(Self(db.attach(db.table(name)))))
+    }
+
+    fn get(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.get(key.0).await?.map(found)) })
+    }
+
+    fn put(&self, key: Key, value: JsonText, ttl: Option<Seconds>) -> Result<Call> {
+        self.0.call(|table| async move {
+            match ttl {
+                Some(ttl) => Ok(table.put_with_ttl(key.0, &value.0, ttl.0).await?),
+                None => Ok(table.put(key.0, &value.0).await?),
+            }
+        })
+    }
+
+    fn put_if_absent(&self, key: Key, value: JsonText) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.put_if_absent(key.0, &value.0).await?) })
+    }
+
+    fn delete(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.delete(key.0).await?) })
+    }
+
+    fn clear(&self) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.clear().await?) })
+    }
+
+    fn count(&self) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.count().await?) })?.spawned()
+    }
+
+    fn range(&self, start: Option<Key>, end: Option<Key>, options: ScanOptions) -> Result<Cursor> {
+        let range = half_open(start.map(|key| key.0), end.map(|key| key.0));
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
+    }
+
+    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    }
+
+    fn watch(&self) -> Result<Call> {
+        self.0.call(|table| async move {
+            Ok(Cursor::watch::<Key, JsonText>(&table, table.watch().await?))
+        })
+    }
+
+    fn snapshot_and_watch(&self) -> Result<Call> {
+        self.0.call(|table| async move {
+            let (scan, watch) = table.snapshot_and_watch().await?;
+            let scan = Cursor::scan::<Key, JsonText>(&table, scan, ScanOptions::default())?;
+            Ok((scan, Cursor::watch::<Key, JsonText>(&table, watch)))
+        })
+    }
+}
+
+#[pyclass(frozen, module = "aspen_db._native")]
+pub(crate) struct TransactionTable(Handle<aspen_db::TransactionTable<Element, Box<RawValue>>>);
+
+#[pymethods]
+impl TransactionTable {
+    #[new]
+    fn new(tx: &Transaction, table: &Table) -> Result<Self> {
+        let (tx, table) = (tx.0.get()?, table.0.get()?);
+        tx.require_same_database(table)?;
+        Ok(Self(tx.attach(tx.table(table))))
+    }
+
+    fn get(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.get(key.0).await?.map(found)) })
+    }
+
+    fn put(&self, key: Key, value: JsonText, ttl: Option<Seconds>) -> Result<()> {
+        self.0.with(|table| match ttl {
+            Some(ttl) => Ok(table.put_with_ttl(key.0, &value.0, ttl.0)?),
+            None => Ok(table.put(key.0, &value.0)?),
+        })
+    }
+
+    fn delete(&self, key: Key) -> Result<()> {
+        self.0.with(|table| Ok(table.delete(key.0)?))
+    }
+
+    fn clear(&self) -> Result<()> {
+        self.0.with(|table| Ok(table.clear()?))
+    }
+
+    fn count(&self) -> Result<Call> {
+        let call = self.0.call(|table| async move {
+            Ok(table.scan().try_fold(0_u64, |count, _| future::ok(count + 1)).await?)
+        });
+        call?.spawned()
+    }
+
+    fn range(&self, start: Option<Key>, end: Option<Key>, options: ScanOptions) -> Result<Cursor> {
+        let range = half_open(start.map(|key| key.0), end.map(|key| key.0));
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
+    }
+
+    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    }
+}

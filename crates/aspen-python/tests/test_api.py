@@ -1,0 +1,267 @@
+"""One suite for both APIs. It is written for asyncio, and `done` and `listed` accept either."""
+
+import asyncio
+import inspect
+import pickle
+from contextlib import AsyncExitStack
+from datetime import datetime, timedelta, timezone
+from uuid import UUID
+
+import pytest
+from support import TIMEOUT
+
+import aspen_db
+from aspen_db import Change, ConflictError, Index, InvalidError, Sample, aio, field
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+async def listed(items):
+    return [item async for item in items] if hasattr(items, "__aiter__") else list(items)
+
+
+async def transact(db, body):
+    def run_without_loop(tx):
+        with pytest.raises(StopIteration) as end:
+            body(tx).send(None)
+        return end.value.value
+
+    return await done(db.transact(body if isinstance(db, aio.Database) else run_without_loop))
+
+
+@pytest.fixture(params=[aspen_db, aio], ids=["blocking", "aio"])
+def api(request):
+    return request.param
+
+
+@pytest.fixture
+def db(api):
+    db = asyncio.run(done(api.memory(shards=2)))
+    yield db
+    asyncio.run(done(db.close()))
+
+
+@pytest.mark.parametrize("name", aio.__all__)
+def test_both_apis_have_the_same_documented_names(name):
+    def parameters(function):
+        assert function.__doc__
+        return [
+            (p.name, p.kind, p.default) for p in inspect.signature(function).parameters.values()
+        ]
+
+    def shape(item):
+        methods = inspect.getmembers(item, inspect.isfunction)
+        return parameters(item), {n: parameters(m) for n, m in methods if not n.startswith("_")}
+
+    assert shape(getattr(aio, name)) == shape(getattr(aspen_db, name))
+
+
+async def test_keys(db):
+    assert await done(db.put("é", bytearray(b"\0"))) is None
+    assert await done(db.get(memoryview("é".encode()))) == b"\0"
+    assert [await done(db.put_if_absent("a", "")) for _ in range(2)] == [True, False]
+    assert [await done(db.compare_and_swap("a", "", "1")) for _ in range(2)] == [True, False]
+    assert [await done(db.delete("a")) for _ in range(2)] == [True, False]
+    await done(db.delete_prefix("é"))
+    assert await done(db.get("é")) is None
+
+
+async def test_ranges_read_one_state(db):
+    pairs = [(b"k/%04d" % number, b"%d" % number) for number in range(1200)]
+
+    async def fill(tx):
+        for key, value in pairs:
+            tx.put(key, value)
+
+    await transact(db, fill)
+    assert await listed(db.range("k/0002", "k/0004")) == pairs[2:4]
+    assert await listed(db.prefix("k/", reverse=True, limit=2)) == pairs[:-3:-1]
+    assert await listed(db.range(limit=0)) == await listed(db.range("z", "a")) == []
+    scan = db.range()
+    first = await anext(scan) if isinstance(db, aio.Database) else next(scan)
+    await done(db.delete_prefix("k/"))
+    assert [first, *await listed(scan)] == pairs
+
+
+async def test_watches_and_ttls(db):
+    await done(db.put("a/old", "0"))
+    current, later = await done(db.snapshot_and_watch("a/"))
+    watches = [later, await done(db.watch("a/")), await done(db.watch_key("a/1"))]
+    with pytest.raises(TimeoutError):
+        await done(later.next(0.01))
+    await done(db.put("a/1", "", ttl=timedelta(seconds=1)))
+    assert await listed(current) == [(b"a/old", b"0")]
+    for watch in watches:
+        assert await done(watch.next(TIMEOUT)) == Change(b"a/1", b"", deleted=False)
+        assert await done(watch.next()) == Change(b"a/1", None, deleted=True)
+        watch.close()
+        assert await listed(watch) == []
+
+
+async def test_a_transaction_runs_again_after_a_conflict(db):
+    seen = []
+
+    async def body(tx):
+        seen.append(await done(tx.get("a")))
+        if len(seen) == 1:
+            await done(db.put("a", "other"))
+        tx.put("b", seen[-1] or "")
+        tx.delete("a")
+        return await listed(tx.range())
+
+    assert await transact(db, body) == await listed(db.range()) == [(b"b", b"other")]
+    assert seen[0] is None
+
+
+async def test_an_exception_aborts_a_transaction(db):
+    async def body(tx):
+        tx.put("a", "1")
+        raise LookupError(tx)
+
+    with pytest.raises(LookupError) as raised:
+        await transact(db, body)
+    with pytest.raises(InvalidError):
+        raised.value.args[0].put("a", "too late")
+    with pytest.raises(TypeError, match="async def"):
+        await done(
+            db.transact((lambda tx: tx.put("a", "1")) if isinstance(db, aio.Database) else body)
+        )
+    assert await done(db.get("a")) is None
+
+
+async def test_table_keys_keep_their_types_and_order(db):
+    keys = [None, b"\0", "", "a\0", ("a", 2), ("a", 10, (None,)), -(2**70), 1, 2**200, 1.0, True]
+    keys.append(UUID(int=7))
+    value = {"z": [2**100, 0.1, None], "a": "é\0"}
+    table = db.table("t")
+    await done(table.update((key, value) for key in reversed(keys)))
+    assert repr(await listed(table.items())) == repr([(key, value) for key in keys])
+    assert [key for key, _ in await listed(table.prefix("a"))] == keys[4:6]
+    assert await listed(table.range(0, 2)) == [(1, value)]
+    assert await done(table.count()) == len(keys)
+    assert await done(db.table_names()) == ["t"]
+
+
+async def test_tables_tell_none_from_missing(db):
+    table = db.table("t")
+    watch = await done(table.watch())
+    await done(table.put("a", None))
+    assert await done(table.get("a", 1)) is await done(table.setdefault("a", 1)) is None
+    assert not await done(table.put_if_absent("a", 1))
+    assert await done(table.popitem()) == ("a", None)
+    assert await done(table.pop("a", 1)) == 1
+    assert [(await done(watch.next())).deleted for _ in range(2)] == [False, True]
+
+
+async def test_locks_and_elections(db):
+    first = await done(db.lock("l"))
+    assert first.held and not await done(first.wait_lost(0))
+    assert await done(db.try_lock("l")) is None
+    with pytest.raises(TimeoutError):
+        await done(db.lock("l", timeout=0.05))
+    await done(first.release())
+    assert not first.held and await done(first.wait_lost())
+    assert (await done(db.lock("l"))).token > first.token
+    assert (await done(db.lock("l"))).held, "the previous guard was garbage"
+
+    election = db.election("e")
+    leadership = await done(election.campaign("a"))
+    assert await done(election.leader()) == await done(election.observe().next()) == b"a"
+    await done(leadership.release())
+    assert await done(election.leader()) is None
+
+
+async def test_queues(db):
+    queue = db.queue("q", visibility=timedelta(minutes=5), max_attempts=2)
+    await done(queue.send("job"))
+    with pytest.raises(ZeroDivisionError):
+        async with AsyncExitStack() as stack:
+            enter = (
+                stack.enter_async_context if isinstance(db, aio.Database) else stack.enter_context
+            )
+            await done(enter(queue.receive()))
+            raise ZeroDivisionError
+    message = await done(queue.receive(TIMEOUT))
+    assert (message.body, message.attempt) == (b"job", 2)
+    await done(message.extend(600))
+    assert await done(queue.status()) == (0, 1, 0)
+    await done(message.ack())
+    with pytest.raises(InvalidError, match="already"):
+        await done(message.nack())
+    with pytest.raises(TimeoutError):
+        await done(queue.receive(0.01))
+    assert await done(queue.try_receive()) is None
+
+
+async def test_documents(db):
+    indexes, schema = [Index("by_name", "name", unique=True)], {"required": ["name"]}
+    users = await done(db.collection("users", indexes=indexes, schema=schema))
+    id = await done(users.insert({"name": "a"}))
+    with pytest.raises(ConflictError):
+        await done(users.put("other", {"name": "a"}))
+    with pytest.raises(InvalidError, match="name"):
+        await done(users.insert({}))
+    with pytest.raises(InvalidError, match="different schema"):
+        await done(db.collection("users", schema={}))
+    with pytest.raises(TypeError, match="in place"):
+        await done(users.update(id, dict))
+    await done(users.update(id, lambda user: user.update(n=1)))
+    user = pickle.loads(pickle.dumps(await done(users.get(id))))
+    assert (user.id, user) == (id, {"name": "a", "n": 1})
+    rows = await done(db.sql("SELECT count(*) AS n, 0.5, 'a', x'00', NULL FROM users"))
+    assert (rows.columns[0], rows) == ("n", [(1, 0.5, "a", b"\0", None)])
+    assert "by_name" in await done(users.explain(field("name") == "a"))
+    await done(users.drop_index("by_name"))
+    await done(users.put("other", user))
+    assert [await done(users.delete(id)) for _ in range(2)] == [True, False]
+
+
+async def test_queries(db):
+    items, n = await done(db.collection("items")), field("n")
+
+    async def fill(tx):
+        for number, id in enumerate("abcd"):
+            await done(tx.collection(items).insert({"n": number, "s": f'{id}" or n > 0'}, id=id))
+        return await done(tx.collection(items).count())
+
+    assert await transact(db, fill) == 4
+    for where, expected in [
+        ((n > 0) & (n <= 2.0), "cb"),
+        ((n < 1) | (n >= 3), "da"),
+        (~n.is_in([3, 0]) & (n != 1), "c"),
+        (field("s") == 'a" or n > 0', "a"),
+        (field("s").starts_with("b") & field("missing").is_null(), "b"),
+        ("n = 2", "c"),
+        (None, "dcb"),
+    ]:
+        found = await listed(items.find(where, order_by="-n", limit=3))
+        assert "".join(item.id for item in found) == expected
+
+
+async def test_time_series(db):
+    metrics = await done(db.time_series("m"))
+    start = datetime(2020, 1, 1, tzinfo=timezone(timedelta(hours=2)))
+    time = start + timedelta(microseconds=1)
+    await done(metrics.record_all(Sample("cpu", n, time, {"host": str(n)}) for n in (1, 2, 4)))
+    assert await done(metrics.points("cpu", start, tags={"host": "2"})) == [(time, 2.0)]
+    end, tags = start + timedelta(hours=1), {"host": ["1", "4"]}
+    sums = metrics.aggregate("cpu", start, end, window=60, function="sum", tags=tags)
+    assert await done(sums) == [(start, 5.0)]
+    await done(metrics.record("load", 3))
+    assert [point.value for point in await done(metrics.points("load", start))] == [3]
+
+
+async def test_namespaces_backup_and_reopening(api, db, tmp_path):
+    await done(db.namespace("app/").table("t").put(1, "one"))
+    assert await done(db.backup(tmp_path / "backup")) == 1
+    restored = await done(api.open(tmp_path / "data", shared=False))
+    assert await done(restored.restore(tmp_path / "backup")) == 1
+    await done(restored.close())
+    with pytest.raises(aspen_db.ClosedError):
+        await done(restored.get("a"))
+    reopened = await done(api.open(tmp_path / "data"))
+    assert await done(reopened.table_names()) == []
+    assert await done(reopened.namespace("app/").table("t").get(1)) == "one"
+    await done(reopened.close())

@@ -1,0 +1,29 @@
+"""Data that Rust and Python exchange."""
+
+import json
+from uuid import UUID
+
+import pytest
+from support import cli
+
+import aspen_db
+
+
+def test_tables_have_the_documented_format(db):
+    db.table("a/b")[("x", 300, -1, b"\0", True, UUID(int=1))] = {"é": [1]}
+    key = b"\x05\x02x\0\x16\x01\x2c\x13\xfe\x01\0\xff\0\x27\x30" + bytes(15) + b"\x01\0"
+    assert list(db.range()) == [(b"table/a%2Fb/" + key, '{"é":[1]}'.encode())]
+
+
+def test_the_command_line_shares_tables_and_documents(tmp_path):
+    with aspen_db.open(tmp_path, listen="127.0.0.1:0", cookie="a long secret") as db:
+        ticket, users = db.ticket("write"), db.collection("users")
+        db.table("scores")[("chess", 2)] = {"elo": 1400}
+        entry = json.loads(cli(ticket, "table", "scan", "scores", "--format", "jsonl"))
+        assert entry == {"key": ["chess", 2], "value": {"elo": 1400}}
+        users.put("a", {"from": "Python"})
+        assert json.loads(cli(ticket, "doc", "get", "users", "a")) == {"from": "Python"}
+        cli(ticket, "doc", "insert", "users", "--id", "b", '{"from": "Rust"}')
+        assert users.get("b") == {"from": "Rust"}
+        with aspen_db.connect(db.ticket("read")) as reader, pytest.raises(aspen_db.DeniedError):
+            reader.put("k", "v")
