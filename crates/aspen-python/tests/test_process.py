@@ -145,7 +145,11 @@ def test_a_closed_host_leaves_the_next_hosts_files_alone(script, tmp_path):
     host = script("""
         db = aspen_db.open("data")
         kept = db.watch("k"), db.lock("l"), db.sql("SELECT * FROM kv")
-        db.close()
+        suspended = db.election("e").observe()
+        try:
+            suspended.next(0)
+        except TimeoutError:
+            db.close()
         print("closed")
         sys.stdin.read()
     """)

@@ -9,7 +9,10 @@ use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::{self, watch};
 use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
+
+type Sending<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
 pub(super) struct HostChannel {
     /// Set while this process is the host.
@@ -62,17 +65,15 @@ impl HostChannel {
     }
 
     /// Makes one attempt. It is `Unreachable` only if nothing was sent; the client retries it.
-    async fn send<T>(
+    async fn send<T: Send + 'static>(
         &self,
         peer: &PeerAddress,
-        send: impl for<'a> FnOnce(
-            &'a dyn Channel,
-            &'a PeerAddress,
-        ) -> BoxFuture<'a, Result<T, CallError>>,
+        send: impl for<'a> FnOnce(&'a dyn Channel, &'a PeerAddress) -> Sending<'a, T> + Send + 'static,
     ) -> Result<T, CallError> {
         let local = self.local().clone();
         if let Some(local) = local {
-            return send(&*local, peer).await;
+            let peer = peer.clone();
+            return spawn_if_pending(async move { send(&*local, &peer).await }.boxed()).await;
         }
         let mut remote = self.remote.subscribe();
         let link = remote.borrow_and_update().clone().map_err(CallError::Unreachable)?;
@@ -85,6 +86,18 @@ impl HostChannel {
     }
 }
 
+/// A call that its caller has stopped polling must not keep the node's files open.
+async fn spawn_if_pending<T: Send + 'static>(
+    mut call: Sending<'static, T>,
+) -> Result<T, CallError> {
+    if let Some(result) = (&mut call).now_or_never() {
+        return result;
+    }
+    let (task, result) = call.remote_handle();
+    runtime::spawn(task).await.map_err(|error| CallError::Lost(error.to_string()))?;
+    result.await
+}
+
 #[async_trait]
 impl Channel for HostChannel {
     async fn call(
@@ -93,7 +106,7 @@ impl Channel for HostChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        self.send(peer, |channel, peer| channel.call(peer, request, timeout)).await
+        self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await
     }
 
     async fn request(
@@ -102,7 +115,7 @@ impl Channel for HostChannel {
         request: EncodedRequest,
         timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
-        self.send(peer, |channel, peer| channel.request(peer, request, timeout)).await
+        self.send(peer, move |channel, peer| channel.request(peer, request, timeout)).await
     }
 
     fn read_now(&self, group: GroupId, request: &ReadRequest) -> Option<ReadReply> {

@@ -29,6 +29,20 @@ async fn writes_watches_and_locks_continue_across_takeovers() -> Result<()> {
     lock.release().await
 }
 
+/// A node whose files stayed open after `close` later removed the next host's write-ahead log.
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_releases_the_files_despite_a_suspended_call() -> Result<()> {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path()).await?;
+    host.put("key", "1").await?;
+    let mut suspended = Box::pin(host.put("key", "2"));
+    let _ = futures_util::FutureExt::now_or_never(&mut suspended);
+    host.clone().close().await;
+    let mut files = fs::read_dir(dir.path().join("meta")).unwrap().flatten();
+    assert!(!files.any(|file| file.file_name().to_string_lossy().ends_with("-wal")));
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn other_options_are_refused() -> Result<()> {
     let dir = tempfile::tempdir().unwrap();
