@@ -13,6 +13,9 @@ use aspen_layers::coordination::CoordinationError;
 use aspen_layers::tuple::PackError;
 use aspen_txn::TransactionError;
 
+/// How the errors of a closed client end.
+pub(crate) const CLIENT_CLOSED: &str = "the client is closed";
+
 type Cause = Box<dyn StdError + Send + Sync>;
 
 /// A result with this crate's [`Error`].
@@ -63,7 +66,7 @@ impl Error {
         let kind = match kind {
             // A closed client fails as if it had timed out, but no retry can succeed.
             ErrorKind::Retry | ErrorKind::Unavailable
-                if cause.to_string().ends_with("the client is closed") =>
+                if cause.to_string().ends_with(CLIENT_CLOSED) =>
             {
                 ErrorKind::Invalid
             }

@@ -12,6 +12,8 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 
+use crate::error::CLIENT_CLOSED;
+
 type Sending<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
 pub(super) struct HostChannel {
@@ -106,7 +108,13 @@ impl Channel for HostChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await
+        match self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await? {
+            // A stopping host has closed the client that its queries use. The next one can answer.
+            ClientResponse::Sql(Err(error)) if error.to_string().ends_with(CLIENT_CLOSED) => {
+                Err(CallError::Timeout)
+            }
+            response => Ok(response),
+        }
     }
 
     async fn request(
@@ -123,7 +131,7 @@ impl Channel for HostChannel {
     }
 
     async fn close(&self) {
-        if let Ok(link) = self.remote.send_replace(Err("the client is closed".to_owned())) {
+        if let Ok(link) = self.remote.send_replace(Err(CLIENT_CLOSED.to_owned())) {
             link.channel.close().await;
         }
     }
