@@ -18,6 +18,7 @@ mod fix;
 mod full;
 mod http;
 mod lint;
+mod python;
 mod rustdoc_filter;
 mod scope;
 mod sim;
@@ -44,6 +45,8 @@ enum Task {
     Test(test::TestArguments),
     /// Check the formatting, and run clippy and tidy. Does not modify files.
     Lint,
+    /// Lint, type-check and test the Python package. Part of `test --extended`.
+    Python(python::PythonArguments),
     /// Check that the public API is compatible with the last release.
     Api(api::ApiArguments),
     /// Lint and type-check the console, and test the HTTP API. Part of `test --extended`.
@@ -73,6 +76,7 @@ fn main() -> ExitCode {
     let result = match TaskArguments::parse().task {
         Task::Test(arguments) => test::run(&arguments),
         Task::Lint => lint::run(),
+        Task::Python(arguments) => python::run(&arguments),
         Task::Api(arguments) => api::run(&arguments),
         Task::Http => http::run(),
         Task::Verify => verify::run(),

@@ -10,6 +10,7 @@ use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
 use crate::http::{CONSOLE, HTTP};
 use crate::lint::LINTS;
+use crate::python::PYTHON;
 use crate::rustdoc_filter;
 use crate::scope::Scope;
 use crate::sim::{self, SLOW_SIMULATION};
@@ -52,7 +53,7 @@ const IGNORED_TESTS: Check =
     Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, DOCS, PACKAGES, DENY];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, PYTHON, DOCS, PACKAGES, DENY];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
 const TARGETS: [&str; 2] = ["--workspace", "--tests"];

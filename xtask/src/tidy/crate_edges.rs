@@ -52,6 +52,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("aspen-http", &["aspen-core", "aspen-client", "aspen-layers", "aspen-text"]),
+    ("aspen-python", &["aspen-db"]),
     // The command line speaks to a cluster as any user does; the vocabulary is everyone's.
     (
         "aspen-cli",

@@ -1,0 +1,138 @@
+//! A channel to whichever process hosts a shared directory.
+
+use std::pin::pin;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Duration;
+
+use aspen_client::{CallError, Channel, PeerAddress};
+use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::runtime::{self, watch};
+use aspen_core::{ClientRequest, ClientResponse, GroupId, ReadReply, ReadRequest};
+use async_trait::async_trait;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either, select};
+
+use crate::error::CLIENT_CLOSED;
+
+type Sending<'a, T> = BoxFuture<'a, Result<T, CallError>>;
+
+pub(super) struct HostChannel {
+    /// Set while this process is the host.
+    local: RwLock<Option<Arc<dyn Channel>>>,
+    /// The link to another process, or the reason why there is none.
+    remote: watch::Sender<Result<Arc<Link>, String>>,
+}
+
+struct Link {
+    channel: Arc<dyn Channel>,
+    announced: Vec<PeerAddress>,
+}
+
+impl Link {
+    /// Each host has a new port, which the client's routing table does not know yet.
+    fn address<'a>(&'a self, peer: &'a PeerAddress) -> &'a PeerAddress {
+        self.announced.iter().find(|host| host.endpoint == peer.endpoint).unwrap_or(peer)
+    }
+}
+
+impl Default for HostChannel {
+    fn default() -> Self {
+        let remote = watch::channel(Err("the directory has no host yet".to_owned())).0;
+        Self { local: RwLock::default(), remote }
+    }
+}
+
+impl HostChannel {
+    pub(super) fn set_local(&self, channel: Option<Arc<dyn Channel>>) {
+        *self.local.write().unwrap_or_else(PoisonError::into_inner) = channel;
+    }
+
+    fn local(&self) -> RwLockReadGuard<'_, Option<Arc<dyn Channel>>> {
+        self.local.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn connect(&self, channel: Arc<dyn Channel>, announced: Vec<PeerAddress>) {
+        self.replace(Ok(Arc::new(Link { channel, announced })));
+    }
+
+    pub(super) fn disconnect(&self, reason: String) {
+        self.replace(Err(reason));
+    }
+
+    fn replace(&self, link: Result<Arc<Link>, String>) {
+        if let Ok(old) = self.remote.send_replace(link) {
+            // Closing waits for the peer, which is gone.
+            runtime::spawn(async move { old.channel.close().await });
+        }
+    }
+
+    /// Makes one attempt. It is `Unreachable` only if nothing was sent; the client retries it.
+    async fn send<T: Send + 'static>(
+        &self,
+        peer: &PeerAddress,
+        send: impl for<'a> FnOnce(&'a dyn Channel, &'a PeerAddress) -> Sending<'a, T> + Send + 'static,
+    ) -> Result<T, CallError> {
+        let local = self.local().clone();
+        if let Some(local) = local {
+            let peer = peer.clone();
+            return spawn_if_pending(async move { send(&*local, &peer).await }.boxed()).await;
+        }
+        let mut remote = self.remote.subscribe();
+        let link = remote.borrow_and_update().clone().map_err(CallError::Unreachable)?;
+        match select(send(&*link.channel, link.address(peer)), pin!(remote.changed())).await {
+            // A new host on the same port refuses the old ticket, and is about to announce its own.
+            Either::Left((Err(CallError::Denied(reason)), _)) => Err(CallError::Lost(reason)),
+            Either::Left((result, _)) => result,
+            Either::Right(_) => Err(CallError::Lost("the directory's host has changed".to_owned())),
+        }
+    }
+}
+
+/// A call that its caller has stopped polling must not keep the node's files open.
+async fn spawn_if_pending<T: Send + 'static>(
+    mut call: Sending<'static, T>,
+) -> Result<T, CallError> {
+    if let Some(result) = (&mut call).now_or_never() {
+        return result;
+    }
+    let (task, result) = call.remote_handle();
+    runtime::spawn(task).await.map_err(|error| CallError::Lost(error.to_string()))?;
+    result.await
+}
+
+#[async_trait]
+impl Channel for HostChannel {
+    async fn call(
+        &self,
+        peer: &PeerAddress,
+        request: ClientRequest,
+        timeout: Duration,
+    ) -> Result<ClientResponse, CallError> {
+        match self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await? {
+            // A stopping host has closed the client that its queries use. The next one can answer.
+            ClientResponse::Sql(Err(error)) if error.to_string().ends_with(CLIENT_CLOSED) => {
+                Err(CallError::Timeout)
+            }
+            response => Ok(response),
+        }
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        request: EncodedRequest,
+        timeout: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        self.send(peer, move |channel, peer| channel.request(peer, request, timeout)).await
+    }
+
+    fn read_now(&self, group: GroupId, request: &ReadRequest) -> Option<ReadReply> {
+        self.local().as_ref()?.read_now(group, request)
+    }
+
+    async fn close(&self) {
+        if let Ok(link) = self.remote.send_replace(Err(CLIENT_CLOSED.to_owned())) {
+            link.channel.close().await;
+        }
+    }
+}
