@@ -67,11 +67,11 @@ impl HostChannel {
     }
 
     /// Makes one attempt. It is `Unreachable` only if nothing was sent; the client retries it.
-    async fn send<T: Send + 'static>(
-        &self,
-        peer: &PeerAddress,
-        send: impl for<'a> FnOnce(&'a dyn Channel, &'a PeerAddress) -> Sending<'a, T> + Send + 'static,
-    ) -> Result<T, CallError> {
+    async fn send<T, F>(&self, peer: &PeerAddress, send: F) -> Result<T, CallError>
+    where
+        T: Send + 'static,
+        F: for<'a> FnOnce(&'a dyn Channel, &'a PeerAddress) -> Sending<'a, T> + Send + 'static,
+    {
         let local = self.local().clone();
         if let Some(local) = local {
             let peer = peer.clone();
