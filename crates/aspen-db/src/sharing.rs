@@ -9,7 +9,6 @@
 
 mod host_channel;
 mod host_file;
-mod state_files;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +97,6 @@ impl Participant {
             let _ = stopped.await;
             self.channel.set_local(None);
             node.shutdown().await;
-            state_files::closed(&self.builder.dir).await;
             self.file.unlock().await;
         }
     }
@@ -116,9 +114,6 @@ impl Participant {
             HostState::Acquired => {
                 let result = self.take_over().await;
                 if result.is_err() {
-                    // Bounded, because the logs may be those of another process.
-                    let closed = state_files::closed(&self.builder.dir);
-                    let _ = runtime::timeout(FAILURE_PAUSE, closed).await;
                     self.file.unlock().await;
                 }
                 result

@@ -25,6 +25,7 @@
 mod apply;
 mod body;
 mod checksums;
+mod close;
 mod compaction;
 mod core;
 mod digest;

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::apply::applier::Applier;
 use super::body::schema::Checksums;
+use super::close::OpenConnections;
 use super::files::Files;
 use super::head::layers::{FrozenLayer, Head};
 use super::options::StateOptions;
@@ -40,7 +41,8 @@ pub(super) struct StateCore {
     pub(super) size: Mutex<StateSize>,
     /// The newest complete snapshot.
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
-    /// Held while this state machine owns the directory.
+    pub(super) connections: OpenConnections,
+    /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
     /// Whether the body has checksums. The next generation inherits them.
     pub(super) checksums: Mutex<Checksums>,

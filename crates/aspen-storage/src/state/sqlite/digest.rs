@@ -16,6 +16,7 @@ use super::body::registers::load_sessions;
 use super::body::schema::{self, Role};
 use super::body::sql::from_sql;
 use super::checksums::wal;
+use super::close::ConnectionPermit;
 use super::core::StateCore;
 use super::{broken_task, stopped};
 use crate::state::StateError;
@@ -111,6 +112,7 @@ impl Section {
 /// One read transaction on the body, and how much of it has been hashed.
 pub(super) struct Scanner {
     connection: Connection,
+    _permit: ConnectionPermit,
     horizon: i64,
     sections: &'static [Section],
     /// The key of the last row that was hashed in the first section.
@@ -121,11 +123,12 @@ pub(super) struct Scanner {
 impl Scanner {
     /// Fixes the state that the body has now.
     pub(super) fn begin(core: &StateCore) -> Result<Self, StateError> {
+        let _permit = core.connections.permit()?;
         let connection = schema::open(&core.body().1, Role::Reader, &core.options)?;
         connection.execute_batch("BEGIN").map_err(from_sql)?;
         let horizon = connection.query_row("SELECT horizon FROM register", [], |row| row.get(0));
         let horizon = horizon.map_err(from_sql)?;
-        Ok(Self { connection, horizon, sections: SECTIONS, after: Vec::new(), sum: 0 })
+        Ok(Self { connection, _permit, horizon, sections: SECTIONS, after: Vec::new(), sum: 0 })
     }
 
     fn step(&mut self) -> Result<Option<StateDigest>, StateError> {
@@ -215,6 +218,8 @@ impl DigestScan {
         }
         let (mut scanner, core) = (self.scanner.take().ok_or_else(stopped)?, self.core.clone());
         let step = move || {
+            // Ends the scan of a state that is closing.
+            drop(core.connections.permit()?);
             let digest = scanner.step().map_err(|error| core.note_error(error))?;
             let wal = std::fs::metadata(wal::path_of(&core.body().1));
             let limit =

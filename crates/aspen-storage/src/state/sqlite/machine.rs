@@ -148,6 +148,7 @@ impl StateMachine for SqliteStateMachine {
         self.flush().await?;
         let core = self.core.clone();
         let count = move || {
+            let _permit = core.connections.permit()?;
             let connection = schema::open(&core.body().1, Role::Reader, &core.options)?;
             count_ttls(&connection, &keys).map_err(|error| core.note_error(error))
         };
@@ -313,10 +314,11 @@ impl StateMachine for SqliteStateMachine {
         let _one = self.snapshots.lock().await;
         self.flush().await?;
         let leases = self.between_entries(|core, applier| applier.check_leases(core)).await?;
-        let (_, path) = self.core.body();
+        let core = self.core.clone();
         let snapshot = self.core.snapshot.lock().clone();
         let check = move || {
-            let mut faults = body::integrity::check_database(&path)?;
+            let _permit = core.connections.permit()?;
+            let mut faults = body::integrity::check_database(&core.body().1)?;
             faults.extend(leases);
             let verified = snapshot.map(|file| SnapshotReader::verify(&file.path));
             faults.extend(verified.and_then(Result::err).map(|error| error.to_string()));
@@ -330,6 +332,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     async fn close(&self) -> Result<(), StateError> {
-        self.ask_flush(FlushJob::Close).await
+        let flushed = self.ask_flush(FlushJob::Close).await;
+        flushed.and(self.release().await)
     }
 }

@@ -15,6 +15,7 @@ use super::body::ended_leases;
 use super::body::registers::Registers;
 use super::body::schema::{self, Checksums, Role, foreign};
 use super::body::upgrade::upgrade;
+use super::close::OpenConnections;
 use super::compaction::vacuum::size_of_body;
 use super::core::{FlushProgress, StateCore};
 use super::files::{Files, LOCK_TRIES};
@@ -87,6 +88,7 @@ pub(super) fn open(
         }),
         size: Mutex::new(size_of_body(&writer)?),
         snapshot: Mutex::new(snapshot),
+        connections: OpenConnections::new(),
         lock: Mutex::new(Some(lock)),
         checksums: Mutex::new(Checksums::of(&writer)),
         damage: OnceLock::new(),

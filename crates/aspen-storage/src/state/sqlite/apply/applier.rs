@@ -16,6 +16,7 @@ use crate::state::apply::{self, LogBatch, apply_log_batch};
 use crate::state::sqlite::body::ended_leases;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
+use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::flush::flusher::FlushJob;
 use crate::state::sqlite::head::layers::{FrozenLayer, Head};
@@ -294,6 +295,12 @@ impl Applier {
     /// Closing the body, as the last to have it open, leaves its write-ahead log as it is.
     pub(crate) fn keep_log_on_close(&self) {
         keep_log_on_close(&self.connection);
+    }
+
+    /// Closes the body. A stopped applier does not use its connection.
+    pub(crate) fn disconnect(&mut self) -> Result<(), StateError> {
+        self.connection = Connection::open_in_memory().map_err(from_sql)?;
+        Ok(())
     }
 
     /// Whether entries can be applied.

@@ -42,7 +42,7 @@ pub(crate) enum FlushJob {
     Digest { frozen: oneshot::Sender<()>, reply: oneshot::Sender<Result<Scanner, StateError>> },
     /// Rewrite the body with checksums.
     AddChecksums(oneshot::Sender<Result<(), StateError>>),
-    /// Flush, release the files and stop.
+    /// Flush and stop.
     Close(oneshot::Sender<Result<(), StateError>>),
 }
 
@@ -139,9 +139,7 @@ impl Flusher {
                 let _ = reply.send(result.map_err(|error| core.note_error(error)));
             }
             FlushJob::Close(reply) => {
-                let result = self.close(core);
-                core.lock.lock().take();
-                let _ = reply.send(result);
+                let _ = reply.send(self.close(core));
             }
         }
     }

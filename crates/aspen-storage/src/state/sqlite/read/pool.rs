@@ -11,7 +11,9 @@ use super::read_ahead;
 use super::scan::{LazyView, ScanSpec, count, scan};
 use super::view::BodyView;
 use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::close::ConnectionPermit;
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::stopped;
 use crate::state::{Changes, ChangesRequest, PageBuilder, StateError};
 
 /// Jobs that may wait for one reader.
@@ -41,6 +43,8 @@ pub(crate) enum ReadJob {
     Page(Box<ScanRequest>, Revision, oneshot::Sender<Result<ScanPage, StateError>>),
     /// Changes that the head no longer has.
     Changes(Box<ChangesRequest>, oneshot::Sender<Result<Changes, StateError>>),
+    /// Close the connection for good.
+    Disconnect,
 }
 
 /// Keys that the head does not know.
@@ -61,7 +65,8 @@ impl ReadPool {
     pub(crate) fn start(core: &Arc<StateCore>) -> Result<Self, StateError> {
         let mut readers = Vec::new();
         for number in 0..core.options.readers {
-            let mut reader = Reader { open: None, core: core.clone() };
+            let permit = Some(core.connections.permit()?);
+            let mut reader = Reader { open: None, permit, core: core.clone() };
             let name = format!("state-read-{number}");
             let sender = runtime::spawn_worker(&name, QUEUE_MAX, BATCH_MAX, move |jobs| {
                 reader.step(jobs);
@@ -69,6 +74,13 @@ impl ReadPool {
             readers.push(sender.map_err(|error| StateError::Io(error.to_string()))?);
         }
         Ok(Self { readers })
+    }
+
+    pub(crate) async fn disconnect(&self) {
+        for reader in &self.readers {
+            // A reader that has stopped has no connection.
+            let _ = reader.send(ReadJob::Disconnect).await;
+        }
     }
 
     /// Hands a job to the reader with the shortest queue.
@@ -84,6 +96,7 @@ struct Reader {
     /// Closed before the core is let go, whose own connection decides what becomes of the
     /// write-ahead log.
     open: Option<(u64, Connection)>,
+    permit: Option<ConnectionPermit>,
     core: Arc<StateCore>,
 }
 
@@ -96,6 +109,7 @@ impl Reader {
                 ReadJob::Keys(job) => keys.push(job),
                 ReadJob::Page(request, at, reply) => pages.push((request, at, reply)),
                 ReadJob::Changes(request, reply) => changes.push((request, reply)),
+                ReadJob::Disconnect => (self.open, self.permit) = (None, None),
             }
         }
         // Point reads go first: they are short, a page may be long.
@@ -159,6 +173,7 @@ impl Reader {
     }
 
     fn connect(&mut self) -> Result<(), StateError> {
+        self.permit.as_ref().ok_or_else(stopped)?;
         let (generation, path) = self.core.body();
         if self.open.as_ref().is_none_or(|(open, _)| *open != generation) {
             self.open = None;

@@ -23,6 +23,7 @@ use crate::state::{
 /// runs, the write-ahead log cannot be checkpointed past the transaction and grows with every
 /// flush.
 pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
+    let _permit = core.connections.permit()?;
     let (_, path) = core.body();
     let connection = schema::open(&path, Role::Reader, &core.options)?;
     let mut view = BodyView::begin(&connection)?;

@@ -44,6 +44,21 @@ async fn a_closed_state_comes_back() {
 }
 
 #[tokio::test]
+async fn a_closed_state_leaves_the_files_to_their_next_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    one_key(dir.path()).await;
+    let (machine, wal) = (open(dir.path()), dir.path().join("state-1.db-wal"));
+    assert!(value(&machine, key(1)).await.is_some());
+    machine.close().await.unwrap();
+    assert!(!wal.exists(), "a connection is still open");
+    assert!(machine.core.connections.permit().is_err());
+    std::fs::write(&wal, "the next owner's").unwrap();
+    machine.close().await.unwrap();
+    drop(machine);
+    assert!(wal.exists());
+}
+
+#[tokio::test]
 async fn leftovers_of_interrupted_steps_are_removed() {
     let dir = tempfile::tempdir().unwrap();
     one_key(dir.path()).await;
