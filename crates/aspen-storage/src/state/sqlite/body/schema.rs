@@ -183,6 +183,8 @@ pub(crate) fn open(
             WAL_BYTES_KEPT,
         ))
         .map_err(from_sql)?;
+    // On macOS, a plain fsync does not reach the disk.
+    connection.pragma_update(None, "fullfsync", true).map_err(from_sql)?;
     if role == Role::Reader {
         connection.pragma_update(None, "query_only", true).map_err(from_sql)?;
     }
