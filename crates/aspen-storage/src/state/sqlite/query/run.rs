@@ -48,7 +48,7 @@ pub(super) fn run(
 ) -> Result<SqlReply, SqlError> {
     let mut replaced = 0;
     loop {
-        let _permit = core.connections.permit()?;
+        let _permit = core.connections.permit().map_err(|error| SqlError::Read(error.into()))?;
         let (generation, path) = core.body();
         let result = run_once(&path, request, wanted, stop);
         let newer = || core.body().0 != generation;
