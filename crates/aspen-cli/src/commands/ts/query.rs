@@ -25,7 +25,7 @@ pub(super) async fn query(
     let time = |text: &str| time::parse(text, now).map_err(CliError::Invalid);
     let times = time(&args.from)?..time(&args.to)?;
     for bound in [times.start, times.end].iter().filter(|bound| (1_000..=9_999).contains(*bound)) {
-        output.remark(format!("{bound} is read as nanoseconds; years range from 1678 to 2262"));
+        output.remark(format!("{bound} is read as nanoseconds; years range from 1685 to 2255"));
     }
     let selector = selector(&args.metric, args.selector.matchers.clone());
     if let Some(limit) = args.points {
