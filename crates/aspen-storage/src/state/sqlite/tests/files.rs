@@ -53,7 +53,7 @@ async fn a_closed_state_leaves_the_files_to_their_next_owner() {
     assert!(!wal.exists(), "a connection is still open");
     assert!(machine.core.connections.permit().is_err());
     std::fs::write(&wal, "the next owner's").unwrap();
-    machine.close().await.unwrap();
+    assert!(matches!(machine.close().await, Err(StateError::Stopped(_))));
     drop(machine);
     assert!(wal.exists());
 }
