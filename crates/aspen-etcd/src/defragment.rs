@@ -1,7 +1,7 @@
 //! The Defragment call.
 //!
 //! Compaction returns free space by itself, but keeps the values that its own revision replaced.
-//! That matters in etcd's recipe for a full disk: delete, compact to the latest revision, defragment.
+//! That breaks etcd's recipe for a full disk: delete, compact to the latest revision, defragment.
 
 use aspen_core::{KeyRange, KeyValue};
 

@@ -1,4 +1,4 @@
-//! When a continuous backup writes a new base.
+//! The schedule of a continuous backup's bases.
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{SqliteStateMachine, broken_task, stopped};
 use crate::state::StateError;
 
-/// How long closing waits for queries and snapshots. The lock then stays until the state is dropped.
+/// How long closing waits for queries and snapshots. After that, only a drop unlocks the state.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// More than there can be connections.
