@@ -2,9 +2,10 @@
 
 use aspen_etcd::proto::{PutRequest, WatchCreateRequest};
 use futures_util::future::join_all;
+use futures_util::stream::select_all;
 use serde_json::{Value as Json, json};
 
-use super::endpoint::{Endpoint, cluster};
+use super::endpoint::{Endpoint, Watch, cluster};
 use crate::shell::eventually;
 
 fn number(text: &Json) -> i64 {
@@ -55,6 +56,7 @@ async fn process_defragment_frees_a_large_delete_once_it_is_compacted() {
 #[ignore = "fills a gigabyte of memory"]
 async fn process_every_watcher_gets_a_delete_that_does_not_fit_in_memory_for_all_at_once() {
     const KEYS: usize = 1_000;
+    const WATCHERS: usize = 24;
     let (_cluster, [endpoint]) = cluster("").await;
     let create = WatchCreateRequest {
         range_end: "\0".into(),
@@ -63,13 +65,13 @@ async fn process_every_watcher_gets_a_delete_that_does_not_fit_in_memory_for_all
         fragment: true,
         ..Default::default()
     };
-    let watchers = (0..24).map(async |_| {
-        let (mut watch, mut left) = (endpoint.watch(create.clone(), false).await, KEYS);
-        while left > 0 {
-            let response = watch.next().await;
-            assert!(!response.canceled, "{}", response.cancel_reason);
-            left -= response.events.iter().filter(|event| event.prev_kv.is_some()).count();
-        }
-    });
-    join_all(watchers).await;
+    let watches = join_all((0..WATCHERS).map(|_| endpoint.watch(create.clone(), false))).await;
+    // They are served in turn, so the timeout applies to the next message of any of them.
+    let mut all = Watch(Box::pin(select_all(watches.into_iter().map(|watch| watch.0))));
+    let mut left = KEYS * WATCHERS;
+    while left > 0 {
+        let response = all.next().await;
+        assert!(!response.canceled, "{}", response.cancel_reason);
+        left -= response.events.iter().filter(|event| event.prev_kv.is_some()).count();
+    }
 }
