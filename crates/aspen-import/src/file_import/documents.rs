@@ -159,7 +159,7 @@ fn differences(schema: &TableSchema, existing: &FieldSurvey) -> Vec<String> {
             )
         })
     };
-    schema.columns().filter_map(difference).collect()
+    schema.filled_columns().filter_map(difference).collect()
 }
 
 /// Warns of a doubtful header, and of a last row that does not look like data.

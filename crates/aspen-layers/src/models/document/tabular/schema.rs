@@ -61,8 +61,9 @@ pub(super) struct TypedColumn {
     pub(super) name: String,
     pub(super) kind: ColumnType,
     pub(super) mark: char,
-    /// Whether neither the caller nor a sampled cell has shown the mark.
-    pub(super) is_mark_assumed: bool,
+    /// The marks whose meaning neither the caller nor a sampled cell has settled.
+    pub(super) unknown_marks: Vec<char>,
+    pub(super) is_empty: bool,
     /// Whether the caller chose the type, and so accepts that `007` becomes 7.
     pub(super) is_chosen: bool,
 }
@@ -71,6 +72,12 @@ impl TableSchema {
     /// Returns the columns in order.
     pub fn columns(&self) -> impl ExactSizeIterator<Item = (&str, ColumnType)> {
         self.columns.iter().map(|column| (column.name.as_str(), column.kind))
+    }
+
+    /// Returns the columns that have a value in the sample.
+    pub fn filled_columns(&self) -> impl Iterator<Item = (&str, ColumnType)> {
+        let filled = self.columns.iter().filter(|column| !column.is_empty);
+        filled.map(|column| (column.name.as_str(), column.kind))
     }
 
     /// Returns decisions that may surprise the user.
@@ -104,7 +111,7 @@ impl TypedColumn {
         let number = || {
             finite(trimmed, self.mark)
                 .filter(|number| self.is_chosen || !is_lossy(trimmed, *number))
-                .filter(|_| !(self.is_mark_assumed && is_ambiguous(trimmed)))
+                .filter(|_| !(trimmed.contains(&self.unknown_marks[..]) && is_ambiguous(trimmed)))
         };
         match self.kind {
             ColumnType::Text => Some(cell.into()),
@@ -112,6 +119,8 @@ impl TypedColumn {
             ColumnType::Boolean => boolean(trimmed).map(Json::from),
             ColumnType::Json => crate::document::parse(cell.as_bytes()).ok(),
             ColumnType::Float => number().map(Json::from),
+            // Among integers, `12E3` is more likely a code.
+            ColumnType::Integer if !self.is_chosen && trimmed.contains(['e', 'E']) => None,
             ColumnType::Integer => {
                 let number = number()?;
                 let exact = trimmed

@@ -63,6 +63,7 @@ pub(super) struct Evidence {
     pub(super) is_lossy: bool,
     has_point: bool,
     has_comma: bool,
+    has_space: bool,
     has_exponent: bool,
 }
 
@@ -129,12 +130,13 @@ impl TypeSurvey {
             {
                 notes.push(format!("column {name:?} {doubt}"));
             }
-            let shows_mark = evidence.has_point || evidence.has_comma;
+            let is_mark_chosen = self.options.decimal_mark.is_some();
             columns.push(TypedColumn {
                 name: name.clone(),
                 kind,
                 mark,
-                is_mark_assumed: self.options.decimal_mark.is_none() && !shows_mark,
+                unknown_marks: if is_mark_chosen { Vec::new() } else { evidence.unseen_marks() },
+                is_empty: evidence.is_empty(),
                 is_chosen: chosen.is_some(),
             });
         }
@@ -192,6 +194,7 @@ impl Evidence {
         self.is_lossy |= is_lossy(cell, number);
         self.has_point |= cell.contains('.');
         self.has_comma |= has_comma;
+        self.has_space |= cell.contains(' ');
         self.has_exponent |= cell.contains(['e', 'E']);
         let example = match (point, comma) {
             (_, None) => &mut self.point,
@@ -203,6 +206,15 @@ impl Evidence {
         };
         example.get_or_insert_with(|| excerpt(cell));
         true
+    }
+
+    fn is_empty(&self) -> bool {
+        self.numbers + self.booleans + self.words == 0 && self.missing.is_none()
+    }
+
+    fn unseen_marks(&self) -> Vec<char> {
+        let marks = [('.', self.has_point), (',', self.has_comma), (' ', self.has_space)];
+        marks.into_iter().filter_map(|(mark, is_seen)| (!is_seen).then_some(mark)).collect()
     }
 
     /// Describes how a column of numbers may not be what it was meant to be.
@@ -269,6 +281,28 @@ impl Evidence {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_cell_after_the_sample_needs_a_form_that_the_sample_settles() {
+        for (sampled, cell, fits) in [
+            ("5", "12E3", false),
+            ("2.5", "1e-7", true),
+            ("2.5", "1.250", true),
+            ("2.5", "1,250", false),
+            ("2.5", "555 123", false),
+            ("2,5", "1.250", false),
+            ("1,000.5", "1,250", true),
+            ("1 000.5", "1 250", true),
+        ] {
+            let mut survey = TypeSurvey::new(vec!["v".to_owned()], TypeOptions::default()).unwrap();
+            survey.add([sampled].into_iter());
+            assert_eq!(
+                survey.finish().unwrap().document(|_| cell).is_ok(),
+                fits,
+                "{sampled} {cell}"
+            );
+        }
+    }
 
     #[test]
     fn a_cell_after_the_sample_is_not_read_with_an_assumed_mark() {
