@@ -125,8 +125,11 @@ impl LayerTable {
             ColumnSource::Field => SqlValue::Null,
         };
         let mut row: Vec<_> = self.columns.iter().map(without_field).collect();
+        let mut lowercase = String::new();
         for (name, field) in &fields {
-            let Some(&position) = self.positions.get(&name.to_ascii_lowercase()) else { continue };
+            lowercase.clone_from(name);
+            lowercase.make_ascii_lowercase();
+            let Some(&position) = self.positions.get(&lowercase) else { continue };
             let (column, _) = &self.columns[position];
             if name == column || !fields.contains_key(column) {
                 row[position] = to_sql(field.get());
