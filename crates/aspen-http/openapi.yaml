@@ -1050,7 +1050,7 @@ paths:
     - {$ref: '#/components/parameters/namespace'}
     post:
       operationId: readPoints
-      summary: Read raw points, up to `limit` of each series
+      summary: Read a page of raw points, by series and then by time
       requestBody:
         required: true
         content:
@@ -1071,6 +1071,7 @@ paths:
                   $ref: '#/components/schemas/Integer'
                   description: Exclusive. Now, by default.
                 limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+                cursor: {type: string}
               additionalProperties: false
             example: {metric: total}
       responses:
@@ -1080,8 +1081,10 @@ paths:
             application/json:
               schema:
                 type: object
-                required: [series]
-                properties: {series: {type: array, items: {$ref: '#/components/schemas/Series'}}}
+                required: [series, cursor]
+                properties:
+                  series: {type: array, items: {$ref: '#/components/schemas/Series'}}
+                  cursor: {$ref: '#/components/schemas/Cursor'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/sql:
@@ -1101,6 +1104,8 @@ paths:
                 query: {type: string}
                 limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
                 timeout_ms: {type: integer, minimum: 1, maximum: 30000, default: 5000}
+                paged: {type: boolean, description: Return a cursor for the rows after `limit`.}
+                cursor: {type: string}
               additionalProperties: false
             example: {query: SELECT count(*) AS keys FROM kv}
       responses:
@@ -1116,6 +1121,7 @@ paths:
                   columns: {type: array, items: {type: string}}
                   rows: {type: array, items: {type: object}}
                   truncated: {type: boolean}
+                  cursor: {$ref: '#/components/schemas/Cursor'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/ticket:

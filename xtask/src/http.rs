@@ -22,7 +22,7 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     }
     install_packages()?;
     exec::run(in_crate("npm").args(["run", "lint"]))?;
-    run_tests(&["api", "transactions", "access", "server"])
+    run_tests(&["api", "pages", "transactions", "access", "server"])
 }
 
 fn console(_: &Scope) -> Outcome<Verdict> {

@@ -18,6 +18,7 @@ mod dispatch;
 mod limits;
 mod listener;
 mod opaque;
+mod paging;
 mod params;
 mod problem;
 mod reply;

@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { Cluster, ENV, eventually, keysOf, numbered, ROOT, run } from "./cluster.js";
 
 const cluster = await Cluster.start();
@@ -42,6 +44,22 @@ test("all bytes and 64-bit integers survive", async () => {
   assert.equal((await api.ok("GET kv/text")).value, "9007199254740994");
   const { rows } = await api.ok("POST sql", { query: `SELECT -${large} a, 1 b, x'ff' c` });
   assert.deepEqual(rows, [{ a: `-${large}`, b: 1, c_base64: "/w==" }]);
+});
+
+test("the guide's JavaScript keeps the integers of documents and tables", async () => {
+  // Node.js 20 has this only behind a flag.
+  if (!JSON.rawJSON) setFlagsFromString("--harmony-json-parse-with-source");
+  const [, code] = readFileSync(`${ROOT}/docs/guide/http.md`, "utf8").match(/```js\n(.*?)```/s);
+  const { parse, stringify } = runInNewContext(`${code}; ({ parse, stringify })`);
+  const stored = { low: -(2n ** 63n), high: 2n ** 64n - 1n, small: 1, text: "9007199254740993" };
+  await api.ok("PUT collections/wide");
+  for (const path of ["collections/wide/documents/a", "tables/wide/a"]) {
+    await api.ok(`PUT ${path}`, stringify(stored));
+    const { document, value } = parse(await (await api.fetch(`GET ${path}`)).text());
+    assert.deepEqual({ ...document, ...value }, stored);
+    await api.ok(`DELETE ${path}`);
+  }
+  await api.ok("DELETE collections/wide");
 });
 
 test("conditional requests", async () => {

@@ -13,12 +13,14 @@ mod entries;
 mod json;
 #[cfg(feature = "indexes")]
 mod layer_table;
+mod page;
 
 use aspen_core::{InvalidRequest, SqlError, SqlQuery, SqlReply, SqlRequest};
 
 use crate::Namespace;
 #[cfg(feature = "indexes")]
 pub use layer_table::{LayerTable, ReadRange};
+pub use page::{SqlCursor, query_page, take_revisions};
 
 const NAMESPACE_COMMENT: &str = "-- aspen-namespace: ";
 

@@ -41,7 +41,12 @@ async fn process_resize_while_nodes_are_killed() {
         writers.more_writes(&cluster).await;
         cluster.restart(id);
         let done = wait_for(&client, &cluster, ResizePhase::Done).await;
-        assert_eq!((done.phase, done.to), (ResizePhase::Done, shards));
+        assert_eq!(
+            (done.phase, done.to),
+            (ResizePhase::Done, shards),
+            "{done:?}\n{}",
+            cluster.logs()
+        );
         writers.more_writes(&cluster).await;
     }
     writers.check(&client).await;

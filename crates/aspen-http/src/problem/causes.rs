@@ -9,6 +9,7 @@ use aspen_core::{
 use aspen_layers::coordination::CoordinationError;
 use aspen_layers::document::DocumentError;
 use aspen_layers::query::QueryError;
+use aspen_layers::sql::SqlCursor;
 use aspen_layers::time_series::TimeSeriesError;
 use aspen_text::fields::InputError;
 use aspen_text::text::key_json;
@@ -120,6 +121,7 @@ impl From<TimeSeriesError> for Problem {
         let code = match error {
             TimeSeriesError::Missing { .. } => Code::NotFound,
             TimeSeriesError::Exists { .. } => Code::Exists,
+            TimeSeriesError::Transaction(TransactionError::Compacted { .. }) => Code::Compacted,
             _ => error.kind().into(),
         };
         code.because(&error).uncertain(error.may_have_committed())
@@ -128,7 +130,9 @@ impl From<TimeSeriesError> for Problem {
 
 impl From<SqlError> for Problem {
     fn from(error: SqlError) -> Self {
-        Code::from(error.kind()).because(error)
+        let code =
+            if error == SqlCursor::expired() { Code::Compacted } else { error.kind().into() };
+        code.because(error)
     }
 }
 

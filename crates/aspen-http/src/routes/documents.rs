@@ -1,6 +1,5 @@
 //! Documents and their queries. Each request is one transaction.
 
-use aspen_core::ClusterId;
 use aspen_layers::document::{Document, DocumentError, DocumentId, Patch};
 use aspen_layers::query::{Cursor, Query};
 use aspen_text::documents::{explanation_json, parse_query};
@@ -10,7 +9,7 @@ use serde_json::json;
 
 use super::collections::open;
 use crate::call::Call;
-use crate::opaque;
+use crate::paging::Paging;
 use crate::params::within;
 use crate::problem::{Result, invalid};
 use crate::reply::{Reply, with_raw_field};
@@ -64,13 +63,14 @@ pub(super) async fn find(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
     let body = Object::new("", &body, &["filter", "order_by", "limit", "cursor"])?;
     let ((query, limit), documents) = (query(&body)?, open(call).await?);
-    let origin = (call.caller.ticket.cluster, documents.subspace().prefix().clone());
-    let cursor = body.text("cursor")?.map(|text| decode_cursor(text, &origin)).transpose()?;
+    let paging = Paging::of(call, "find", documents.subspace().prefix())?;
+    let cursor =
+        paging.decode(body.text("cursor")?)?.map(|bytes: Bytes| Cursor::from_bytes(&bytes));
+    let cursor = cursor.transpose().map_err(|error| invalid("cursor", error))?;
     let page = documents.find_page(query, limit as usize, cursor.as_ref()).await?;
     let cursor =
         page.cursor.as_ref().map(Cursor::to_bytes).transpose().map_err(DocumentError::from)?;
-    let cursor =
-        cursor.map(|bytes| opaque::encode("query cursor", &(origin, bytes))).transpose()?;
+    let cursor = paging.encode(cursor)?;
     let found: Vec<_> =
         page.documents.into_iter().map(|document| document_text(&document)).collect();
     let found = format!("[{}]", found.join(","));
@@ -94,14 +94,6 @@ fn query(body: &Object<'_>) -> Result<(Query, u32)> {
     let limit = body.integer("limit")?.unwrap_or(HTTP_PAGE_DOCUMENTS_MAX.into());
     let limit = within("limit", limit, 1..=HTTP_PAGE_DOCUMENTS_MAX)?;
     Ok((parse_query(body.text("filter")?, &body.texts("order_by")?)?, limit))
-}
-
-fn decode_cursor(text: &str, expected: &(ClusterId, Bytes)) -> Result<Cursor> {
-    let (origin, bytes): ((ClusterId, Bytes), Bytes) = opaque::decode("query cursor", text)?;
-    if origin != *expected {
-        return Err(invalid("cursor", "it belongs to another collection"));
-    }
-    Cursor::from_bytes(&bytes).map_err(|error| invalid("cursor", error))
 }
 
 fn document_text(document: &Document) -> String {

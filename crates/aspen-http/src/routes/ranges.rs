@@ -2,7 +2,7 @@
 
 use aspen_core::{
     Cursor, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, Revision,
-    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, WriteCommand, codec,
+    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, WriteCommand,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::removal::check_removal;
@@ -11,13 +11,10 @@ use serde_json::{Value as Json, json};
 
 use super::keys::{deleted, token_json};
 use crate::call::Call;
-use crate::opaque;
-use crate::problem::{Code, Result, invalid};
+use crate::paging::Paging;
+use crate::problem::{Code, Result};
 use crate::reply::Reply;
 use crate::transaction::{Reads, Token, scan};
-
-/// Identifies the cluster, keyspace, range and order that a cursor belongs to.
-type ScanId = [u8; 8];
 
 pub(super) async fn page(call: &Call) -> Result<Reply> {
     let keys_only = call.params.flag("keys_only")?;
@@ -58,14 +55,14 @@ pub(super) async fn read_page(
     let order = if call.params.flag("reverse")? { ScanOrder::Reverse } else { ScanOrder::Forward };
     let limit = call.params.limit(SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX)?;
     let mut request = ScanRequest { order, limit, projection, ..ScanRequest::new(range) };
-    let id = scan_id(call, &request)?;
-    let at =
-        call.params.text("cursor")?.map(|cursor| resume(&mut request, id, cursor)).transpose()?;
+    let paging = Paging::of(call, "range", &(call.params.flag("etcd")?, &request.range, order))?;
+    let cursor = paging.decode(call.params.text("cursor")?)?;
+    let at = cursor.map(|cursor| resume(&mut request, cursor)).transpose()?;
     let mut covered = request.range.clone();
     let (page, position) = scan(&call.store().await?, request, at).await?;
     let mut json = json!({"cursor": null, "position": position.to_string()});
     if let Some(Cursor { last_key, .. }) = page.cursor {
-        json["cursor"] = opaque::encode("cursor", &(id, position.encode()?, &last_key))?.into();
+        json["cursor"] = paging.encode(Some((position.encode()?, &last_key)))?.into();
         match order {
             ScanOrder::Forward => covered.end = Some(last_key.successor()),
             ScanOrder::Reverse => covered.start = last_key.into_bytes(),
@@ -76,19 +73,8 @@ pub(super) async fn read_page(
 }
 
 /// Narrows a scan to the keys after a cursor, and returns the cursor's position.
-fn resume(request: &mut ScanRequest, id: ScanId, cursor: &str) -> Result<Position> {
-    let (origin, position, last_key): (ScanId, Bytes, Key) = opaque::decode("cursor", cursor)?;
-    if origin != id {
-        return Err(invalid("cursor", "it belongs to another range, order or cluster"));
-    }
+fn resume(request: &mut ScanRequest, (position, last_key): (Bytes, Key)) -> Result<Position> {
     let cursor = Some(Cursor::new(Revision::ZERO, last_key));
     request.range = ScanRequest { cursor, ..request.clone() }.remaining_range();
     Ok(Position::decode(&position)?)
-}
-
-fn scan_id(call: &Call, request: &ScanRequest) -> Result<ScanId> {
-    let scan =
-        (call.caller.ticket.cluster, call.params.flag("etcd")?, &request.range, request.order);
-    let hash = blake3::hash(&codec::encode(&scan).map_err(|error| Code::Internal.because(error))?);
-    Ok(std::array::from_fn(|index| hash.as_bytes()[index]))
 }

@@ -16,6 +16,7 @@ use futures_util::future::BoxFuture;
 use serde_json::{Map, Value as Json, json};
 
 use crate::call::Call;
+use crate::paging::Paging;
 use crate::params::within;
 use crate::problem::{Problem, Result, invalid};
 use crate::reply::Reply;
@@ -80,13 +81,23 @@ pub(super) async fn query(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["metric", "where", "from_ns", "to_ns", "limit"])?;
+    let body = Object::new("", &body, &["metric", "where", "from_ns", "to_ns", "limit", "cursor"])?;
     let limit =
         within("limit", body.integer("limit")?.unwrap_or(1_000), 1..=HTTP_SERIES_POINTS_MAX)?;
     let (selector, times) = selection(&body)?;
-    let found = open(call).await?.points(&selector, times, limit as usize).await?;
-    let series = found.iter().map(|(series, points)| points_json(series, points, Http).to_string());
-    Ok(Reply::json_text(format!("{{\"series\":[{}]}}", series.collect::<Vec<_>>().join(","))))
+    let name = (call.namespace.join(""), call.params.required("name")?);
+    let bounds = [body.integer::<i64>("from_ns")?, body.integer("to_ns")?];
+    let request = (name, body.text("metric")?, body.texts("where")?, bounds);
+    let paging = Paging::of(call, "points", &request)?;
+    // The default times depend on the clock, so the cursor keeps those of the first page.
+    let (first_times, cursor) = paging.decode(body.text("cursor")?)?.unzip();
+    let (times, collection) = (first_times.unwrap_or(times), open(call).await?);
+    let page =
+        collection.points_page(&selector, times.clone(), limit as usize, cursor.as_ref()).await?;
+    let mut json = json!({"cursor": paging.encode(Some(times).zip(page.cursor))?});
+    json["series"] =
+        page.series.iter().map(|(series, points)| points_json(series, points, Http)).collect();
+    Ok(json.into())
 }
 
 fn parse_query(body: &Object<'_>, names: &[String]) -> Result<Query> {

@@ -10,7 +10,7 @@ use aspen_core::{
     ScanRequest, ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError, WriteFailure,
 };
 use aspen_layers::Namespace;
-use aspen_layers::sql::take_namespace;
+use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
 use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
@@ -56,11 +56,12 @@ impl AllShardsSql {
 
     /// Runs a query again if it may have failed because it names a collection or a typed table.
     /// Those span shards, so a query of one `group` sees them only if that is the only shard.
+    /// A request for a page always fails at first, and is answered here.
     pub(super) async fn retry_with_layers(
         &self,
         group: Option<GroupId>,
         namespace: Namespace,
-        request: SqlRequest,
+        mut request: SqlRequest,
         result: Result<SqlReply, SqlError>,
     ) -> Result<SqlReply, SqlError> {
         // `NotAllowed` is the error for a collection that has the name of an internal table.
@@ -72,7 +73,49 @@ impl AllShardsSql {
         {
             return Err(error);
         }
-        let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
+        let Some(revisions) = take_revisions(&mut request) else {
+            let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
+            return self.run_on_layers(shards, namespace, request, error).await;
+        };
+        self.run_at(revisions, namespace, request).await.map_err(|error| match error {
+            SqlError::Read(ReadError::Compacted { .. } | ReadError::Moved(_)) => {
+                SqlCursor::expired()
+            }
+            other => other,
+        })
+    }
+
+    /// Runs a query at a revision of each shard.
+    async fn run_at(
+        &self,
+        revisions: Vec<Revision>,
+        namespace: Namespace,
+        request: SqlRequest,
+    ) -> Result<SqlReply, SqlError> {
+        // The revisions may be from after a resize that the client has not seen yet.
+        self.client.scan(probe()).await?;
+        let mut shards = ClientShards::new(self.client.sharded().await?);
+        let owners = shards.owners(&KeyRange::all());
+        if owners.len() != revisions.len() {
+            return Err(SqlCursor::expired());
+        }
+        shards.revisions = Some(owners.into_iter().zip(revisions).collect());
+        let shards = Arc::new(shards);
+        match self.sql.run(shards.clone(), request.clone()).await {
+            Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) => {
+                self.run_on_layers(shards, namespace, request, error).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run_on_layers(
+        &self,
+        shards: Arc<ClientShards>,
+        namespace: Namespace,
+        request: SqlRequest,
+        error: SqlError,
+    ) -> Result<SqlReply, SqlError> {
         self.sql
             .retry_with_tables(shards, request, error, move |name, read| {
                 layer_tables::open(&namespace, name, read)
@@ -104,11 +147,13 @@ fn probe() -> ScanRequest {
 struct ClientShards {
     sharded: ShardedStore<ShardClient>,
     whole: CrossShardStore<ShardClient>,
+    /// The state to read, if not the newest.
+    revisions: Option<BTreeMap<ShardId, Revision>>,
 }
 
 impl ClientShards {
     fn new(sharded: &ShardedStore<ShardClient>) -> Self {
-        Self { sharded: sharded.clone(), whole: CrossShardStore::over(sharded) }
+        Self { sharded: sharded.clone(), whole: CrossShardStore::over(sharded), revisions: None }
     }
 
     fn shard(&self, shard: ShardId) -> Result<&ShardClient, ReadError> {
@@ -124,6 +169,9 @@ impl QueriedShards for ClientShards {
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
+        if let Some(revisions) = &self.revisions {
+            return Ok(revisions.clone());
+        }
         if let Some(shards) = self.whole.shards() {
             return shards.snapshot(range).await.map_err(read_error);
         }

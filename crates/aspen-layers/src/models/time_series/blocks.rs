@@ -24,10 +24,9 @@ pub(crate) async fn for_each_block(
     if times.is_empty() {
         return Ok(());
     }
-    let before = keys.blocks(floor(times.start, bucket), times.start + 1)?;
-    let mut page = tx.get_range(RangeQuery::new(before).reverse().limit(1)).await?;
-    page.next =
-        Some(RangeQuery::new(keys.blocks(times.start + 1, times.end)?).page(BLOCKS_PER_PAGE));
+    let [first, rest] = block_queries(keys, bucket, &times)?;
+    let mut page = tx.get_range(first).await?;
+    page.next = Some(rest);
     loop {
         for (_, value) in &page.entries {
             let mut points = decoded(value)?;
@@ -41,6 +40,20 @@ pub(crate) async fn for_each_block(
             None => return Ok(()),
         }
     }
+}
+
+/// Returns the queries for the block that a time range starts in, and for the later ones.
+pub(crate) fn block_queries(
+    keys: &SeriesKeys,
+    bucket: i64,
+    times: &Range<i64>,
+) -> Result<[RangeQuery; 2], TimeSeriesError> {
+    Ok([
+        RangeQuery::new(keys.blocks(floor(times.start, bucket), times.start + 1)?)
+            .reverse()
+            .limit(1),
+        RangeQuery::new(keys.blocks(times.start + 1, times.end)?).page(BLOCKS_PER_PAGE),
+    ])
 }
 
 /// The points of a block.

@@ -75,6 +75,11 @@ impl RegistryKeys {
         Self { collection: collection.into(), prefix }
     }
 
+    /// The keys of the registry and of all series.
+    pub(crate) fn whole_collection(&self) -> KeyRange {
+        KeyRange::prefix(self.collection.clone())
+    }
+
     /// The keys of one series.
     pub(crate) fn series(&self, id: SeriesId) -> SeriesKeys {
         let prefix = [&self.collection[..], format!("/{:016x}\0", id.0).as_bytes()].concat();

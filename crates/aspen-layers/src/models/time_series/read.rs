@@ -70,6 +70,6 @@ impl TimeSeries {
     }
 }
 
-fn within_limit(count: usize) -> Result<(), InvalidRequest> {
+pub(super) fn within_limit(count: usize) -> Result<(), InvalidRequest> {
     InvalidRequest::check_limit("READ_POINTS_MAX", READ_POINTS_MAX, count)
 }

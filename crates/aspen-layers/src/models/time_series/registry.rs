@@ -29,13 +29,13 @@ const _: () = assert!(
 );
 
 /// How many names one request looks up.
-const LOOKED_UP_AT_ONCE: usize = 1_000;
+pub(crate) const LOOKED_UP_AT_ONCE: usize = 1_000;
 
 /// The registry of one collection, in one partition.
 #[derive(Clone)]
 pub(crate) struct SeriesRegistry {
     pub(crate) database: Database,
-    keys: RegistryKeys,
+    pub(crate) keys: RegistryKeys,
     name: String,
     pub(crate) progress: RemovalProgress,
 }
@@ -334,19 +334,19 @@ impl SeriesRegistry {
     }
 
     /// The key under which a series has its id: metric, then tags and values in order.
-    fn name_key(&self, series: &Series) -> Result<Key, TimeSeriesError> {
+    pub(crate) fn name_key(&self, series: &Series) -> Result<Key, TimeSeriesError> {
         let tags = series.tags().iter().flat_map(|(tag, value)| [tag, value]);
         let texts = std::iter::once(series.metric()).chain(tags.map(String::as_str));
         self.keys.by_name(&texts.map(Element::from).collect::<Tuple>())
     }
 }
 
-fn id_of(value: &Value) -> Result<SeriesId, TimeSeriesError> {
+pub(crate) fn id_of(value: &Value) -> Result<SeriesId, TimeSeriesError> {
     let bytes = value.as_bytes().try_into().map(u64::from_be_bytes);
     bytes.map(SeriesId).map_err(|_| corrupt("the registry", "an id that is not 8 bytes"))
 }
 
-fn series_of(value: &Value) -> Result<Series, TimeSeriesError> {
+pub(crate) fn series_of(value: &Value) -> Result<Series, TimeSeriesError> {
     codec::decode(value.as_bytes()).map_err(|error| corrupt("the registry", error))
 }
 

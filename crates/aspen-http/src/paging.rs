@@ -1,0 +1,31 @@
+//! Cursors that only continue the request that returned them.
+
+use aspen_core::codec;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::call::Call;
+use crate::opaque;
+use crate::problem::{Code, Result, invalid};
+
+/// The kind of cursor for one request to one cluster.
+pub(crate) struct Paging(String);
+
+impl Paging {
+    /// `request` is what every page must repeat.
+    pub(crate) fn of(call: &Call, route: &str, request: &impl Serialize) -> Result<Self> {
+        let identity = codec::encode(&(call.caller.ticket.cluster, route, request));
+        Ok(Self(
+            blake3::hash(&identity.map_err(|error| Code::Internal.because(error))?).to_string(),
+        ))
+    }
+
+    pub(crate) fn encode(&self, next: Option<impl Serialize>) -> Result<Option<String>> {
+        next.map(|next| opaque::encode(&self.0, &next)).transpose()
+    }
+
+    pub(crate) fn decode<T: DeserializeOwned>(&self, cursor: Option<&str>) -> Result<Option<T>> {
+        let decoded = cursor.map(|cursor| opaque::decode(&self.0, cursor)).transpose();
+        decoded.map_err(|_| invalid("cursor", "it is malformed, or belongs to another request"))
+    }
+}

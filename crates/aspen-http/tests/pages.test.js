@@ -1,0 +1,78 @@
+// The cursors of SQL and time series, on one shard and then on several.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { Cluster, eventually, numbered } from "./cluster.js";
+
+const cluster = await Cluster.start({ shards: 1 });
+const api = await cluster.serve();
+after(() => cluster.stop());
+
+const names = numbered("n", 8);
+const rowsOf = (page) => page.rows.map(({ name, value }) => `${name}=${value}`);
+const sql = (query) => ["POST sql", { query, paged: true }, rowsOf];
+const REQUESTS = [
+  sql("SELECT key name, value FROM kv WHERE key GLOB 'n*';"),
+  sql("SELECT key name, value FROM rows ORDER BY -value, key -- a comment"),
+  [
+    "POST timeseries/points/read",
+    { metric: "m", where: ["host!=other"], from_ns: 0 },
+    ({ series }) => series.flatMap(({ points }) => points.map(([at, v]) => `${names[at]}=${v}`)),
+  ],
+];
+
+async function write(value) {
+  await api.putAll(names, `${value}`);
+  await Promise.all(names.map((name) => api.ok(`PUT tables/rows/${name}`, value)));
+  const points = [..."aaabbbbc", "other"].map((host, time_ns) => ({
+    metric: "m",
+    tags: { host },
+    time_ns,
+    value,
+  }));
+  await api.ok("POST timeseries/points", { points });
+}
+
+async function checkPages() {
+  for (const [route, request, itemsOf] of REQUESTS) {
+    await write(1);
+    let [items, cursor] = [[], undefined];
+    do {
+      const page = await api.ok(route, { ...request, limit: 3, cursor });
+      assert.equal(itemsOf(page).length, page.cursor ? 3 : 2);
+      [items, cursor] = [[...items, ...itemsOf(page)], page.cursor];
+      await write(2);
+    } while (cursor);
+    assert.deepEqual(
+      items,
+      names.map((name) => `${name}=1`),
+    );
+  }
+}
+
+async function secondPage([route, request]) {
+  return [route, { ...request, cursor: (await api.ok(route, { ...request, limit: 1 })).cursor }];
+}
+
+test("pages of one shard show one state", async () => {
+  await api.ok("PUT timeseries/points");
+  await checkPages();
+});
+
+test("a cursor continues only its own request", async () => {
+  const [[route, request], [, { cursor }]] = [REQUESTS[0], await secondPage(REQUESTS[1])];
+  await api.fails("400 invalid", route, { ...request, cursor });
+});
+
+test("a compaction expires cursors", async () => {
+  const pages = await Promise.all(REQUESTS.map(secondPage));
+  await cluster.aspen("compact", (await api.ok("PUT kv/later")).revision);
+  for (const page of pages) await api.fails("410 compacted", ...page);
+});
+
+test("a resize expires SQL cursors, and pages of several shards show one state", async () => {
+  const page = await secondPage(REQUESTS[0]);
+  await cluster.aspen("shard resize 3");
+  await eventually(() => api.fails("410 compacted", ...page));
+  await checkPages();
+});
