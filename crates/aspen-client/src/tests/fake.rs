@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, ClusterId, ClusterStatus, Command, CommitReply,
     CommitStep, ControlRequest, ControlResponse, EndpointKey, GroupId, GroupMetrics, GroupRole,
@@ -61,6 +62,8 @@ pub(super) struct Script {
     pub(super) lagging: BTreeMap<u8, u64>,
     /// How long a node takes to count.
     pub(super) count_takes: Duration,
+    /// How long a node takes to return the status.
+    pub(super) status_takes: Option<Duration>,
     /// Nodes that take a second for a read.
     pub(super) slow: BTreeSet<u8>,
     /// Every call: the node and the request.
@@ -217,6 +220,13 @@ impl Channel for FakeCluster {
         {
             aspen_core::runtime::sleep(Duration::from_secs(1)).await;
         }
+        let status_takes = self.script.lock().status_takes;
+        if let (ClientRequest::Control(ControlRequest::Status), Some(time)) =
+            (&request, status_takes)
+        {
+            let waited = aspen_core::runtime::timeout(timeout, aspen_core::runtime::sleep(time));
+            waited.await.map_err(|_| CallError::Timeout)?;
+        }
         if is_count(&request) {
             let counting = aspen_core::runtime::sleep(self.script.lock().count_takes);
             let counted = aspen_core::runtime::timeout(timeout, counting).await;
@@ -227,6 +237,18 @@ impl Channel for FakeCluster {
             self.polls.answered(poll);
         }
         Ok(self.script.lock().answer(node, request))
+    }
+
+    async fn request(
+        &self,
+        peer: &PeerAddress,
+        _: EncodedRequest,
+        _: Duration,
+    ) -> Result<EncodedResponse, CallError> {
+        if self.script.lock().down.contains(&peer.endpoint.as_bytes()[0]) {
+            return Err(CallError::Unreachable("connection refused".to_owned()));
+        }
+        Ok(Err(RequestError::not_carried("Channel::request")))
     }
 }
 

@@ -186,3 +186,19 @@ async fn writes_in_flight_when_their_session_ends_are_told_each_for_itself() {
     let opened = cluster.opened();
     assert_eq!(opened.len(), 2, "one successor serves all of them: {opened:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_status_request_outlasts_a_nodes_wait_for_a_sick_peer() {
+    let cluster = FakeCluster::three();
+    cluster.script.lock().status_takes = Some(Duration::from_millis(1_100));
+    let options = ClientOptions { attempt_timeout_ms: 500, ..ClientOptions::default() };
+    assert_eq!(cluster.client_with(&[1], options).status().await.unwrap().nodes.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_mean_that_latencies_are_unsupported() {
+    let cluster = FakeCluster::three();
+    cluster.script.lock().down.extend([1, 2, 3]);
+    let latencies = cluster.client(&[1]).latencies(aspen_core::pacing::Clients::All).await;
+    assert!(latencies.unwrap().is_empty());
+}
