@@ -64,24 +64,11 @@ impl TimeSeries {
 }
 
 fn to_aggregate(name: &str) -> Result<Aggregate> {
-    Ok(match name {
-        "count" => Aggregate::Count,
-        "sum" => Aggregate::Sum,
-        "avg" => Aggregate::Average,
-        "min" => Aggregate::Min,
-        "max" => Aggregate::Max,
-        "first" => Aggregate::First,
-        "last" => Aggregate::Last,
-        "rate" => Aggregate::Rate,
-        _ => {
-            let percent = name.strip_prefix('p').and_then(|percent| percent.parse().ok());
-            Aggregate::Percentile(percent.ok_or_else(|| {
-                Failure::invalid(format!(
-                    "unknown function {name:?}; use count, sum, avg, min, max, first, last, rate, \
-                     or a percentile such as p99"
-                ))
-            })?)
-        }
+    Aggregate::from_name(name).ok_or_else(|| {
+        Failure::invalid(format!(
+            "unknown function {name:?}; use count, sum, avg, min, max, first, last, rate, or a \
+             percentile such as p99"
+        ))
     })
 }
 

@@ -44,21 +44,7 @@ pub fn parse_window(text: &str) -> Result<WindowWidth, String> {
 
 /// Parses an aggregate, and returns it with its name.
 pub fn parse_aggregate(text: &str) -> Result<(String, Aggregate), String> {
-    let aggregate = match text {
-        "count" => Aggregate::Count,
-        "sum" => Aggregate::Sum,
-        "avg" => Aggregate::Average,
-        "min" => Aggregate::Min,
-        "max" => Aggregate::Max,
-        "first" => Aggregate::First,
-        "last" => Aggregate::Last,
-        "rate" => Aggregate::Rate,
-        _ => {
-            let percent = text.strip_prefix('p').and_then(|percent| percent.parse().ok());
-            Aggregate::Percentile(percent.ok_or(AGGREGATES)?)
-        }
-    };
-    Ok((text.to_owned(), aggregate))
+    Ok((text.to_owned(), Aggregate::from_name(text).ok_or(AGGREGATES)?))
 }
 
 /// Parses `host=a,b`, `host!=a`, `host` or `!host`.

@@ -32,6 +32,21 @@ pub enum Aggregate {
 }
 
 impl Aggregate {
+    /// Parses `count`, `sum`, `avg`, `min`, `max`, `first`, `last`, `rate`, or a name like `p99`.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Some(match name {
+            "count" => Self::Count,
+            "sum" => Self::Sum,
+            "avg" => Self::Average,
+            "min" => Self::Min,
+            "max" => Self::Max,
+            "first" => Self::First,
+            "last" => Self::Last,
+            "rate" => Self::Rate,
+            _ => Self::Percentile(name.strip_prefix('p')?.parse().ok()?),
+        })
+    }
+
     pub(crate) fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
             Self::Percentile(percent) if !(0.0..=100.0).contains(percent) => {
