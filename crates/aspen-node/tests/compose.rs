@@ -27,5 +27,8 @@ mod resizing_combined;
 mod same_answers;
 #[path = "compose/sharding.rs"]
 mod sharding;
+#[cfg(not(madsim))]
+#[path = "compose/sql.rs"]
+mod sql;
 #[path = "compose/watching.rs"]
 mod watching;

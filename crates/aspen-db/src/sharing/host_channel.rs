@@ -108,13 +108,7 @@ impl Channel for HostChannel {
         request: ClientRequest,
         timeout: Duration,
     ) -> Result<ClientResponse, CallError> {
-        match self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await? {
-            // A stopping host has closed the client that its queries use. The next one can answer.
-            ClientResponse::Sql(Err(error)) if error.to_string().ends_with(CLIENT_CLOSED) => {
-                Err(CallError::Timeout)
-            }
-            response => Ok(response),
-        }
+        self.send(peer, move |channel, peer| channel.call(peer, request, timeout)).await
     }
 
     async fn request(

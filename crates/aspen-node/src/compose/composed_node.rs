@@ -34,7 +34,7 @@ pub struct ComposedNode {
     /// The host asks it for as long as the node exists.
     _lease_homes: Arc<ShardLeaseHomes>,
     /// The service asks it for as long as the node exists.
-    _all_shards_sql: Arc<AllShardsSql>,
+    all_shards_sql: Arc<AllShardsSql>,
     disk_check_every: Duration,
 }
 
@@ -56,7 +56,7 @@ impl ComposedNode {
             running,
             client,
             _lease_homes: lease_homes,
-            _all_shards_sql: all_shards_sql,
+            all_shards_sql,
             disk_check_every,
         }
     }
@@ -182,6 +182,7 @@ impl ComposedNode {
     /// Stops in order: its own clients, its tasks, then its groups, which refuse new writes and
     /// give those under way time to finish. Acknowledged writes are durable without it.
     pub async fn stop(&self) {
+        self.all_shards_sql.stop();
         self.client.close().await;
         self.core.watches.close();
         self.running.stop().await;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_client::txn::CrossShardStore;
 use aspen_client::{Client, ShardClient};
@@ -24,11 +25,25 @@ const SQL_ATTEMPTS_MAX: usize = 5;
 pub(crate) struct AllShardsSql {
     client: Client,
     sql: ShardedSql,
+    is_stopping: AtomicBool,
 }
 
 impl AllShardsSql {
     pub(crate) fn new(client: Client) -> Arc<Self> {
-        Arc::new(Self { client, sql: ShardedSql::default() })
+        Arc::new(Self { client, sql: ShardedSql::default(), is_stopping: AtomicBool::new(false) })
+    }
+
+    /// Must be called before the node closes its client.
+    pub(crate) fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+    }
+
+    /// Replaces the final error of this node's closed client by one that the caller retries.
+    pub(super) fn retry_elsewhere_if_stopping(&self, error: SqlError) -> SqlError {
+        if self.is_stopping.load(Ordering::SeqCst) {
+            return ReadError::Unavailable("the node is stopping".to_owned()).into();
+        }
+        error
     }
 
     /// Runs a query, and again if the number of shards changes meanwhile.
@@ -38,10 +53,10 @@ impl AllShardsSql {
                 Err(SqlError::Read(ReadError::Moved(moved))) => {
                     tracing::debug!(%moved, "retrying a query");
                 }
-                answer => return answer,
+                answer => return answer.map_err(|error| self.retry_elsewhere_if_stopping(error)),
             }
         }
-        self.run(request).await
+        self.run(request).await.map_err(|error| self.retry_elsewhere_if_stopping(error))
     }
 
     async fn run(&self, mut request: SqlRequest) -> Result<SqlReply, SqlError> {

@@ -349,7 +349,8 @@ async fn sql_with_layers(
     let namespace = aspen_layers::sql::take_namespace(&mut request)?;
     let result = sql(&service.core, id, request.clone()).await;
     let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else { return result };
-    all_shards.retry_with_layers(Some(id), namespace, request, result).await
+    let result = all_shards.retry_with_layers(Some(id), namespace, request, result).await;
+    result.map_err(|error| all_shards.retry_elsewhere_if_stopping(error))
 }
 
 async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, SqlError> {
