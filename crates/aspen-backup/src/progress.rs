@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use aspen_core::ResizeSource;
 use parking_lot::Mutex;
@@ -11,6 +12,8 @@ use parking_lot::Mutex;
 pub struct Progress {
     keys: AtomicU64,
     bytes: AtomicU64,
+    /// The value of `bytes` when the base that is being written began.
+    base_start: Mutex<Weak<u64>>,
     sources: Mutex<Vec<ResizeSource>>,
     /// What is in the way, by the number of who waits for it.
     problems: Mutex<BTreeMap<u64, String>>,
@@ -40,6 +43,20 @@ impl Progress {
     /// values.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size so far of the full backup that a [`BackupPlan`](crate::BackupPlan) is
+    /// writing.
+    pub fn base_bytes(&self) -> Option<u64> {
+        let start = self.base_start.lock().upgrade()?;
+        Some(self.bytes().saturating_sub(*start))
+    }
+
+    /// Reports [`Progress::base_bytes`] until the result is dropped.
+    pub(crate) fn begin_base(&self) -> Arc<u64> {
+        let start = Arc::new(self.bytes());
+        *self.base_start.lock() = Arc::downgrade(&start);
+        start
     }
 
     /// How far a transfer has copied each of the old shards.

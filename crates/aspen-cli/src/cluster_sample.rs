@@ -12,6 +12,7 @@ use aspen_core::request::backup::{BackupJob, GetBackupJob, GetRestoringGroups};
 use aspen_core::request::growth::{GetGrowth, GrowthStatus};
 use aspen_core::request::health::{Ailment, GetAilments};
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Quarantine};
+use aspen_core::request::transfers::{GetTransfers, NodeTransfers, RepairProgress};
 use aspen_core::request::upgrade::{GetUpgradeStatus, UpgradeStatus};
 use aspen_core::{
     ClusterStatus, ControlError, GroupId, GroupLoad, GroupMetrics, GroupRole, NodeId, NodeReport,
@@ -40,12 +41,18 @@ pub(crate) struct ClusterSample {
     pub(crate) resize: Option<ResizeStatus>,
     pub(crate) auto_growth: Option<GrowthStatus>,
     pub(crate) backup: Option<BackupJob>,
+    pub(crate) transfers: Vec<NodeTransfers>,
     /// The groups that a restore keeps closed.
     pub(crate) restoring: Vec<GroupId>,
     /// Of the nodes that reported it.
     pub(crate) integrity: Vec<NodeIntegrity>,
     /// Of the nodes that reported them, healthy ones included.
     pub(crate) ailments: Vec<(NodeId, Vec<Ailment>)>,
+}
+
+/// Returns a response, unless the request fails or exceeds [`REPORTS_TIMEOUT`].
+async fn soon<T, E>(request: impl Future<Output = Result<T, E>>) -> Option<T> {
+    runtime::timeout(REPORTS_TIMEOUT, request).await.ok()?.ok()
 }
 
 impl ClusterSample {
@@ -74,39 +81,34 @@ impl ClusterSample {
 
     async fn complete(client: &Client, status: ClusterStatus) -> Self {
         let status = without_stale_leaders(status);
-        let reports = runtime::timeout(REPORTS_TIMEOUT, client.node_reports());
-        let upgrade = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetUpgradeStatus));
-        let restoring = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetRestoringGroups));
-        let backup = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetBackupJob));
-        let integrity = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetIntegrity));
-        let ailments = runtime::timeout(REPORTS_TIMEOUT, client.request(&GetAilments));
         // Only the meta group's leader knows, and a cluster without one must not delay the sample.
         let is_led =
             meta(&status).is_some_and(|it| it.role == GroupRole::Leader && it.leader.is_some());
         let resize = OptionFuture::from(is_led.then(|| last_resize(client)));
-        let growth = async {
-            runtime::timeout(REPORTS_TIMEOUT, client.request(&GetGrowth)).await.ok()?.ok()?
-        };
-        let growth = OptionFuture::from(is_led.then_some(growth));
-        let (reports, upgrade, restoring, integrity, ailments, resize, backup, growth) =
-            tokio::join!(reports, upgrade, restoring, integrity, ailments, resize, backup, growth);
-        let auto_growth = growth.flatten();
-        let backup = backup.ok().and_then(Result::ok).flatten();
-        let ailments = ailments.ok().and_then(Result::ok).unwrap_or_default();
-        let integrity = integrity.ok().and_then(Result::ok).unwrap_or_default();
-        let restoring = restoring.ok().and_then(Result::ok).unwrap_or_default();
-        let reports = reports.ok().and_then(Result::ok).unwrap_or_default();
-        let (upgrade, resize) = (upgrade.ok().and_then(Result::ok), resize.flatten());
+        let responses = tokio::join!(
+            soon(client.node_reports()),
+            soon(client.request(&GetUpgradeStatus)),
+            soon(client.request(&GetRestoringGroups)),
+            soon(client.request(&GetIntegrity)),
+            soon(client.request(&GetAilments)),
+            soon(client.request(&GetBackupJob)),
+            soon(client.request(&GetTransfers)),
+            OptionFuture::from(is_led.then(|| soon(client.request(&GetGrowth)))),
+            resize,
+        );
+        let (reports, upgrade, restoring, integrity, ailments, backup, transfers, growth, resize) =
+            responses;
         Self {
             status,
-            reports,
+            reports: reports.unwrap_or_default(),
             upgrade,
-            resize,
-            auto_growth,
-            backup,
-            restoring,
-            integrity,
-            ailments,
+            resize: resize.flatten(),
+            auto_growth: growth.flatten().flatten(),
+            backup: backup.flatten(),
+            transfers: transfers.unwrap_or_default(),
+            restoring: restoring.unwrap_or_default(),
+            integrity: integrity.unwrap_or_default(),
+            ailments: ailments.unwrap_or_default(),
         }
     }
 
@@ -129,6 +131,16 @@ impl ClusterSample {
         self.integrity
             .iter()
             .flat_map(|it| it.quarantined.iter().map(|quarantine| (it.node, quarantine)))
+    }
+
+    pub(crate) fn repair_of(&self, node: NodeId, group: GroupId) -> Option<RepairProgress> {
+        let transfers = self.transfers.iter().find(|transfers| transfers.node == node)?;
+        transfers.repair.filter(|repair| repair.group == group)
+    }
+
+    /// Returns the size so far of the full backup that the job is writing.
+    pub(crate) fn backup_bytes(&self) -> Option<u64> {
+        self.transfers.iter().find_map(|transfers| transfers.backup_bytes)
     }
 
     /// Returns the groups whose replicas differ without a majority.

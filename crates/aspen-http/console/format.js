@@ -7,6 +7,13 @@ export function compact(value) {
   return COMPACT.format(value || 0);
 }
 
+/** @param {number} bytes */
+export function size(bytes) {
+  const units = Object.entries({ GB: 1e9, MB: 1e6 });
+  const [unit, scale] = units.find(([, scale]) => bytes >= scale) ?? ["kB", 1e3];
+  return `${(bytes / scale).toFixed(1)} ${unit}`;
+}
+
 /** @param {number} count @param {string} noun */
 export function plural(count, noun) {
   return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;

@@ -214,11 +214,25 @@ test("a scoped ticket with read rights", async (t) => {
 test("a repair and a failing backup, added to the real status", async (t) => {
   const { page, see } = await open(t, "Cluster");
   const json = await api.ok("GET cluster");
-  json.integrity.quarantined.push({ node: 2, group: "shard-1", reason: MARKUP, blocked_by: null });
-  json.backup = { node: 1, destination: "/backups", age_ms: 600_000, problem: "no space left" };
+  json.integrity.quarantined.push({
+    node: 2,
+    group: "shard-1",
+    reason: MARKUP,
+    blocked_by: null,
+    received_bytes: 2e6,
+    total_bytes: 3e9,
+  });
+  json.backup = {
+    node: 1,
+    destination: "/backups",
+    age_ms: 600_000,
+    written_bytes: 5e6,
+    problem: "no space left",
+  };
   await page.route(/\/cluster\?$/, (route) => route.fulfill({ json }));
   await see(`Node 2 is rebuilding shard-1: ${MARKUP}`, "Operations");
-  await see(/10 min old.*No space left/, "Operations");
+  await see("Received 2.0 MB of 3.0 GB", "Operations");
+  await see(/10 min old.*5.0 MB so far.*No space left/, "Operations");
   assert.equal(await page.getByTitle("shard-1: damaged").count(), 1);
 });
 

@@ -83,6 +83,7 @@ pub(crate) struct Core {
     pub(crate) gateway: OnceLock<GatewayRecord>,
     /// What this node knows of the backup job; `None` if it has no destination.
     pub(crate) backup_job: Mutex<Option<BackupJob>>,
+    pub(crate) backup_progress: Arc<aspen_backup::Progress>,
     /// The spans without restore points that the job has found while it ran here.
     #[cfg(not(madsim))]
     pub(crate) backup_gaps: std::sync::atomic::AtomicU64,

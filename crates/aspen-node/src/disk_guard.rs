@@ -136,12 +136,15 @@ pub(crate) struct DiskGuard {
     usage: RecentResult<Option<DiskUsage>>,
 }
 
+/// The guard's `used_percent` before its first check.
+const UNMEASURED: u8 = u8::MAX;
+
 impl DiskGuard {
     /// A guard that has not checked the disk yet.
     pub(crate) fn new(probe: Arc<dyn DiskProbe>, limits: DiskLimits) -> Self {
         let state_sizes = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
         let usage = RecentResult::new(Duration::ZERO, SIZES_TIMEOUT);
-        Self { probe, limits, used_percent: AtomicU8::new(0), state_sizes, usage }
+        Self { probe, limits, used_percent: AtomicU8::new(UNMEASURED), state_sizes, usage }
     }
 
     /// Checks the disk and logs a change of level. Blocks for as long as the file system does.
@@ -187,7 +190,11 @@ impl DiskGuard {
 
     /// How full the disk was, in percent; 0 before the first check.
     pub(crate) fn used_percent(&self) -> u8 {
-        self.used_percent.load(Ordering::Relaxed)
+        self.measured_percent().unwrap_or(0)
+    }
+
+    pub(crate) fn measured_percent(&self) -> Option<u8> {
+        Some(self.used_percent.load(Ordering::Relaxed)).filter(|percent| *percent != UNMEASURED)
     }
 
     /// The same compared with the limits.

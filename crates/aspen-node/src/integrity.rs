@@ -42,12 +42,14 @@ pub(crate) struct IntegrityState {
     /// Comparisons that this node has run, by their most serious verdict.
     pub(crate) verifications: Arc<Mutex<BTreeMap<Verdict, u64>>>,
     pub(crate) repairs: AtomicU64,
+    /// The download of the repair that is running.
+    pub(crate) fetch: Mutex<std::sync::Weak<aspen_raft::SnapshotFetch>>,
 }
 
 impl IntegrityState {
     pub(crate) fn new(verify_every: Option<Duration>, is_new_node: bool) -> Self {
-        let (runs, closing, verifications, repairs) = Default::default();
-        Self { verify_every, is_new_node, runs, closing, verifications, repairs }
+        let (runs, closing, verifications, repairs, fetch) = Default::default();
+        Self { verify_every, is_new_node, runs, closing, verifications, repairs, fetch }
     }
 }
 

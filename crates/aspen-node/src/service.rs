@@ -28,6 +28,7 @@ mod stranded_watches;
 #[cfg(test)]
 mod tests;
 mod tickets;
+mod transfers;
 mod wait_for_members;
 pub(crate) mod waiting_snapshots;
 

@@ -134,6 +134,7 @@ impl BackupPlan {
         };
         if !in_background(move || Ok(current.is_some_and(is_intact))).await? {
             let base = self.files().base_path(&moment.header);
+            let _reported = self.progress.begin_base();
             base.write_backup(store, &moment, &self.progress).await?;
         }
         moment.release().await;

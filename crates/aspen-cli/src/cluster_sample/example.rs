@@ -48,6 +48,7 @@ pub(crate) fn healthy(seconds: u64) -> ClusterSample {
         upgrade: None,
         resize: None,
         auto_growth: None,
+        transfers: Vec::new(),
         restoring: Vec::new(),
         integrity: Vec::new(),
         ailments: NODES.map(|node| (node, Vec::new())).into(),

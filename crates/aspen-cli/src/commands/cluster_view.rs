@@ -68,6 +68,7 @@ pub(super) fn sample_json(sample: &ClusterSample) -> Json {
     json["backup"] = json!(sample.backup);
     if sample.backup.is_some() {
         json["backup"]["age_ms"] = json!(sample.backup_age_ms());
+        json["backup"]["written_bytes"] = json!(sample.backup_bytes());
     }
     json["integrity"] = integrity::json(sample);
     json

@@ -232,3 +232,12 @@ fn growth_requests_are_pinned() {
     pin(&GetGrowth, &[36, 0], &status, &[1, 2, 3, 4, 0, 1, 5, 1, b'r', 6, 0]);
     pin(&super::etcd::DefragmentEtcd(crate::Revision::new(2)), &[37, 1, 2], &(), &[]);
 }
+
+#[test]
+fn transfers_are_pinned() {
+    use super::transfers::{GetTransfers, NodeTransfers, RepairProgress};
+
+    let repair = RepairProgress { group: GroupId::META, received_bytes: 4, total_bytes: 5 };
+    let node = NodeTransfers { node: NodeId::new(2), backup_bytes: Some(3), repair: Some(repair) };
+    pin(&GetTransfers, &[38, 0], &vec![node], &[1, 2, 1, 3, 1, 0, 4, 5]);
+}

@@ -1,10 +1,10 @@
 // What is happening in the cluster: running operations, and the changes between two statuses.
 
 import { badge, card, el, fill, prose } from "../dom.js";
-import { clock, duration, plural } from "../format.js";
+import { clock, duration, plural, size } from "../format.js";
 import { groupsInUse } from "./shard-map.js";
 
-/** @import { Resize, Status } from "./status.js" */
+/** @import { Quarantine, Resize, Status } from "./status.js" */
 
 const EVENTS_MAX = 6;
 const MOVES_MAX = 3;
@@ -91,12 +91,25 @@ function resizing({ from, to, phase, paused, keys, sources, problem }) {
 }
 
 /** @param {NonNullable<Status["backup"]>} backup */
-function backingUp({ node, destination, age_ms, problem }) {
+function backingUp({ node, destination, age_ms, written_bytes, problem }) {
   const age =
     age_ms === null
       ? "There is no restore point yet"
       : `The latest restore point is ${duration(age_ms)} old`;
-  return operation("backup", `Node ${node} writes to ${destination}. ${age}.`, problem);
+  const text = `Node ${node} writes to ${destination}. ${age}.`;
+  if (written_bytes === null) return operation("backup", text, problem);
+  const bar = el("progress", { "aria-label": "Writing a full backup" });
+  return operation("backup", `${text} Full backup: ${size(written_bytes)} so far.`, problem, bar);
+}
+
+/** @param {Quarantine} quarantine */
+function repairing({ node, group, reason, blocked_by, received_bytes: value, total_bytes: max }) {
+  const verb = blocked_by && max === null ? "cannot rebuild" : "is rebuilding";
+  const text = `Node ${node} ${verb} ${group}: ${reason}`;
+  if (value === null || max === null) return operation("repair", text, blocked_by);
+  const stage = value < max ? `Received ${size(value)} of` : "Installing";
+  const bar = el("progress", { value, max, "aria-label": "Received" });
+  return operation("repair", `${text}. ${stage} ${size(max)}.`, blocked_by, bar);
 }
 
 /** @param {Status} status */
@@ -106,13 +119,7 @@ export function operations({ resize, backup, integrity, placement, restore_unfin
     resize && resizing(resize),
     restore_unfinished &&
       operation("restore", "A restore is running or was interrupted. Writes are refused."),
-    ...integrity.quarantined.map(({ node, group, reason, blocked_by }) =>
-      operation(
-        "repair",
-        `Node ${node} ${blocked_by ? "cannot rebuild" : "is rebuilding"} ${group}: ${reason}`,
-        blocked_by,
-      ),
-    ),
+    ...integrity.quarantined.map(repairing),
     ...moves.slice(0, MOVES_MAX).map((move) => operation("move", move)),
     moves.length > MOVES_MAX && operation("move", `${moves.length - MOVES_MAX} more`),
     backup && backingUp(backup),

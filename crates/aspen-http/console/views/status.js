@@ -8,7 +8,7 @@
  * @property {{under_way: string[]} | null} placement
  * @property {Resize | null} resize
  * @property {{node: number, destination: string, age_ms: number | null,
- *   problem: string | null} | null} backup
+ *   written_bytes: number | null, problem: string | null} | null} backup
  * @property {boolean} restore_unfinished
  * @property {{quarantined: Quarantine[], disputed: string[]}} integrity
  */
@@ -43,6 +43,14 @@
  * @property {string | null} problem
  */
 
-/** @typedef {{node: number, group: string, reason: string, blocked_by: string | null}} Quarantine */
+/**
+ * @typedef {object} Quarantine
+ * @property {number} node
+ * @property {string} group
+ * @property {string} reason
+ * @property {string | null} blocked_by
+ * @property {number | null} received_bytes
+ * @property {number | null} total_bytes
+ */
 
 export {};

@@ -36,7 +36,7 @@ impl JobRunner {
     pub(super) fn new(
         core: Arc<Core>,
         client: Client,
-        plan: BackupPlan,
+        mut plan: BackupPlan,
         period_ms: Option<u64>,
     ) -> Self {
         *core.backup_job.lock() = Some(BackupJob {
@@ -46,6 +46,7 @@ impl JobRunner {
             overdue_ms: runtime::unix_time_ms() + GRACE_MS,
             problem: None,
         });
+        plan.progress = core.backup_progress.clone();
         Self { core, client, plan, period_ms }
     }
 

@@ -166,6 +166,7 @@ impl OpenNode {
             resize: ResizeProgress::default(),
             #[cfg(not(madsim))]
             backup_gaps: Default::default(),
+            backup_progress: Default::default(),
             growth_notice: Default::default(),
             foreground: Default::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),

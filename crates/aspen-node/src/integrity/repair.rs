@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, Transport, runtime};
-use aspen_raft::{RaftHost, SnapshotFetch};
+use aspen_raft::SnapshotFetch;
 use aspen_storage::state::StateRebuild;
 
 use crate::compose::{GroupSource, open_group};
@@ -82,7 +82,7 @@ async fn repair(core: &Core, group: GroupId) -> io::Result<()> {
     };
     sources.retain(|node| *node != core.node);
     sources.sort_by_key(|node| !core.links.peer_online(*node));
-    rebuild_on(Some(&core.host), &*core.source, &core.transport, group, &sources).await?;
+    rebuild_on(Some(core), &*core.source, &core.transport, group, &sources).await?;
     let shards = registry.placements().filter(|it| it.replicas.contains(&core.node)).count();
     let opened =
         open_group(&core.host, &*core.source, group, shards).await.map_err(io::Error::other)?;
@@ -109,9 +109,9 @@ pub async fn rebuild_state(
     rebuild_on(None, source, transport, group, nodes).await
 }
 
-/// With a `host`, the download yields to clients.
+/// With a `core`, the download yields to clients and reports its progress.
 async fn rebuild_on(
-    host: Option<&RaftHost>,
+    core: Option<&Core>,
     source: &dyn GroupSource,
     transport: &Arc<dyn Transport>,
     group: GroupId,
@@ -130,7 +130,11 @@ async fn rebuild_on(
         return Err(io::Error::other(DISPUTED));
     }
     let fetch = SnapshotFetch::new(transport.clone(), group, log, rebuild.snapshot_path());
-    let fetch = host.into_iter().fold(fetch, SnapshotFetch::paced_like);
+    let fetch =
+        Arc::new(core.iter().map(|core| &*core.host).fold(fetch, SnapshotFetch::paced_like));
+    if let Some(core) = core {
+        *core.integrity.fetch.lock() = Arc::downgrade(&fetch);
+    }
     let mut failures = Vec::new();
     for node in nodes {
         if let Err(error) = fetch.from_node(*node).await {

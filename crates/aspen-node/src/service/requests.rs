@@ -18,6 +18,7 @@ use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
+use aspen_core::request::transfers::GetTransfers;
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
 };
@@ -27,7 +28,7 @@ use aspen_core::{Caller, ErrorKind, ReadError, Rights, codec, runtime};
 
 use super::named_ticket::NamedTicket;
 use super::scope::Touches;
-use super::{UNNAMED, backup, checks, credentials, replication, rights, tickets};
+use super::{UNNAMED, backup, checks, credentials, replication, rights, tickets, transfers};
 use crate::core::Core;
 use crate::etcd::keyspace;
 use crate::{contention, integrity, metrics, resize, upgrade, watches};
@@ -65,6 +66,7 @@ handlers! {
     GetRestoringGroups => backup::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
     GetBackupJob => backup::job,
+    GetTransfers => transfers::report,
     GetCredentialsRevision => credentials::revision,
     GetCredentials => credentials::read,
     RestoreCredentials => credentials::restore,

@@ -79,7 +79,7 @@ fn own_status(core: &Core) -> ClusterStatus {
         record: core.record(),
         state: NodeState::Online,
         version: Some(VERSION.to_owned()),
-        disk_used_percent: Some(core.guard.used_percent()),
+        disk_used_percent: core.guard.measured_percent(),
         zone: None,
     };
     let held = core.host.groups();

@@ -9,11 +9,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aspen_core::request::transfers::RepairProgress;
 use aspen_core::{GroupId, LogIndex, NodeId, Transport, runtime};
 use aspen_storage::state::SnapshotReader;
 use aspen_storage::{GroupLog, start_writeback};
 use futures_util::future::BoxFuture;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
+use parking_lot::Mutex;
 
 use super::snapshot_files::{RepairMessage, RepairReply};
 use super::{POLL_INTERVAL, call};
@@ -32,6 +34,7 @@ pub struct SnapshotFetch {
     log: Arc<dyn GroupLog>,
     path: PathBuf,
     pacing: SnapshotPacing,
+    progress: Mutex<Option<RepairProgress>>,
 }
 
 impl SnapshotFetch {
@@ -42,7 +45,13 @@ impl SnapshotFetch {
         log: Arc<dyn GroupLog>,
         path: PathBuf,
     ) -> Self {
-        Self { transport, group, log, path, pacing: SnapshotPacing::default() }
+        let (pacing, progress) = Default::default();
+        Self { transport, group, log, path, pacing, progress }
+    }
+
+    /// Returns the progress of the latest download, once a peer has built the snapshot.
+    pub fn progress(&self) -> Option<RepairProgress> {
+        *self.progress.lock()
     }
 
     /// Makes the download [yield to clients](RaftHost::yield_to) as the host's transfers do.
@@ -84,6 +93,8 @@ impl SnapshotFetch {
                 RepairReply::Chunk(_) => return Err(unexpected()),
             }
         };
+        *self.progress.lock() =
+            Some(RepairProgress { group: self.group, received_bytes: 0, total_bytes: len_bytes });
         let path = self.path.clone();
         let file = &Arc::new(runtime::spawn_blocking(move || create(&path)).await??);
         let throttle = &self.pacing.throttle(len_bytes).await;
@@ -93,6 +104,9 @@ impl SnapshotFetch {
                 RepairReply::Chunk(chunk) if chunk.len() as u64 == end - offset => chunk,
                 _ => return Err(unexpected()),
             };
+            if let Some(progress) = self.progress.lock().as_mut() {
+                progress.received_bytes += end - offset;
+            }
             let file = file.clone();
             let write = move || {
                 file.write_all_at(&chunk, offset).map(|()| start_writeback(&file, offset..end))

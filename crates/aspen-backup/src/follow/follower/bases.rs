@@ -74,6 +74,7 @@ pub(super) async fn write_base(
     moment.manifest.iter_mut().for_each(|manifest| manifest.is_followed = true);
     let (header, manifest) = (moment.header.clone(), moment.manifest.clone());
     let path = plan.files().base_path(&header);
+    let _reported = plan.progress.begin_base();
     let len_bytes = path.write_backup(store, &moment, &plan.progress).await?.len_bytes;
     moment.release().await;
     Ok(BaseFile { path, header, manifest, len_bytes })

@@ -17,11 +17,14 @@ pub(super) fn lines(sample: &ClusterSample) -> Vec<String> {
 
 pub(super) fn json(sample: &ClusterSample) -> Json {
     let quarantined = sample.quarantined().map(|(node, it)| {
+        let repair = sample.repair_of(node, it.group);
         json!({
             "node": node.get(),
             "group": it.group.to_string(),
             "reason": it.reason,
             "blocked_by": it.blocked_by,
+            "received_bytes": repair.map(|repair| repair.received_bytes),
+            "total_bytes": repair.map(|repair| repair.total_bytes),
         })
     });
     json!({

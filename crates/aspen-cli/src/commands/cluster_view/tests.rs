@@ -100,6 +100,7 @@ fn sampled(status: ClusterStatus) -> ClusterSample {
         upgrade: None,
         resize: None,
         auto_growth: None,
+        transfers: Vec::new(),
         restoring: Vec::new(),
         integrity: Vec::new(),
         ailments: Vec::new(),

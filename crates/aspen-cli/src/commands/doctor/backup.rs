@@ -21,7 +21,7 @@ pub(super) fn job(sample: &ClusterSample) -> Option<Finding> {
     } else if job.problem.is_some() {
         Warning.of("backup_failing", state, action)
     } else {
-        Note.of("backup_age", state, "none; `aspen backup inspect` verifies the files")
+        Note.of("backup_age", state, "to verify the files, run `aspen backup inspect`")
     })
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use aspen_core::KeyRange;
 use aspen_core::request::{
     Request, access, backup, contention, credentials, etcd, growth, health, integrity, replication,
-    upgrade, watch,
+    transfers, upgrade, watch,
 };
 use aspen_core::turn::Footprint;
 use aspen_net::Ticket;
@@ -46,7 +46,7 @@ targets! {
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
     backup::GetBackupJob, credentials::GetCredentialsRevision, credentials::GetCredentials,
-    credentials::RestoreCredentials => |_| Target::Cluster;
+    credentials::RestoreCredentials, transfers::GetTransfers => |_| Target::Cluster;
     access::IssueTicket => |request| Target::NewTicket(request);
     access::ReissueTicket, access::RevokeTicket => |request| Target::Ticket(&request.name);
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
