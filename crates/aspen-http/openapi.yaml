@@ -184,7 +184,7 @@ paths:
     get:
       operationId: watch
       summary: Stream changes as server-sent events
-      description: A `change` event has the `events` of one transaction. Each is an Entry, or only a key for a delete,
+      description: A `change` event has the `events` of whole transactions. Each is an Entry, or only a key for a delete,
         with `type` (put or delete), `revision`, `created` and optionally `previous`. A `progress` event only advances
         the id. A `problem` event ends the stream.
       parameters:

@@ -31,6 +31,7 @@ pub(crate) struct Call {
     headers: HeaderMap,
     /// The mutex only makes the call `Sync`.
     body: Mutex<Body>,
+    received: Option<Bytes>,
     memory: Permit,
 }
 
@@ -52,7 +53,8 @@ impl Call {
         let namespace = params.bytes("namespace").map(Namespace::new).transpose()?;
         let namespace = namespace.unwrap_or_else(|| server.namespace.clone());
         let memory = server.limits.memory.take(0)?;
-        Ok(Self { server, caller, params, namespace, headers, body: Mutex::new(body), memory })
+        let body = Mutex::new(body);
+        Ok(Self { server, caller, params, namespace, headers, body, received: None, memory })
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -114,7 +116,16 @@ impl Call {
         if json.is_object() { Ok(json) } else { Err(invalid("the body", "expected an object")) }
     }
 
+    /// Receives a JSON body before the handler asks for it.
+    pub(crate) async fn receive_early(&mut self) -> Result<()> {
+        self.received = Some(self.receive(JSON_SIZE).await?);
+        Ok(())
+    }
+
     async fn receive(&mut self, limit: SizeLimit) -> Result<Bytes> {
+        if let Some(bytes) = self.received.take() {
+            return Ok(bytes);
+        }
         let body = std::mem::take(self.body.get_mut());
         let (bytes, permit) = body::receive(body, limit, &self.server.limits.memory).await?;
         self.memory.merge(permit);

@@ -18,7 +18,7 @@ use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 
 use crate::limits::Limit;
-use crate::problem::{Code, Result};
+use crate::problem::{Code, Problem, Result};
 
 const HTTP_TICKETS_MAX: usize = 256;
 const HTTP_HANDSHAKES_MAX: u32 = 32;
@@ -173,8 +173,16 @@ impl Caller {
         }
     }
 
+    /// Turns a 403 into a 401 if the ticket is no longer valid.
+    pub(crate) async fn explain_denial(&self, mut problem: Problem) -> Problem {
+        if problem.code == Code::Denied && self.has_ended().await {
+            problem.code = Code::Unauthorized;
+        }
+        problem
+    }
+
     /// Returns whether the ticket has expired or been revoked. Any valid one may list the shards.
-    pub(crate) async fn has_ended(&self) -> bool {
+    async fn has_ended(&self) -> bool {
         matches!(self.client.control(ControlRequest::Shards).await, Err(ControlError::Denied(_)))
     }
 }

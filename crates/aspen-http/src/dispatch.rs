@@ -13,6 +13,7 @@ use serde_json::json;
 
 use crate::call::Call;
 use crate::clients::Caller;
+use crate::limits::Limits;
 use crate::problem::{Code, Problem, Result};
 use crate::reply::Reply;
 use crate::routes::{Kind, ROUTES, Route};
@@ -75,7 +76,8 @@ async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> R
     let (head, body) = request.into_parts();
     let caller = authenticate(&server, &head.headers).await?;
     let mut call = Call::new(server.clone(), caller, route, head, body)?;
-    let permit = server.limits.requests.take(1)?;
+    let Limits { waits, requests, .. } = &server.limits;
+    let permit = if route.kind == Kind::Wait { waits } else { requests }.take(1)?;
     let handling = async move {
         let _permit = permit;
         match handle(&mut call, route).await {
@@ -93,17 +95,19 @@ async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> R
 
 async fn handle(call: &mut Call, route: &Route) -> Result<Reply> {
     let _query = match route.kind {
-        Kind::Query => Some(call.server.limits.queries.take_soon().await?),
+        Kind::Query => {
+            // A slow upload must not hold one of the few permits.
+            call.receive_early().await?;
+            Some(call.server.limits.queries.take_soon().await?)
+        }
         _ => None,
     };
     let reply = (route.handler)(call).await?;
     reply.held_in(&call.server.limits.memory).map_err(|problem| problem.uncertain(true))
 }
 
-async fn refine(mut problem: Problem, caller: &Caller, route: &Route) -> Problem {
-    if problem.code == Code::Denied && Box::pin(caller.has_ended()).await {
-        problem.code = Code::Unauthorized;
-    }
+async fn refine(problem: Problem, caller: &Caller, route: &Route) -> Problem {
+    let mut problem = Box::pin(caller.explain_denial(problem)).await;
     // A snapshot's locks can have an unknown outcome too, but they change no data.
     problem.may_have_applied &= route.writes();
     problem

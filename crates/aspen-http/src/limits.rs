@@ -9,9 +9,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{Code, Problem, Result};
 
-const HTTP_CONNECTIONS_MAX: u32 = 4_096;
+const HTTP_CONNECTIONS_MAX: u32 = 5_120;
 const HTTP_REQUESTS_MAX: u32 = 1_024;
 const HTTP_WATCHES_MAX: u32 = 2_048;
+
+/// Separate from other requests, which renew leases and end the waits.
+const HTTP_WAITS_MAX: u32 = 1_024;
 
 /// Requests that can each read megabytes before their response is counted.
 const HTTP_QUERIES_MAX: u32 = 64;
@@ -24,7 +27,7 @@ pub(crate) const SMALL_BYTES: usize = 16 * 1024;
 
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
-const _: () = assert!(HTTP_REQUESTS_MAX + HTTP_WATCHES_MAX < HTTP_CONNECTIONS_MAX);
+const _: () = assert!(HTTP_REQUESTS_MAX + HTTP_WATCHES_MAX + HTTP_WAITS_MAX < HTTP_CONNECTIONS_MAX);
 
 pub(crate) type Permit = OwnedSemaphorePermit;
 
@@ -32,6 +35,7 @@ pub(crate) struct Limits {
     pub(crate) connections: Limit,
     pub(crate) requests: Limit,
     pub(crate) watches: Limit,
+    pub(crate) waits: Limit,
     pub(crate) queries: Limit,
     pub(crate) memory: Limit,
 }
@@ -48,6 +52,7 @@ impl Limits {
             connections: Limit::new("HTTP_CONNECTIONS_MAX", HTTP_CONNECTIONS_MAX),
             requests: Limit::new("HTTP_REQUESTS_MAX", HTTP_REQUESTS_MAX),
             watches: Limit::new("HTTP_WATCHES_MAX", HTTP_WATCHES_MAX),
+            waits: Limit::new("HTTP_WAITS_MAX", HTTP_WAITS_MAX),
             queries: Limit::new("HTTP_QUERIES_MAX", HTTP_QUERIES_MAX),
             memory: Limit::new("HTTP_BUFFERED_BYTES_MAX", HTTP_BUFFERED_BYTES_MAX),
         }

@@ -26,6 +26,6 @@ impl Paging {
 
     pub(crate) fn decode<T: DeserializeOwned>(&self, cursor: Option<&str>) -> Result<Option<T>> {
         let decoded = cursor.map(|cursor| opaque::decode(&self.0, cursor)).transpose();
-        decoded.map_err(|_| invalid("cursor", "it is malformed, or belongs to another request"))
+        decoded.map_err(|_| invalid("cursor", "malformed, or from another request or cluster"))
     }
 }

@@ -60,7 +60,8 @@ test("revocation and expiry end requests and watches", async () => {
   const leaked = await issue("--name leaked");
   const next = await leaked.watch("prefix=a");
   await cluster.aspen("ticket revoke leaked");
-  assert.match((await next("problem")).detail, /revoked/);
+  const { status, detail } = await next("problem");
+  assert.match(`${status} ${detail}`, /^401 .*revoked/);
   const fresh = await cluster.serve();
   for (const caller of [leaked, brief, fresh.as(leaked.ticket)]) {
     await eventually(() => caller.fails("401 unauthorized", "GET count"));

@@ -62,6 +62,10 @@ test("pages of one shard show one state", async () => {
 test("a cursor continues only its own request", async () => {
   const [[route, request], [, { cursor }]] = [REQUESTS[0], await secondPage(REQUESTS[1])];
   await api.fails("400 invalid", route, { ...request, cursor });
+  const points = await secondPage(REQUESTS[2]);
+  for (const method of ["DELETE", "PUT"]) await api.ok(`${method} timeseries/points`);
+  await api.fails("400 invalid", ...points);
+  await write(1);
 });
 
 test("a compaction expires cursors", async () => {

@@ -55,16 +55,36 @@ test("slow requests are ended", async () => {
   await api.fails("404 not_found", "GET kv/slow");
 });
 
-test("too many queries are refused, and the server recovers", async () => {
-  // A megabyte of each body keeps its request open for 20 seconds.
-  const sockets = Array.from({ length: 65 }, () =>
-    send(head("POST /v1/read", 2e6) + " ".repeat(1e6)).on("error", () => {}),
-  );
-  const refusal = await Promise.any(sockets.map((socket) => once(socket, "data")));
-  assert.match(`${refusal}`, /^HTTP\S+ 429.*retry-after/s);
-  await api.ok("PUT kv/unaffected");
-  for (const socket of sockets) socket.destroy();
+test("too many queries are refused, and the server recovers", async (t) => {
+  const node = cluster.nodes.get(1);
+  t.after(() => node.kill("SIGCONT"));
+  node.kill("SIGSTOP");
+  const responses = Array.from({ length: 65 }, () => api.fetch("GET count"));
+  const refusal = await Promise.any(responses);
+  node.kill("SIGCONT");
+  assert.deepEqual([refusal.status, refusal.headers.get("retry-after")], [429, "1"]);
+  await Promise.all(responses);
   await eventually(() => api.ok("GET count"));
+});
+
+test("slow uploads and too many waits leave room for other requests", async (t) => {
+  const sockets = [];
+  t.after(() => sockets.map((socket) => socket.destroy()));
+  const body = JSON.stringify({ wait_ms: 30_000 });
+  // A megabyte of a body keeps its request open for 20 seconds.
+  for (const [count, request] of [
+    [1025, head("POST /v1/queues/q/receive", body.length) + body],
+    [65, head("POST /v1/read", 2e6) + " ".repeat(1e6)],
+  ]) {
+    for (let sent = 0; sent < count; sent++) {
+      sockets.push(send(request).on("error", () => {}));
+      await once(sockets.at(-1), "connect");
+    }
+  }
+  const refusal = await Promise.any(sockets.map((socket) => once(socket, "data")));
+  assert.match(`${refusal}`, /HTTP_WAITS_MAX/);
+  await api.ok("PUT kv/unaffected");
+  await api.ok("GET count");
 });
 
 test("TLS", async () => {

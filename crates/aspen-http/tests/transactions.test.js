@@ -112,6 +112,16 @@ test("a resize keeps ETags, cursors and watches, and hides no change from a toke
   }
 });
 
+test("servers that have not seen a resize accept new commits", async (t) => {
+  const [cluster, api] = await start(t, { shards: 3 });
+  const other = await cluster.serve();
+  for (const server of [api, other]) await server.ok("GET count");
+  await cluster.aspen("shard resize 2");
+  await api.putAll(numbered("k/", 8));
+  const { token } = await api.ok("GET count");
+  await eventually(() => other.ok("POST commit", { tokens: [token] }));
+});
+
 test("compactions and restores expire tokens", async (t) => {
   const [cluster, api] = await start(t, { shards: 2 });
   await api.putAll(numbered("k/", 8));
@@ -127,10 +137,11 @@ test("compactions and restores expire tokens", async (t) => {
   await cluster.aspen("restore saved --prefix k/");
   await isRefused(api, "409 token_expired", emptied.token);
 
-  const [copy, restored] = await start(t, { shards: 2 });
+  const [copy, restored] = await start(t, { shards: 3 });
   await copy.aspen("restore", `${cluster.dir}/saved`);
   await isRefused(restored, "409 token_expired", (await api.ok("GET range?prefix=k/")).token);
   await restored.ok("PUT kv/k/000", "new", { "if-match": `"${page.entries[0].mod_revision}"` });
+  await restored.fails("410 compacted", `GET watch?prefix=k/&after=${page.position}`);
   await restored.as(api.ticket).fails("401 unauthorized", "GET kv/k/000");
 });
 

@@ -1,14 +1,19 @@
 //! Keys as a tree whose folders end with `/`, read one folder at a time.
 
+use std::time::Duration;
+
 use aspen_core::{
     Consistency, Key, KeyRange, KeyValue, KeyValueStore, Projection, ReadError, ReadRequest,
-    Revision, ScanRequest,
+    Revision, ScanRequest, runtime,
 };
 
 use crate::text;
 
 /// How many items of a folder are listed at once. Each large folder among them costs a request.
 const LISTED_ITEMS_MAX: usize = 200;
+
+/// A listing ends early after this long, because each request goes to every shard.
+const LISTING_TIME: Duration = Duration::from_secs(2);
 
 /// An item of a folder.
 #[derive(Debug, PartialEq, Eq)]
@@ -96,21 +101,20 @@ pub async fn list_prefix(
     start: Vec<u8>,
 ) -> Result<Listing, ReadError> {
     let (folder, mut items) = (folder_of(prefix), Vec::<TreeItem>::new());
-    while items.len() <= LISTED_ITEMS_MAX {
+    let deadline = runtime::now() + LISTING_TIME;
+    while items.is_empty() || (items.len() <= LISTED_ITEMS_MAX && runtime::now() < deadline) {
         let from = items.last().map_or_else(|| start.clone(), TreeItem::end);
         let range = KeyRange { start: from.into(), ..KeyRange::prefix(prefix.to_vec()) };
         let (limit, projection) = (LISTED_ITEMS_MAX as u32 + 1, Projection::KeysOnly);
         let page = store.scan(ScanRequest { limit, projection, ..ScanRequest::new(range) }).await?;
         items.extend(page.entries.into_iter().map(|entry| TreeItem::in_folder(folder, entry.key)));
         items.dedup();
-        if page.cursor.is_none() {
-            break;
+        if page.cursor.is_none() && items.len() <= LISTED_ITEMS_MAX {
+            return Ok(Listing { start, items });
         }
     }
-    if items.len() > LISTED_ITEMS_MAX {
-        items.truncate(LISTED_ITEMS_MAX);
-        items.extend(items.last().map(TreeItem::end).map(TreeItem::More));
-    }
+    items.truncate(LISTED_ITEMS_MAX);
+    items.extend(items.last().map(TreeItem::end).map(TreeItem::More));
     Ok(Listing { start, items })
 }
 

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{Position, Watch, WatchRequest, WatchStream, WatchUpdate, runtime};
+use aspen_core::{Position, Watch, WatchError, WatchRequest, WatchStream, WatchUpdate, runtime};
 use aspen_text::Dialect::Http;
 use axum::body::Body;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use crate::Server;
 use crate::call::Call;
 use crate::clients::Caller;
 use crate::limits::Permit;
-use crate::problem::Result;
+use crate::problem::{Code, Problem, Result};
 use crate::reply::Reply;
 
 /// Comments at this interval keep proxies from closing a quiet stream, and reveal dead peers.
@@ -29,7 +29,7 @@ const REFUSAL_WAIT: Duration = Duration::from_millis(500);
 struct Subscription {
     updates: WatchStream,
     server: Arc<Server>,
-    _caller: Arc<Caller>,
+    caller: Arc<Caller>,
     _permit: Permit,
 }
 
@@ -39,20 +39,31 @@ pub(super) async fn open(call: &Call) -> Result<Reply> {
     let after: Option<Position> = after.map(str::parse).transpose()?;
     let mut request = WatchRequest::new(call.params.range()?).with_progress();
     request.previous = call.params.flag("previous")?;
+    request.validate()?;
     let etcd = call.etcd().await?;
     let store = etcd.as_ref().map_or::<&dyn Watch, _>(call.client(), |etcd| etcd);
     let updates = match &after {
-        Some(position) => store.watch_after(request, position).await?,
+        Some(position) => store.watch_after(request, position).await.map_err(cannot_resume)?,
         None => store.watch(request).await?,
     };
-    let (server, _caller) = (call.server.clone(), call.caller.clone());
-    let mut subscription = Subscription { updates, server, _caller, _permit };
+    let (server, caller) = (call.server.clone(), call.caller.clone());
+    let mut subscription = Subscription { updates, server, caller, _permit };
     let first = match after {
         Some(_) => subscription.next_within(REFUSAL_WAIT).await?,
         None => subscription.event("progress", "{}")?,
     };
     let rest = stream::unfold(Some(subscription), |state| async { state?.advance().await });
     Ok(Reply::events(Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>))))
+}
+
+/// The request is valid, so an invalid position is from other shards, as after a restore.
+fn cannot_resume(error: WatchError) -> Problem {
+    match error {
+        WatchError::Invalid(cause) => {
+            Code::Compacted.because(format!("{cause}; read the range again"))
+        }
+        other => other.into(),
+    }
 }
 
 impl Subscription {
@@ -67,6 +78,7 @@ impl Subscription {
         Some(match next {
             Ok(event) => (event, Some(self)),
             Err(problem) => {
+                let problem = Box::pin(self.caller.explain_denial(problem)).await;
                 (format!("event: problem\ndata: {}\n\n", problem.into_json()).into(), None)
             }
         })

@@ -1,6 +1,7 @@
 //! Commits writes if the reads of some tokens are still current.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aspen_core::{
     Access, Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Participant, Position,
@@ -24,8 +25,32 @@ pub(crate) async fn commit(
     tokens: &[Token],
     writes: &[Operation],
 ) -> Result<Option<Revision>> {
-    let store = fixed(caller.database.store(), None).await?;
-    let mut plan = Plan { store: &*store, parts: BTreeMap::new(), items: 0 };
+    let cluster = caller.database.store();
+    let mut store = fixed(cluster, None).await?;
+    loop {
+        let problem = match commit_to(&*store, caller, tokens, writes).await {
+            Err(problem) if problem.code == Code::TokenExpired => problem,
+            result => return result,
+        };
+        // The tokens may be newer than this server's shard map. Looking one up refreshes the map.
+        if let Some(token) = tokens.first() {
+            let _ = fixed(cluster, Some(&token.position)).await;
+        }
+        let latest = fixed(cluster, None).await?;
+        if Arc::ptr_eq(&latest, &store) {
+            return Err(problem);
+        }
+        store = latest;
+    }
+}
+
+async fn commit_to(
+    store: &dyn KeyValueStore,
+    caller: &Caller,
+    tokens: &[Token],
+    writes: &[Operation],
+) -> Result<Option<Revision>> {
+    let mut plan = Plan { store, parts: BTreeMap::new(), items: 0 };
     tokens.iter().try_for_each(|token| plan.add_reads(token, writes.is_empty()))?;
     writes.iter().try_for_each(|write| plan.add_write(write))?;
     let bytes = plan.parts.values().map(Transaction::len_bytes).sum();

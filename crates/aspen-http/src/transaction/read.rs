@@ -14,6 +14,7 @@ use crate::problem::{Code, Problem, Result};
 
 /// After this many conflicts, a read takes a snapshot, which may briefly hold back writers.
 const OPTIMISTIC_ATTEMPTS: u32 = 3;
+const ATTEMPTS_WITHOUT_SNAPSHOT: u32 = 50;
 
 type Found = (Vec<Option<KeyValue>>, Token);
 
@@ -21,23 +22,34 @@ pub(crate) async fn read_keys(caller: &Caller, keys: &[Key]) -> Result<Found> {
     let (Some(first), Some(last)) = (keys.iter().min(), keys.iter().max()) else {
         return Err(Code::Invalid.because("keys: expected at least one"));
     };
-    for _ in 0..OPTIMISTIC_ATTEMPTS {
-        match read_and_validate(caller, keys).await {
-            Err(problem) if matches!(problem.code, Code::Conflict | Code::TokenExpired) => {}
-            result => return result,
-        }
+    match read_optimistically(caller, keys, OPTIMISTIC_ATTEMPTS).await {
+        Err(problem) if has_changed(&problem) => {}
+        result => return result,
     }
     let span = KeyRange::half_open(first.clone().into_bytes(), last.successor());
     let snapshot = match caller.database.snapshot_of(&span).await.map_err(Problem::from) {
         // The keys are under different prefixes of a scoped ticket.
         Err(problem) if problem.code == Code::Denied => {
-            return read_and_validate(caller, keys).await;
+            return read_optimistically(caller, keys, ATTEMPTS_WITHOUT_SNAPSHOT).await;
         }
         snapshot => snapshot?,
     };
     let found = snapshot.get_many(keys).await?;
     let token = Token::of_keys(snapshot.position().clone(), keys, &found);
     Ok((found, token))
+}
+
+async fn read_optimistically(caller: &Caller, keys: &[Key], mut attempts: u32) -> Result<Found> {
+    loop {
+        match read_and_validate(caller, keys).await {
+            Err(problem) if has_changed(&problem) && attempts > 1 => attempts -= 1,
+            result => return result,
+        }
+    }
+}
+
+fn has_changed(problem: &Problem) -> bool {
+    matches!(problem.code, Code::Conflict | Code::TokenExpired)
 }
 
 async fn read_and_validate(caller: &Caller, keys: &[Key]) -> Result<Found> {

@@ -36,6 +36,8 @@ pub struct PointPage {
 pub struct PointCursor {
     position: Bytes,
     series: Series,
+    /// Tells a collection from a later one with the same name.
+    collection: Bytes,
     at_ns: i64,
 }
 
@@ -69,7 +71,9 @@ impl TimeSeries {
                 let mut points = self.points_at(&snapshot, id, times, room + 1).await?;
                 if let Some(&Point { at_ns, .. }) = points.get(room) {
                     let position = snapshot.position().encode()?;
-                    page.cursor = Some(PointCursor { position, series: series.clone(), at_ns });
+                    let (series, collection) =
+                        (series.clone(), self.registry.keys.whole_collection().start);
+                    page.cursor = Some(PointCursor { position, series, collection, at_ns });
                 }
                 points.truncate(room);
                 room -= points.len();
@@ -96,7 +100,10 @@ impl TimeSeries {
         let mut names = keys.of_metric(&selector.metric)?;
         let snapshot = match cursor {
             None => database.snapshot_of(&keys.whole_collection()).await?,
-            Some(PointCursor { position, series, at_ns }) => {
+            Some(cursor) if cursor.collection != keys.whole_collection().start => {
+                return Err(InvalidRequest::new("the cursor belongs to another collection").into());
+            }
+            Some(PointCursor { position, series, at_ns, .. }) => {
                 validate_time(*at_ns)?;
                 names.start = self.registry.name_key(series)?.into_bytes();
                 database.snapshot_at(Position::decode(position)?)
