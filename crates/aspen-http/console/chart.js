@@ -12,11 +12,19 @@ export const LINES_MAX = 8;
 const SIZE = 1000;
 const DAY_MS = 86_400_000;
 
-/** Returns round values, from the top, that enclose zero and all points. @param {Line[]} lines */
+/** The axis leaves out zero if the values differ by less than this share. */
+const NARROW = 0.25;
+
+/** Returns round values, from the top, that enclose all points. @param {Line[]} lines */
 function ticks(lines) {
-  const values = lines.flatMap(({ points }) => points.map(([, value]) => value ?? 0));
-  const low = Math.min(0, ...values);
-  const high = Math.max(0, ...values) || (low ? 0 : 1);
+  const values = lines.flatMap(({ points }) => points.flatMap(([, value]) => value ?? []));
+  let [low, high] = [Math.min(...values), Math.max(...values)];
+  const spread = (high - low) / Math.abs(high);
+  // A smaller spread is the rounding error of equal values.
+  if (!(spread > 1e-12 && spread < NARROW)) {
+    low = Math.min(0, low);
+    high = Math.max(0, high) || (low ? 0 : 1);
+  }
   const rough = high / 4 - low / 4;
   const magnitude = 10 ** Math.floor(Math.log10(rough));
   const step = magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= rough) ?? 10);
@@ -36,11 +44,19 @@ function outline(points, place) {
   return steps.join("");
 }
 
-/** @param {Line[]} lines @param {number} time */
-function legendAt(lines, time) {
+/** Formats with enough digits to tell the marks apart. @param {number[]} marks */
+function formatter(marks) {
+  if (marks.includes(0)) return compact;
+  const steps = Math.abs(marks[0] / (marks[0] - marks[1]));
+  const maximumSignificantDigits = Math.ceil(Math.log10(steps) || 0) + 2;
+  return new Intl.NumberFormat("en", { maximumSignificantDigits }).format;
+}
+
+/** @param {Line[]} lines @param {number} time @param {(value: number) => string} format */
+function legendAt(lines, time, format) {
   return lines.map(({ name, points }, index) => {
     const value = points.findLast(([at]) => at <= time)?.[1] ?? null;
-    const shown = el("strong", {}, value === null ? "–" : compact(value));
+    const shown = el("strong", {}, value === null ? "–" : format(value));
     return el("span", {}, el("i", { class: `swatch line-${index}` }), name, shown);
   });
 }
@@ -48,6 +64,7 @@ function legendAt(lines, time) {
 /** @param {string} label @param {Line[]} lines @param {number} from @param {number} to */
 export function chart(label, lines, from, to) {
   const marks = ticks(lines);
+  const format = formatter(marks);
   /** @param {number} value */
   const y = (value) => (SIZE * (marks[0] - value)) / (marks[0] - marks[marks.length - 1]);
   /** @param {number} time @param {number} value */
@@ -57,7 +74,7 @@ export function chart(label, lines, from, to) {
     to - from < DAY_MS && Date.now() - from < DAY_MS
       ? clock(time)
       : new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "short" });
-  const legend = el("figcaption", { class: "legend" }, legendAt(lines, to));
+  const legend = el("figcaption", { class: "legend" }, legendAt(lines, to, format));
   const cursor = svg("path", { class: "cursor" });
   const plot = svg(
     "svg",
@@ -77,13 +94,13 @@ export function chart(label, lines, from, to) {
     const share = offsetX / plot.clientWidth;
     const time = from + share * (to - from);
     cursor.setAttribute("d", `M${share * SIZE} 0V${SIZE}`);
-    fill(legend, legendAt(lines, time), when(time));
+    fill(legend, legendAt(lines, time, format), when(time));
   });
   plot.addEventListener("pointerleave", () => {
     cursor.removeAttribute("d");
-    fill(legend, legendAt(lines, to));
+    fill(legend, legendAt(lines, to, format));
   });
-  const values = axis("values", marks.map(compact));
+  const values = axis("values", marks.map(format));
   return el(
     "figure",
     {},

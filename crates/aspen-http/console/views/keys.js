@@ -51,7 +51,7 @@ export function keysView({ ticket, namespace, params, signal }) {
     listing(await loadPage({ prefix, from: params.from, etcd }, signal), prefix, selected, choose),
   );
   if (selected) choose(selected);
-  list.addEventListener("keydown", moveFocus);
+  addEventListener("keydown", (event) => moveFocus(event, list), { signal });
   const search = input(escaped(prefix), "users/  (write other bytes as \\xff)");
   const keyspaces = select(["Aspen", "etcd"], params.keyspace ?? "", (keyspace) =>
     navigate({ ...place(""), keyspace }),
@@ -124,12 +124,15 @@ function listing(page, prefix, selected, choose) {
   ];
 }
 
-/** @param {KeyboardEvent} event */
-function moveFocus(event) {
-  const item = document.activeElement;
-  const next = { ArrowDown: item?.nextElementSibling, ArrowUp: item?.previousElementSibling }[
-    event.key
-  ];
+/** @param {KeyboardEvent} event @param {HTMLElement} list */
+function moveFocus(event, list) {
+  const item = list.querySelector(":focus");
+  // Opening a folder focuses the view.
+  const first = document.querySelector("main:focus .items > *");
+  const next = {
+    ArrowDown: item?.nextElementSibling ?? first,
+    ArrowUp: item?.previousElementSibling,
+  }[event.key];
   if (!(next instanceof HTMLElement)) return;
   event.preventDefault();
   next.focus();
