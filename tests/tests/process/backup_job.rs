@@ -82,3 +82,21 @@ async fn process_a_backup_and_a_watch_continue_with_a_replaced_ticket_file() {
     cluster.restart_with(1, &["--cookie=new"]).await;
     both_see(&cluster, "after");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_the_job_reports_the_size_of_a_running_backup() {
+    let Some(mut cluster) = ProcessCluster::start(1).await.with_sync_delays() else { return };
+    let to = cluster.directory().join("backups").display().to_string();
+    cluster.upgrade_with(1, &["--backup-to", &to, "--backup-every-ms", "1000"]).await;
+    let run = |arguments: &str| output(&mut aspen(&cluster.ticket(), arguments));
+    let written = || {
+        let status: serde_json::Value = run("cluster status --json")?.parse().unwrap();
+        Ok::<_, String>(status["backup"]["written_bytes"].as_u64())
+    };
+    cluster.delay_syncs(1, std::time::Duration::from_millis(500));
+    eventually(|| {
+        run("kv set k v")?;
+        written()?.filter(|bytes| *bytes > 0).ok_or("no backup is running".to_owned())
+    });
+    eventually(|| written()?.map_or(Ok(()), |bytes| Err(format!("{bytes} bytes"))));
+}

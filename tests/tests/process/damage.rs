@@ -462,3 +462,21 @@ async fn process_soak_200_damaged_bytes() {
     wait_until_sound(&cluster);
     client.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_repair_reports_its_progress() {
+    let Some(mut cluster) = ProcessCluster::start(3).await.with_sync_delays() else { return };
+    fill(&cluster).await.close().await;
+    cluster.terminate(1).await;
+    flip(&cluster, 1, "shard-0", "aspen_version");
+    // Keeps the node installing the snapshot for a few seconds.
+    cluster.delay_syncs(1, Duration::from_secs(1));
+    cluster.restart(1);
+    wait_for_integrity(&cluster, |integrity| {
+        let repair = &integrity["quarantined"][0];
+        repair["total_bytes"].as_u64() > Some(KEYS)
+            && repair["received_bytes"] == repair["total_bytes"]
+    });
+    cluster.delay_syncs(1, Duration::ZERO);
+    wait_until_sound(&cluster);
+}
