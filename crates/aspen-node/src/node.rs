@@ -123,7 +123,7 @@ impl Node {
         // The gateway writes through the node's client.
         #[cfg(feature = "etcd")]
         self.started.drain_gateway().await;
-        self.composed.client().close().await;
+        self.composed.close_client().await;
         self.composed.core().watches.close();
         self.started.stop().await;
         tracing::info!(%node, "node has stopped");

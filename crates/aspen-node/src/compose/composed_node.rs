@@ -182,10 +182,14 @@ impl ComposedNode {
     /// Stops in order: its own clients, its tasks, then its groups, which refuse new writes and
     /// give those under way time to finish. Acknowledged writes are durable without it.
     pub async fn stop(&self) {
-        self.all_shards_sql.stop();
-        self.client.close().await;
+        self.close_client().await;
         self.core.watches.close();
         self.running.stop().await;
+    }
+
+    pub(crate) async fn close_client(&self) {
+        self.all_shards_sql.stop();
+        self.client.close().await;
     }
 
     /// Starts a task that ends with the node.
