@@ -21,7 +21,10 @@ pub(crate) async fn with_file<T: Send + 'static>(
 
 pub(crate) fn file_error(path: &Path, error: &io::Error) -> Error {
     let kind = match error.kind() {
-        io::ErrorKind::NotFound | io::ErrorKind::IsADirectory => ErrorKind::Invalid,
+        io::ErrorKind::NotFound
+        | io::ErrorKind::IsADirectory
+        | io::ErrorKind::NotADirectory
+        | io::ErrorKind::AlreadyExists => ErrorKind::Invalid,
         io::ErrorKind::PermissionDenied => ErrorKind::Denied,
         _ => ErrorKind::Unavailable,
     };

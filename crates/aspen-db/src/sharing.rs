@@ -10,12 +10,15 @@
 mod host_channel;
 mod host_file;
 
+use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Client, ClientOptions, PeerAddress, Ticket};
 use aspen_core::{ErrorKind, KeyValueStore, Rights, runtime};
 use aspen_node::Node;
+use futures_util::future::{Either, select};
 use tokio::sync::oneshot;
 
 use crate::builder::SERVING_TIMEOUT;
@@ -83,22 +86,40 @@ impl Participant {
         Err(self.unavailable("is locked by a process that does not serve it; is it suspended?"))
     }
 
-    /// Follows the host until this process takes over, and hosts until `stopped` resolves.
+    /// Hosts the node or follows its host, until `stopped` resolves.
     async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
         let mut pause = CHECK_INTERVAL;
-        while self.node.is_none() && runtime::timeout(pause, &mut stopped).await.is_err() {
+        loop {
+            if let Some(node) = self.node.take() {
+                if self.host_until(node, &mut stopped).await.is_break() {
+                    return;
+                }
+                (self.host, pause) = (None, FAILURE_PAUSE);
+            }
+            if runtime::timeout(pause, &mut stopped).await.is_ok() {
+                return;
+            }
             pause = CHECK_INTERVAL;
             if let Err(error) = self.check().await {
                 self.channel.disconnect(error.to_string());
                 (self.host, pause) = (None, FAILURE_PAUSE);
             }
         }
-        if let Some(node) = self.node {
-            let _ = stopped.await;
-            self.channel.set_local(None);
-            node.shutdown().await;
-            self.file.unlock().await;
-        }
+    }
+
+    /// Also gives up the directory after a disk error, from which only a new start recovers.
+    async fn host_until(&self, node: Node, stopped: &mut oneshot::Receiver<()>) -> ControlFlow<()> {
+        let next = match select(stopped, pin!(node.failed())).await {
+            Either::Left(_) => ControlFlow::Break(()),
+            Either::Right((group, _)) => {
+                self.channel.disconnect(format!("restarting after a disk error in {group}"));
+                ControlFlow::Continue(())
+            }
+        };
+        self.channel.set_local(None);
+        node.shutdown().await;
+        self.file.unlock().await;
+        next
     }
 
     async fn check(&mut self) -> Result<()> {

@@ -192,3 +192,34 @@ def test_only_the_owner_can_connect(host, tmp_path):
         (directory / "host.lock").chmod(0)
     with pytest.raises(aspen_db.DeniedError):
         aspen_db.open(directory)
+
+
+def test_another_users_unshared_directory_is_left_alone(tmp_path):
+    # Only root can give a file away, but anybody can link to one of root's.
+    if os.geteuid() == 0:
+        (tmp_path / "lock").touch()
+        os.chown(tmp_path / "lock", 12345, -1)
+    else:
+        (tmp_path / "lock").symlink_to("/")
+    with pytest.raises(aspen_db.DeniedError):
+        aspen_db.open(tmp_path)
+    assert not (tmp_path / "host.lock").exists()
+
+
+def test_a_host_recovers_from_a_disk_error(script):
+    child = script("""
+        from resource import RLIMIT_FSIZE, getrlimit, setrlimit
+        def put(value):
+            try:
+                return db.put("k", value) is None
+            except aspen_db.Error:
+                return False
+        db, limits = aspen_db.open("data"), getrlimit(RLIMIT_FSIZE)
+        db.put("kept", "v")
+        setrlimit(RLIMIT_FSIZE, (4096, limits[1]))
+        assert not put("x" * 900_000)
+        setrlimit(RLIMIT_FSIZE, limits)
+        assert any(map(put, "0123456789"))
+        print(db.get("kept"))
+    """)
+    assert child.finish() == "b'v'"

@@ -1,6 +1,6 @@
 //! The file that elects and announces the host of a shared directory; see `docs/format.md`.
 
-use std::fs::{DirBuilder, File, Permissions, TryLockError};
+use std::fs::{DirBuilder, File, Metadata, Permissions, TryLockError};
 use std::io::{self, Read, Seek};
 use std::net::SocketAddr;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, PermissionsExt};
@@ -83,16 +83,22 @@ impl HostFile {
 
 /// The file holds an admin ticket, so it must be private even if the directory is not.
 fn open_private(path: &Path) -> io::Result<File> {
+    // A database that was never shared has an owner, but no host file yet.
+    path.with_file_name("lock").metadata().iter().try_for_each(require_owned)?;
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
-    let owner = file.metadata()?.uid();
-    // Root is refused too: as the host, it would create files that the owner cannot open.
-    if owner != rustix::process::geteuid().as_raw() {
-        let message = format!("belongs to user {owner}; open the database as that user");
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
-    }
+    require_owned(&file.metadata()?)?;
     file.set_permissions(Permissions::from_mode(0o600))?;
     Ok(file)
+}
+
+/// Root is refused too: as the host, it would create files that the owner cannot open.
+fn require_owned(file: &Metadata) -> io::Result<()> {
+    if file.uid() == rustix::process::geteuid().as_raw() {
+        return Ok(());
+    }
+    let message = format!("the database belongs to user {}; open it as that user", file.uid());
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, message))
 }
 
 /// Without this, a takeover of a removed directory would continue with an empty database.
