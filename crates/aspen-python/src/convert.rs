@@ -12,6 +12,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyByteArray, PyBytes, PyDelta, PyMemoryView, PyString};
 use serde_json::value::RawValue;
 
+use crate::exit::call_python;
 use crate::failure::{Failure, InvalidError, Result};
 
 /// A century. Longer durations could overflow the clock.
@@ -25,6 +26,7 @@ pub(crate) fn wrong_type(expected: &str, found: &Bound<'_, PyAny>) -> PyErr {
 }
 
 /// Bytes. An argument may also be a string, which is encoded as UTF-8.
+#[derive(Clone)]
 pub(crate) struct Data(pub(crate) Bytes);
 
 impl AsRef<[u8]> for Data {
@@ -67,6 +69,7 @@ impl<'py> IntoPyObject<'py> for Data {
 }
 
 /// A value as JSON text. Python's `json` converts it, so integers of any size stay exact.
+#[derive(Clone)]
 pub(crate) struct JsonText(pub(crate) Box<RawValue>);
 
 impl From<Box<RawValue>> for JsonText {
@@ -80,7 +83,9 @@ impl FromPyObject<'_, '_> for JsonText {
 
     fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
         static ENCODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-        let text = ENCODE.import(object.py(), "aspen_db._json", "encode")?.call1((object,))?;
+        let text = call_python(|| {
+            ENCODE.import(object.py(), "aspen_db._json", "encode")?.call1((object,))
+        })?;
         let text = RawValue::from_string(text.extract()?);
         text.map(Self).map_err(|error| InvalidError::new_err(error.to_string()))
     }
@@ -107,7 +112,7 @@ into_python!(JsonText, |text, py| decode_json(py, text.0.get()));
 
 pub(crate) fn decode_json<'py>(py: Python<'py>, text: &str) -> PyResult<Bound<'py, PyAny>> {
     static DECODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    DECODE.import(py, "aspen_db._json", "raw_decode")?.call1((text,))?.get_item(0)
+    call_python(|| DECODE.import(py, "aspen_db._json", "raw_decode")?.call1((text,)))?.get_item(0)
 }
 
 /// A `timedelta`, or a number of seconds.

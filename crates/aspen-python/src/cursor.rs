@@ -25,9 +25,9 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// What each item counts for beside its value, which limits a batch to 512 items.
 const ITEM_BYTES: usize = 512;
 
-pub(crate) trait Item: for<'py> IntoPyObject<'py> + Send + 'static {}
+pub(crate) trait Item: for<'py> IntoPyObject<'py> + Clone + Send + 'static {}
 
-impl<T: for<'py> IntoPyObject<'py> + Send + 'static> Item for T {}
+impl<T: for<'py> IntoPyObject<'py> + Clone + Send + 'static> Item for T {}
 
 pub(crate) trait ValueItem: Item {
     fn len_bytes(&self) -> usize;
@@ -186,7 +186,10 @@ impl<T: Item> AnyBuffer for Buffer<T> {
         if self.items.is_empty() && self.stream.is_none() {
             return self.error.take().map_or(Ok(None), |error| Err(Failure::from(error).into()));
         }
-        PyList::new(py, self.items.drain(..)).map(Some)
+        // Ctrl-C can interrupt the conversion, so the items stay until it has succeeded.
+        let items = PyList::new(py, self.items.iter().cloned())?;
+        self.items.clear();
+        Ok(Some(items))
     }
 
     fn close(&mut self) {

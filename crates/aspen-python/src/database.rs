@@ -53,12 +53,14 @@ pub(crate) fn memory(py: Python<'_>, shards: i64) -> PyResult<Call> {
     start(py, async move { Ok(Aspen::memory_with_shards(to_count("shards", shards)?).await?) })
 }
 
-/// Closes every database of this process.
+/// Closes every database of this process, which is about to exit.
 #[pyfunction]
 pub(crate) fn close_all(py: Python<'_>) -> Option<Call> {
     let process = Process::started(py)?;
+    let calls_ended = crate::exit::begin();
     Some(Call::new(process, async {
         process.connections.close().await;
+        calls_ended.await;
         Ok(())
     }))
 }
@@ -158,7 +160,7 @@ impl Database {
         let call = self.0.call(|db| async move {
             let result = db.sql(query).await?;
             let rows = result.rows().iter().map(|row| row.iter().cloned().map(SqlCell).collect());
-            Ok((result.columns().to_vec(), rows.collect::<Vec<Vec<_>>>()))
+            Ok((rows.collect::<Vec<Vec<_>>>(), result.columns().to_vec()))
         });
         call?.spawned()
     }

@@ -14,6 +14,7 @@ use crate::connection::Handle;
 use crate::convert::{JsonText, decode_json, into_python};
 use crate::cursor::Cursor;
 use crate::database::Database;
+use crate::exit::call_python;
 use crate::failure::{Failure, Result};
 use crate::query::QueryArgument;
 use crate::transaction::Transaction;
@@ -34,12 +35,13 @@ impl From<Index> for DocumentIndex {
     }
 }
 
+#[derive(Clone)]
 struct Document(layer::Document);
 
 into_python!(Document, |document, py| {
     static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let arguments = (document.0.id().as_str(), decode_json(py, document.0.text())?);
-    CLASS.import(py, "aspen_db._types", "Document")?.call1(arguments)
+    let arguments = (decode_json(py, document.0.text())?, document.0.id().as_str());
+    call_python(|| CLASS.import(py, "aspen_db._types", "Document")?.call1(arguments))
 });
 
 /// A collection, alone or within a transaction.

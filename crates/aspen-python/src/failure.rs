@@ -1,17 +1,30 @@
 //! Errors, and their Python exceptions.
 
 use aspen_db::{Error, ErrorKind};
-use pyo3::{PyErr, import_exception};
+use pyo3::{PyErr, Python, import_exception};
 
-import_exception!(aspen_db.errors, ClosedError);
-import_exception!(aspen_db.errors, ConflictError);
-import_exception!(aspen_db.errors, CorruptError);
-import_exception!(aspen_db.errors, DeniedError);
-import_exception!(aspen_db.errors, ForkError);
-import_exception!(aspen_db.errors, InternalError);
-import_exception!(aspen_db.errors, InvalidError);
-import_exception!(aspen_db.errors, OutcomeUnknownError);
-import_exception!(aspen_db.errors, UnavailableError);
+macro_rules! exceptions {
+    ($($name:ident),+) => {
+        $(import_exception!(aspen_db.errors, $name);)+
+
+        /// On first use, an import would panic if the interpreter is exiting.
+        pub(crate) fn import_exceptions(py: Python<'_>) {
+            $(py.get_type::<$name>();)+
+        }
+    };
+}
+
+exceptions!(
+    ClosedError,
+    ConflictError,
+    CorruptError,
+    DeniedError,
+    ForkError,
+    InternalError,
+    InvalidError,
+    OutcomeUnknownError,
+    UnavailableError
+);
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 

@@ -12,6 +12,7 @@ mod convert;
 mod cursor;
 mod database;
 mod documents;
+mod exit;
 mod failure;
 mod flag;
 mod guard;
@@ -42,4 +43,10 @@ mod _native {
 
     #[pymodule_export]
     const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[pymodule_init]
+    fn init(module: &pyo3::Bound<'_, pyo3::types::PyModule>) -> pyo3::PyResult<()> {
+        crate::failure::import_exceptions(module.py());
+        Ok(())
+    }
 }

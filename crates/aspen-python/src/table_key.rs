@@ -7,8 +7,10 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBool, PyBytes, PyFloat, PyInt, PyString, PyTuple, PyType};
 
 use crate::convert::{Data, into_python, wrong_type};
+use crate::exit::call_python;
 use crate::failure::InvalidError;
 
+#[derive(Clone)]
 pub(crate) struct Key(pub(crate) Element);
 
 impl From<Element> for Key {
@@ -46,8 +48,8 @@ fn to_element(key: &Bound<'_, PyAny>, depth: usize) -> PyResult<Element> {
         Ok(float.value().into())
     } else if key.is_none() {
         Ok(Element::Null)
-    } else if key.is_instance(uuid_class(key.py())?)? {
-        Ok(Uuid::from_bytes(key.getattr("bytes")?.extract()?).into())
+    } else if call_python(|| key.is_instance(uuid_class(key.py())?))? {
+        Ok(Uuid::from_bytes(call_python(|| key.getattr("bytes"))?.extract()?).into())
     } else {
         Err(wrong_type("a key of type str, bytes, int, float, bool, UUID, None or tuple", key))
     }
@@ -74,7 +76,7 @@ into_python!(Key, |key, py| match key.0 {
     Element::Float(float) => float.into_bound_py_any(py),
     Element::Double(double) => double.into_bound_py_any(py),
     Element::Bool(truth) => truth.into_bound_py_any(py),
-    Element::Uuid(uuid) => uuid_class(py)?.call1((uuid.to_string(),)),
+    Element::Uuid(uuid) => call_python(|| uuid_class(py)?.call1((uuid.to_string(),))),
     Element::Versionstamp(stamp) => {
         Err(InvalidError::new_err(format!("the key {stamp} has no Python type")))
     }

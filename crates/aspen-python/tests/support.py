@@ -9,6 +9,7 @@ import time
 from contextlib import suppress
 
 PACKAGE = pathlib.Path(__file__).parent.parent
+CLI = os.environ.get("ASPEN_CLI", "aspen")
 
 # Reached only when something is broken.
 TIMEOUT = 120
@@ -51,5 +52,5 @@ class Child(subprocess.Popen):
 
 
 def cli(ticket, *arguments):
-    command = [os.environ.get("ASPEN_CLI", "aspen"), "--ticket", ticket, *arguments]
+    command = [CLI, "--ticket", ticket, *arguments]
     return subprocess.check_output(command, text=True)

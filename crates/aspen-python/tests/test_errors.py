@@ -69,3 +69,8 @@ def test_a_scan_raises_an_error_after_the_entries_before_it(db):
     assert next(entries) == ("a", 1)
     with pytest.raises(InvalidError, match='key "b"'):
         next(entries)
+
+
+def test_a_method_cannot_be_transactional(db):
+    with pytest.raises(TypeError, match="method"):
+        db.transactional(lambda self, tx: None)

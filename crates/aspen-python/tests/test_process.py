@@ -1,8 +1,10 @@
 """Signals, exits, forks, and directories that several processes share."""
 
+import asyncio
 import os
 import signal
 import stat
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -53,6 +55,77 @@ def test_exit_with_open_handles_is_quiet(script):
         kept = asyncio.run(main()), watch.next()
     """)
     assert child.finish() == ""
+
+
+def test_exit_while_daemon_threads_convert_values(script):
+    child = script("""
+        table, started = aspen_db.memory().table("t"), threading.Barrier(5)
+        def write(value=[{"a": number} for number in range(100)]):
+            started.wait()
+            while True:
+                try:
+                    table["k"] = value
+                except aspen_db.Error:
+                    pass
+        for _ in range(4):
+            threading.Thread(target=write, daemon=True).start()
+        started.wait()
+    """)
+    assert child.finish() == ""
+
+
+def test_cleanup_during_finalization_gets_an_exception(script):
+    child = script("""
+        queue = aspen_db.memory().queue("q")
+        queue.send("m")
+        def messages():
+            with queue.receive() as message:
+                yield message
+        suspended = messages()
+        next(suspended)
+    """)
+    assert child.finish() == ""
+
+
+def test_an_interrupted_conversion_loses_no_change(db):
+    def interrupt(frame, *_):
+        if frame.f_code.co_name == "raw_decode":
+            raise KeyboardInterrupt
+
+    watch = db.table("t").watch()
+    db.table("t").update(a=1, b=2)
+    sys.setprofile(interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        watch.next()
+    assert watch.next().key == "a"
+
+
+def test_a_failed_cleanup_does_not_hide_ctrl_c(db):
+    db.queue("q").send("m")
+    with pytest.raises(KeyboardInterrupt), db.lock("l"), db.queue("q").receive():
+        db.close()
+        raise KeyboardInterrupt
+
+
+async def test_a_scan_continues_after_a_cancelled_step(host, tmp_path):
+    async with aspen_db.aio.open(tmp_path / "data") as db:
+        await db.table("t").update(a=1, b=2)
+        keys = db.table("t").keys()
+        host.send_signal(signal.SIGSTOP)
+        await asyncio.to_thread(os.waitpid, host.pid, os.WUNTRACED)
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(anext(keys), 0.05)
+        host.send_signal(signal.SIGCONT)
+        assert [key async for key in keys] == ["a", "b"]
+
+
+def test_the_child_of_a_host_hosts_no_other_directory(script):
+    child = script("""
+        db = aspen_db.open("data")
+        if not os.fork():
+            aspen_db.open("other")
+    """)
+    assert "ForkError: cannot host" in child.finish()
 
 
 def test_exit_releases_locks(script, tmp_path):

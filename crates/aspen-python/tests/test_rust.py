@@ -1,10 +1,12 @@
 """Data that Rust and Python exchange."""
 
 import json
+import subprocess
+from http.client import HTTPConnection
 from uuid import UUID
 
 import pytest
-from support import cli
+from support import CLI, cli
 
 import aspen_db
 
@@ -27,3 +29,19 @@ def test_the_command_line_shares_tables_and_documents(tmp_path):
         assert users.get("b") == {"from": "Rust"}
         with aspen_db.connect(db.ticket("read")) as reader, pytest.raises(aspen_db.DeniedError):
             reader.put("k", "v")
+
+
+def test_a_table_that_rust_wrote(tmp_path):
+    with aspen_db.open(tmp_path, listen="127.0.0.1:0", cookie="a long secret") as db:
+        ticket = db.ticket("write")
+        command = [CLI, "--ticket", ticket, "serve", "--listen", "127.0.0.1:0"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+            try:
+                http = HTTPConnection(server.stdout.readline().strip().removeprefix("http://"))
+                path = "/v1/tables/t/[-300,true,1.5]?key_type=json"
+                http.request("PUT", path, '{"a": [1]}', {"authorization": f"Bearer {ticket}"})
+                assert http.getresponse().status == 200
+                http.close()
+            finally:
+                server.kill()
+        assert db.table("t") == {(-300, True, 1.5): {"a": [1]}}

@@ -16,7 +16,7 @@ from aspen_db._blocking.transaction import Transaction
 from aspen_db._native import VERSION as _VERSION
 from aspen_db._query import Condition, Field, Index, field
 from aspen_db._samples import Point, Sample
-from aspen_db._types import Change, Document, QueueStatus, Rows
+from aspen_db._types import Change, Data, Document, Duration, QueueStatus, Rows
 from aspen_db.errors import (
     ClosedError,
     ConflictError,
@@ -37,9 +37,11 @@ __all__ = [
     "Condition",
     "ConflictError",
     "CorruptError",
+    "Data",
     "Database",
     "DeniedError",
     "Document",
+    "Duration",
     "Election",
     "Error",
     "Field",

@@ -5,10 +5,12 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Generic, TypeVar
 
 from aspen_db import _native
 from aspen_db._types import MISSING, Data, Document, Duration, K, T, V
+from aspen_db.errors import Error
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -109,6 +111,11 @@ class WatchBase(Generic[T]):
         self._cursor.close()
 
 
+def cleanup_after(error_type: object) -> AbstractContextManager[None]:
+    """Keep a failed cleanup from replacing the exception that ended a `with` block."""
+    return suppress(Error) if error_type else nullcontext()
+
+
 def in_time(result: T | None, what: str) -> T:
     if not result:
         raise TimeoutError(f"timed out waiting for {what}")
@@ -139,6 +146,8 @@ def expect(kind: type, value: T) -> T:
 
 def wrap_body(wrapper: F, body: Callable[..., Any]) -> F:
     """Give `wrapper` the name and signature of `body`, without `tx`: frameworks inspect them."""
+    if next(iter(inspect.signature(body).parameters), None) in ("self", "cls"):
+        raise TypeError("`transactional` cannot decorate a method; call db.transact(self.method)")
     functools.update_wrapper(wrapper, body)
     vars(wrapper)["__signature__"] = inspect.signature(functools.partial(body, None))
     return wrapper

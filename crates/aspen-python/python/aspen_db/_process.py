@@ -20,8 +20,9 @@ _NODE_FILES = ("lock", "*/state-*.db")
 
 _opened: set[pathlib.Path] = set()
 
-# Directories whose node was running in an ancestor at the fork. SQLite's state for their files was
-# copied into this process, so opening the files again could corrupt them.
+# Directories whose node was running in an ancestor at the fork. SQLite's state was copied into
+# this process, so opening their files could corrupt them, and any other file could wait forever for
+# a mutex that a thread of the ancestor held.
 _inherited: set[pathlib.Path] = set()
 
 
@@ -41,9 +42,12 @@ def open_directory(
     if (node_id is None) != (join is None):
         raise InvalidError("`join` and `node_id` must be given together")
     directory = pathlib.Path(os.path.realpath(path))
-    may_host = directory not in _inherited
-    if not shared and not may_host:
-        raise ForkError(f"{directory} was open before a fork; close it first, or use shared=True")
+    may_host = not _inherited
+    if not may_host and not (shared and (directory / "host.lock").exists()):
+        raise ForkError(
+            f"cannot host {directory}, because {min(_inherited)} was open during a fork; "
+            "close it before forking, or use the `spawn` start method"
+        )
     _opened.add(directory)
     network = None if listen is None or cookie is None else (listen, cookie)
     cluster = None if node_id is None or join is None else (node_id, join)

@@ -39,7 +39,7 @@ class QueueStatus(NamedTuple):
 class Document(dict[str, Any]):
     """A stored document: a dict with an `id` attribute."""
 
-    def __init__(self, id: str, fields: Mapping[str, Any]) -> None:
+    def __init__(self, fields: Mapping[str, Any], id: str = "") -> None:
         super().__init__(fields)
         self.id = id
 
@@ -47,9 +47,9 @@ class Document(dict[str, Any]):
 class Rows(list[tuple[Any, ...]]):
     """The result of a SQL query: a list of tuples, with the names of the `columns`."""
 
-    def __init__(self, columns: list[str], rows: Iterable[Sequence[Any]]) -> None:
+    def __init__(self, rows: Iterable[Sequence[Any]], columns: Iterable[str] = ()) -> None:
         super().__init__(map(tuple, rows))
-        self.columns = columns
+        self.columns = list(columns)
 
 
 def as_list(names: str | Iterable[str]) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aspen_db import _native
-from aspen_db._base import GuardBase, MessageBase, in_time
+from aspen_db._base import GuardBase, MessageBase, cleanup_after, in_time
 from aspen_db._blocking.streams import Watch
 from aspen_db._types import Data, Duration, QueueStatus
 
@@ -11,8 +11,8 @@ from aspen_db._types import Data, Duration, QueueStatus
 class Guard(GuardBase):
     """A held lock or a won election, and a context manager that releases it.
 
-    It is also released when it is garbage-collected or the database is closed, and 10 seconds
-    after its process has died or was cut off.
+    It is also released when it is garbage-collected or the database is closed, and about 10
+    seconds after its process has died or was cut off.
     """
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
@@ -27,8 +27,9 @@ class Guard(GuardBase):
     def __enter__(self) -> Guard:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.release()
+    def __exit__(self, error_type: object, *_: object) -> None:
+        with cleanup_after(error_type):
+            self.release()
 
 
 class Election:
@@ -69,7 +70,8 @@ class Message(MessageBase):
         return self
 
     def __exit__(self, error_type: object, *_: object) -> None:
-        self._handle.settle(ack=error_type is None, required=False).wait()
+        with cleanup_after(error_type):
+            self._handle.settle(ack=error_type is None, required=False).wait()
 
 
 class Queue:

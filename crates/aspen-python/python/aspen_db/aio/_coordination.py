@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from aspen_db import _native
-from aspen_db._base import GuardBase, MessageBase, in_time
+from aspen_db._base import GuardBase, MessageBase, cleanup_after, in_time
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Watch
@@ -20,8 +20,9 @@ class Guard(GuardBase):
     async def __aenter__(self) -> Guard:
         return self
 
-    async def __aexit__(self, *_: object) -> None:
-        await self.release()
+    async def __aexit__(self, error_type: object, *_: object) -> None:
+        with cleanup_after(error_type):
+            await self.release()
 
 
 class Election:
@@ -53,7 +54,8 @@ class Message(MessageBase):
         return self
 
     async def __aexit__(self, error_type: object, *_: object) -> None:
-        await wait(self._handle.settle(ack=error_type is None, required=False))
+        with cleanup_after(error_type):
+            await wait(self._handle.settle(ack=error_type is None, required=False))
 
 
 class Queue:

@@ -14,7 +14,7 @@ from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._coordination import Election, Guard, Queue
 from aspen_db.aio._documents import Collection
-from aspen_db.aio._streams import Watch, changes, scan
+from aspen_db.aio._streams import Scan, Watch, changes
 from aspen_db.aio._table import Table
 from aspen_db.aio._time_series import TimeSeries
 from aspen_db.aio._transaction import Transaction
@@ -76,12 +76,12 @@ class Database:
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return scan(self._handle.range(start, end, (reverse, limit)))
+        return Scan(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
         self, prefix: Data, *, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return scan(self._handle.prefix(prefix, (reverse, limit)))
+        return Scan(self._handle.prefix(prefix, (reverse, limit)))
 
     async def transact(
         self,
@@ -119,7 +119,7 @@ class Database:
         self, prefix: Data
     ) -> tuple[AsyncIterator[tuple[bytes, bytes]], Watch[Change[bytes, bytes]]]:
         current, later = await wait(self._handle.snapshot_and_watch(prefix))
-        return (scan(current), changes(later))
+        return (Scan(current), changes(later))
 
     @acquiring
     async def lock(self, name: Data, timeout: Duration | None = None) -> Guard:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import Any
 
 from aspen_db import _native
@@ -11,7 +11,7 @@ from aspen_db._query import Where
 from aspen_db._types import Document, as_list
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import wait
-from aspen_db.aio._streams import scan
+from aspen_db.aio._streams import Scan
 
 
 class _Documents:
@@ -21,10 +21,10 @@ class _Documents:
     async def get(self, id: str) -> Document | None:
         return await wait(self._handle.get(id))
 
-    async def insert(self, document: dict[str, Any], *, id: str | None = None) -> str:
+    async def insert(self, document: Mapping[str, Any], *, id: str | None = None) -> str:
         return await wait(self._handle.insert(id, document))
 
-    async def put(self, id: str, document: dict[str, Any]) -> None:
+    async def put(self, id: str, document: Mapping[str, Any]) -> None:
         await wait(self._handle.put(id, document))
 
     async def delete(self, id: str) -> bool:
@@ -33,7 +33,7 @@ class _Documents:
     def find(
         self, where: Where = None, *, order_by: str | Iterable[str] = (), limit: int | None = None
     ) -> AsyncIterator[Document]:
-        return scan(self._handle.find((where, as_list(order_by), limit)))
+        return Scan(self._handle.find((where, as_list(order_by), limit)))
 
     async def count(self, where: Where = None) -> int:
         return await wait(self._handle.count((where, [], None)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -12,12 +13,32 @@ from aspen_db.aio._calls import wait
 from aspen_db.errors import ClosedError
 
 
-async def scan(cursor: _native.Cursor[T]) -> AsyncIterator[T]:
-    while (batch := cursor.take()) is not None:
-        for item in batch:
-            yield item
-        if not batch:
-            await wait(cursor.fill())
+class Scan(AsyncIterator[T]):
+    """Unlike a generator, it continues after a cancelled step."""
+
+    def __init__(self, cursor: _native.Cursor[T]) -> None:
+        self._cursor = cursor
+        self._items: deque[T] = deque()
+
+    async def __anext__(self) -> T:
+        while not self._items:
+            if (batch := self._cursor.take()) is None:
+                raise StopAsyncIteration
+            self._items.extend(batch)
+            if not batch:
+                await wait(self._cursor.fill())
+        return self._items.popleft()
+
+
+class Column(AsyncIterator[Any]):
+    """The keys or the values of a scan."""
+
+    def __init__(self, entries: AsyncIterator[tuple[Any, Any]], index: int) -> None:
+        self._entries = entries
+        self._index = index
+
+    async def __anext__(self) -> Any:
+        return (await anext(self._entries))[self._index]
 
 
 class Watch(WatchBase[T]):

@@ -12,7 +12,7 @@ from aspen_db._base import TransactionTableBase, entries_of
 from aspen_db._types import MISSING, Change, Duration, K, T, V
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
-from aspen_db.aio._streams import Watch, changes, scan
+from aspen_db.aio._streams import Column, Scan, Watch, changes
 
 
 class _TableReads(Generic[K, V]):
@@ -39,22 +39,22 @@ class _TableReads(Generic[K, V]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[K, V]]:
-        return scan(self._handle.range(start, end, (reverse, limit)))
+        return Scan(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
         self, first: object, *, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[K, V]]:
-        return scan(self._handle.prefix(first, (reverse, limit)))
+        return Scan(self._handle.prefix(first, (reverse, limit)))
 
     def items(self) -> AsyncIterator[tuple[K, V]]:
         return self.range()
 
     def keys(self) -> AsyncIterator[K]:
         """Return the keys, in order."""
-        return (key async for key, _ in self.range())
+        return Column(self.range(), 0)
 
     def values(self) -> AsyncIterator[V]:
-        return (value async for _, value in self.range())
+        return Column(self.range(), 1)
 
     def __aiter__(self) -> AsyncIterator[K]:
         return self.keys()
@@ -119,7 +119,7 @@ class Table(_TableReads[K, V]):
 
     async def snapshot_and_watch(self) -> tuple[AsyncIterator[tuple[K, V]], Watch[Change[K, V]]]:
         current, later = await wait(self._handle.snapshot_and_watch())
-        return (scan(current), changes(later))
+        return (Scan(current), changes(later))
 
     def _within(self, tx: _native.Transaction) -> TransactionTable[K, V]:
         return TransactionTable(_native.TransactionTable(tx, self._handle))

@@ -8,7 +8,7 @@ from aspen_db._base import TransactionBase, expect
 from aspen_db._types import Data, K, V
 from aspen_db.aio._calls import wait
 from aspen_db.aio._documents import Collection, TransactionCollection
-from aspen_db.aio._streams import scan
+from aspen_db.aio._streams import Scan
 from aspen_db.aio._table import Table, TransactionTable
 
 
@@ -24,12 +24,12 @@ class Transaction(TransactionBase):
         reverse: bool = False,
         limit: int | None = None,
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return scan(self._handle.range(start, end, (reverse, limit)))
+        return Scan(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
         self, prefix: Data, *, reverse: bool = False, limit: int | None = None
     ) -> AsyncIterator[tuple[bytes, bytes]]:
-        return scan(self._handle.prefix(prefix, (reverse, limit)))
+        return Scan(self._handle.prefix(prefix, (reverse, limit)))
 
     def table(self, table: Table[K, V]) -> TransactionTable[K, V]:
         return expect(Table, table)._within(self._handle)
