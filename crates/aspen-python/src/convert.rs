@@ -135,13 +135,12 @@ impl FromPyObject<'_, '_> for Seconds {
     type Error = PyErr;
 
     fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
-        let seconds: f64 = if object.is_instance_of::<PyDelta>() {
-            object.call_method0("total_seconds")?.extract()?
-        } else {
-            object
-                .extract()
-                .map_err(|_| wrong_type("a timedelta or a number of seconds", &object))?
-        };
+        let seconds: f64 = call_python(|| {
+            if object.is_instance_of::<PyDelta>() {
+                return object.call_method0("total_seconds")?.extract();
+            }
+            object.extract().map_err(|_| wrong_type("a timedelta or a number of seconds", &object))
+        })?;
         if !(0.0..=DURATION_SECONDS_MAX).contains(&seconds) {
             let message = format!("a duration must be between 0 and 100 years, not {seconds} s");
             return Err(InvalidError::new_err(message));

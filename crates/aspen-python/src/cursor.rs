@@ -9,6 +9,7 @@ use aspen_db::{Error, Scan, Watch};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
+use pyo3::exceptions::{PyRecursionError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::PyList;
 use tokio::sync::Mutex;
@@ -16,7 +17,7 @@ use tokio::sync::Mutex;
 use crate::call::Call;
 use crate::connection::{Handle, Object};
 use crate::convert::{Data, JsonText, Seconds, to_count};
-use crate::failure::{Failure, Result};
+use crate::failure::{Result, exception};
 use crate::flag::Flag;
 
 /// A batch ends once its values have this many bytes.
@@ -161,7 +162,7 @@ struct Buffer<T> {
     stream: Option<BoxStream<'static, Result<T, Error>>>,
     len_bytes: fn(&T) -> usize,
     items: Vec<T>,
-    /// Raised after the items. It ends the stream.
+    /// Raised by every call after the items, so that the stream never looks complete.
     error: Option<Error>,
 }
 
@@ -184,12 +185,20 @@ impl<T: Item> AnyBuffer for Buffer<T> {
 
     fn take<'py>(&mut self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyList>>> {
         if self.items.is_empty() && self.stream.is_none() {
-            return self.error.take().map_or(Ok(None), |error| Err(Failure::from(error).into()));
+            return self.error.as_ref().map_or(Ok(None), |error| Err(exception(error)));
         }
-        // Ctrl-C can interrupt the conversion, so the items stay until it has succeeded.
-        let items = PyList::new(py, self.items.iter().cloned())?;
-        self.items.clear();
-        Ok(Some(items))
+        // Ctrl-C can interrupt the conversion, so the items stay until it has succeeded. But a
+        // single change that Python cannot represent must not block its watch.
+        let items = PyList::new(py, self.items.iter().cloned());
+        let is_bad_item = |error: &PyErr| {
+            self.items.len() == 1
+                && (error.is_instance_of::<PyValueError>(py)
+                    || error.is_instance_of::<PyRecursionError>(py))
+        };
+        if items.as_ref().err().is_none_or(is_bad_item) {
+            self.items.clear();
+        }
+        items.map(Some)
     }
 
     fn close(&mut self) {

@@ -62,7 +62,7 @@ impl From<Failure> for PyErr {
     }
 }
 
-fn exception(error: &Error) -> PyErr {
+pub(crate) fn exception(error: &Error) -> PyErr {
     let message = error.to_string().replace("`Builder::", "`");
     if error.may_have_applied() {
         return OutcomeUnknownError::new_err(message);

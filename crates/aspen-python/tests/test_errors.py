@@ -74,3 +74,21 @@ def test_a_scan_raises_an_error_after_the_entries_before_it(db):
 def test_a_method_cannot_be_transactional(db):
     with pytest.raises(TypeError, match="method"):
         db.transactional(lambda self, tx: None)
+
+
+def test_a_watch_reports_a_value_that_python_refuses_and_continues(db):
+    watch = db.table("t").watch()
+    db.put(b"table/t/\x02long\0", "1" * 5001)
+    db.table("t")["short"] = 1
+    with pytest.raises(ValueError, match="digits"):
+        watch.next()
+    assert watch.next().key == "short"
+
+
+async def test_a_failed_scan_never_looks_complete():
+    async with aspen_db.aio.memory() as db:
+        await db.put(b"table/t/\x02k\0", "not JSON")
+        entries = db.table("t").items()
+        for _ in range(2):
+            with pytest.raises(aspen_db.Error):
+                await anext(entries)

@@ -51,7 +51,7 @@ def open_directory(
     _opened.add(directory)
     network = None if listen is None or cookie is None else (listen, cookie)
     cluster = None if node_id is None or join is None else (node_id, join)
-    return _native.open(directory, shared, may_host, shards, network, cluster)
+    return _native.open(str(directory), shared, may_host, shards, network, cluster)
 
 
 def _release_inherited() -> None:

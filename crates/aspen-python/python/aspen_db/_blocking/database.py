@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from os import fspath
 from typing import Any, Concatenate, ParamSpec
 
 from aspen_db import _native
@@ -199,11 +200,11 @@ class Database:
 
     def backup(self, path: Path) -> int:
         """Write a consistent backup to a file or an s3:// URL. Return the number of keys."""
-        return self._handle.backup(path).wait()
+        return self._handle.backup(fspath(path)).wait()
 
     def restore(self, path: Path) -> int:
         """Restore a backup into this database, which must be empty. Return the number of keys."""
-        return self._handle.restore(path).wait()
+        return self._handle.restore(fspath(path)).wait()
 
     def ticket(self, rights: Rights) -> str:
         """Issue a ticket to connect or join with. An embedded database needs `listen` for this."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from os import fspath
 from typing import Any, Concatenate, ParamSpec
 
 from aspen_db import _native
@@ -152,10 +153,10 @@ class Database:
         return Database(self._handle.namespace(prefix))
 
     async def backup(self, path: Path) -> int:
-        return await wait(self._handle.backup(path))
+        return await wait(self._handle.backup(fspath(path)))
 
     async def restore(self, path: Path) -> int:
-        return await wait(self._handle.restore(path))
+        return await wait(self._handle.restore(fspath(path)))
 
     async def ticket(self, rights: Rights) -> str:
         return await wait(self._handle.ticket(rights))
