@@ -77,8 +77,9 @@ impl Aspen {
         indexes: Vec<DocumentIndex>,
     ) -> Result<layer::Collection> {
         let collections = Collections::in_namespace(&self.layers.namespace);
-        let stored =
-            collections.create_or_open(self.if_open()?.database(), [name], options).await?;
+        let database = self.if_open()?.database();
+        let path = collections.resolve(database, [name]).await?;
+        let stored = collections.create_or_open(database, path, options).await?;
         let existing = stored.indexes().await?;
         for index in indexes {
             match existing.iter().find(|(other, _)| other.name == index.name) {

@@ -27,6 +27,10 @@ def test_the_command_line_shares_tables_and_documents(tmp_path):
         assert json.loads(cli(ticket, "doc", "get", "users", "a")) == {"from": "Python"}
         cli(ticket, "doc", "insert", "users", "--id", "b", '{"from": "Rust"}')
         assert users.get("b") == {"from": "Rust"}
+        cli(ticket, "doc", "create", "by/cli")
+        for name in ("by/cli", "by/python"):
+            db.collection(name).put("a", {"in": name})
+            assert json.loads(cli(ticket, "doc", "get", name, "a")) == {"in": name}
         with aspen_db.connect(db.ticket("read")) as reader, pytest.raises(aspen_db.DeniedError):
             reader.put("k", "v")
 

@@ -67,7 +67,8 @@ pub(super) async fn run(
                 if recursive {
                     collections.drop_recursive(&database, path_segments(&collection)).await
                 } else {
-                    collections.drop(&database, path_segments(&collection)).await
+                    let path = collections.resolve(&database, path_segments(&collection)).await?;
+                    collections.drop(&database, path).await
                 }
             })
             .await?;
@@ -131,7 +132,9 @@ pub(super) async fn open(
     namespace: &Namespace,
     path: &str,
 ) -> Result<Collection, CliError> {
-    Ok(Collections::in_namespace(namespace).open(database, path_segments(path)).await?)
+    let collections = Collections::in_namespace(namespace);
+    let path = collections.resolve(database, path_segments(path)).await?;
+    Ok(collections.open(database, path).await?)
 }
 
 /// JSON as typed: the text, `@FILE`, or `-` for standard input.
@@ -153,9 +156,9 @@ async fn create(
     let schema = args.schema.map(|text| json_from(&text)).transpose()?;
     let options = CollectionOptions { schema, ..CollectionOptions::default() };
     let options = options.placement(args.placement);
-    Collections::in_namespace(namespace)
-        .create(database, path_segments(&args.collection), options)
-        .await?;
+    let collections = Collections::in_namespace(namespace);
+    let path = collections.resolve(database, path_segments(&args.collection)).await?;
+    collections.create(database, path, options).await?;
     match output.is_json() {
         true => output.json(&json!({"created": args.collection})),
         false => output.line(format!("created {}", args.collection)),

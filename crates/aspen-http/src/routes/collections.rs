@@ -10,18 +10,20 @@ use crate::call::Call;
 use crate::problem::{Problem, Result, invalid};
 use crate::reply::Reply;
 
-fn path(call: &Call) -> Result<Vec<String>> {
+async fn path(call: &Call) -> Result<Vec<String>> {
     let path: Vec<_> = call.params.required("name")?.split('/').map(str::to_owned).collect();
     // An empty part may come from an unset variable, and must not select the parent.
     if path.iter().any(String::is_empty) {
         return Err(invalid("name", "a part of the path is empty"));
     }
-    Ok(path)
+    Ok(Collections::in_namespace(&call.namespace).resolve(call.database(), path).await?)
 }
 
 pub(super) fn open(call: &Call) -> BoxFuture<'_, Result<Collection>> {
     Box::pin(async {
-        Ok(Collections::in_namespace(&call.namespace).open(call.database(), path(call)?).await?)
+        Ok(Collections::in_namespace(&call.namespace)
+            .open(call.database(), path(call).await?)
+            .await?)
     })
 }
 
@@ -47,14 +49,14 @@ pub(super) async fn create(call: &mut Call) -> Result<Reply> {
         placement: placement.map_err(|problem| invalid("placement", problem))?.unwrap_or_default(),
     };
     Collections::in_namespace(&call.namespace)
-        .create(call.database(), path(call)?, options)
+        .create(call.database(), path(call).await?, options)
         .await?;
     Ok(json!({}).into())
 }
 
 pub(super) async fn remove(call: &Call) -> Result<Reply> {
     let collections = Collections::in_namespace(&call.namespace);
-    collections.drop(call.database(), path(call)?).await.map_err(Problem::of_partial)?;
+    collections.drop(call.database(), path(call).await?).await.map_err(Problem::of_partial)?;
     Ok(json!({}).into())
 }
 

@@ -30,7 +30,9 @@ pub(super) async fn open_for_checks(
     namespace: &Namespace,
     path: &str,
 ) -> Result<Collection, ImportError> {
-    match Collections::in_namespace(namespace).open(database, path_segments(path)).await {
+    let collections = Collections::in_namespace(namespace);
+    let resolved = collections.resolve(database, path_segments(path)).await?;
+    match collections.open(database, resolved).await {
         Err(DocumentError::NoCollection { .. }) => {
             create(&Database::new(Arc::new(MemoryStore::new())), namespace, path).await
         }
@@ -45,7 +47,8 @@ pub(super) async fn create(
 ) -> Result<Collection, ImportError> {
     let (collections, options) =
         (Collections::in_namespace(namespace), CollectionOptions::default());
-    match Box::pin(collections.create_or_open(database, path_segments(path), options)).await {
+    let path = collections.resolve(database, path_segments(path)).await?;
+    match Box::pin(collections.create_or_open(database, path, options)).await {
         Err(error @ DocumentError::NoCollection { .. }) => {
             Err(ImportError::from(error).at("its drop is unfinished (see `aspen operations`)"))
         }

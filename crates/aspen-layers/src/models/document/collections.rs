@@ -81,6 +81,37 @@ impl Collections {
         }
     }
 
+    /// Returns `path`, unless only its other spelling is a collection. The command line reads the
+    /// name `a/b` as the path `["a", "b"]`, and `aspen-db` as `["a/b"]`.
+    ///
+    /// # Errors
+    /// If a read fails.
+    pub async fn resolve(
+        &self,
+        database: &Database,
+        path: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Result<Vec<String>, DocumentError> {
+        let path = names(path);
+        let other = match &path[..] {
+            [name] => names(name.split('/')),
+            parts => vec![parts.join("/")],
+        };
+        let is_other = other != path
+            && !self.exists(database, &path).await?
+            && self.exists(database, &other).await?;
+        Ok(if is_other { other } else { path })
+    }
+
+    #[boxed]
+    async fn exists(&self, database: &Database, path: &[String]) -> Result<bool, DocumentError> {
+        match database.run(async |tx| self.directory(&tx, path).await).await {
+            Err(DocumentError::NoCollection { .. }) => Ok(false),
+            Err(DocumentError::Directory(DirectoryError::OtherLayer { .. })) => Ok(false),
+            Err(error) if error.kind() == aspen_core::ErrorKind::Invalid => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
     #[boxed]
     async fn directory(
         &self,
