@@ -70,6 +70,10 @@ impl Aspen {
 
 #[cfg(feature = "s3")]
 async fn locate(path: &Path) -> Result<Location> {
+    let object = path.to_str().and_then(|url| url.strip_prefix("s3://"));
+    if object.is_some_and(|object| !object.contains('/') || object.ends_with('/')) {
+        return Err(Error::invalid("the URL must name an object, as in s3://bucket/name"));
+    }
     Ok(with_file(path, |path| Ok(aspen_s3::locate(path, aspen_s3::RETRY_FOR_DEFAULT))).await??)
 }
 
