@@ -45,6 +45,8 @@ EOF
 
 # The puts must last long enough to write every key. Otherwise Aspen's gets count 404s as errors.
 measure() {
+    # Unwritten files of other programs would delay the first syncs.
+    sync
     for operation in put get; do
         echo "$1 $operation: $(wrk -t1 -c64 -d"$seconds" -s load.lua "$2" -- "$1" $operation | tail -1)"
     done

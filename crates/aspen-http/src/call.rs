@@ -1,6 +1,7 @@
 //! An authenticated request, as handlers see it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_client::txn::Database;
 use aspen_client::{Client, ShardClient};
@@ -33,6 +34,8 @@ pub(crate) struct Call {
     body: Mutex<Body>,
     received: Option<Bytes>,
     memory: Permit,
+    /// Counts it among the requests, or among the waits.
+    permit: Permit,
 }
 
 impl Call {
@@ -53,8 +56,26 @@ impl Call {
         let namespace = params.bytes("namespace").map(Namespace::new).transpose()?;
         let namespace = namespace.unwrap_or_else(|| server.namespace.clone());
         let memory = server.limits.memory.take(0)?;
-        let body = Mutex::new(body);
-        Ok(Self { server, caller, params, namespace, headers, body, received: None, memory })
+        let (body, permit) = (Mutex::new(body), server.limits.requests.take(1)?);
+        Ok(Self {
+            server,
+            caller,
+            params,
+            namespace,
+            headers,
+            body,
+            received: None,
+            memory,
+            permit,
+        })
+    }
+
+    /// Makes room for another request if this one may wait.
+    pub(crate) fn may_wait(&mut self, time: Duration) -> Result<()> {
+        if !time.is_zero() {
+            self.permit = self.server.limits.waits.take(1)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn client(&self) -> &Client {

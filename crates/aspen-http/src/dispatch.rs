@@ -13,7 +13,6 @@ use serde_json::json;
 
 use crate::call::Call;
 use crate::clients::Caller;
-use crate::limits::Limits;
 use crate::problem::{Code, Problem, Result};
 use crate::reply::Reply;
 use crate::routes::{Kind, ROUTES, Route};
@@ -76,10 +75,7 @@ async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> R
     let (head, body) = request.into_parts();
     let caller = authenticate(&server, &head.headers).await?;
     let mut call = Call::new(server.clone(), caller, route, head, body)?;
-    let Limits { waits, requests, .. } = &server.limits;
-    let permit = if route.kind == Kind::Wait { waits } else { requests }.take(1)?;
     let handling = async move {
-        let _permit = permit;
         match handle(&mut call, route).await {
             Err(problem) => Err(refine(problem, &call.caller, route).await),
             reply => reply,

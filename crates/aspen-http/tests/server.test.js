@@ -78,13 +78,15 @@ test("slow uploads and too many waits leave room for other requests", async (t) 
   ]) {
     for (let sent = 0; sent < count; sent++) {
       sockets.push(send(request).on("error", () => {}));
-      await once(sockets.at(-1), "connect");
+      // Unlike the waits, the requests that are still arriving must stay below their limit.
+      if (sent % 100 === 0) await api.ok("GET count");
     }
   }
   const refusal = await Promise.any(sockets.map((socket) => once(socket, "data")));
   assert.match(`${refusal}`, /HTTP_WAITS_MAX/);
   await api.ok("PUT kv/unaffected");
   await api.ok("GET count");
+  await api.ok("POST queues/q/receive");
 });
 
 test("TLS", async () => {

@@ -10,7 +10,7 @@ import { remember } from "../route.js";
 /** @typedef {Record<string, string | number | null>} Row */
 
 const EXAMPLE = `SELECT key, value, version FROM kv
-WHERE key BETWEEN ' ' AND '~' AND NOT instr(key, char(0)) LIMIT 20`;
+WHERE key BETWEEN ' ' AND char(0x10ffff) AND NOT instr(key, char(0)) LIMIT 20`;
 
 /** @param {import("../main.js").Context} context */
 export function sqlView({ ticket, namespace, params, signal }) {

@@ -16,9 +16,10 @@ use crate::reply::Reply;
 /// Below the usual timeouts of proxies, and the time that a shutdown waits for requests.
 const HTTP_WAIT_MS_MAX: u32 = 30_000;
 
-pub(super) fn wait_time(body: &Object<'_>) -> Result<Duration> {
+pub(super) fn wait_time(call: &mut Call, body: &Object<'_>) -> Result<Duration> {
     let wait_ms = within("wait_ms", body.integer("wait_ms")?.unwrap_or(0), 0..=HTTP_WAIT_MS_MAX)?;
-    Ok(Duration::from_millis(wait_ms.into()))
+    let wait = Duration::from_millis(wait_ms.into());
+    call.may_wait(wait).map(|()| wait)
 }
 
 pub(super) async fn acquire(call: &mut Call) -> Result<Reply> {
@@ -31,7 +32,7 @@ pub(super) async fn acquire(call: &mut Call) -> Result<Reply> {
         coordinator = coordinator.with_ttl(Duration::from_millis(ttl_ms))?;
     }
     let (lock, wait) =
-        (coordinator.lock(call.params.bytes("name").unwrap_or_default())?, wait_time(&body)?);
+        (coordinator.lock(call.params.bytes("name").unwrap_or_default())?, wait_time(call, &body)?);
     // Trying first means that a free lock is acquired however short the wait is.
     let guard = match lock.try_lock().await? {
         Some(guard) => guard,

@@ -65,7 +65,7 @@ pub(super) async fn receive(call: &mut Call) -> Result<Reply> {
             .map_or(default.visibility, Duration::from_millis),
         attempts_max: body.integer("attempts_max")?.unwrap_or(default.attempts_max),
     };
-    let message = match open(call, options)?.dequeue_waiting(wait_time(&body)?).await {
+    let message = match open(call, options)?.dequeue_waiting(wait_time(call, &body)?).await {
         Err(CoordinationError::DeadlinePassed) => return Ok(json!({"message": null}).into()),
         message => message?,
     };
