@@ -54,6 +54,10 @@ pub struct Location {
     storage: Option<Arc<dyn ObjectStorage>>,
 }
 
+// It never changes, and `PastState` must keep these traits to stay compatible.
+impl std::panic::UnwindSafe for Location {}
+impl std::panic::RefUnwindSafe for Location {}
+
 impl std::fmt::Debug for Location {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.path.fmt(f)
