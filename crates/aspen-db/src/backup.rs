@@ -90,3 +90,14 @@ fn open_verified<R: io::Read>(first: R, second: R) -> Result<BackupReader<R>> {
     BackupReader::open(first)?.verify()?;
     Ok(BackupReader::open(second)?)
 }
+
+#[cfg(all(test, feature = "s3"))]
+mod tests {
+    #[tokio::test]
+    async fn a_url_must_name_an_object() {
+        for url in ["s3://bucket", "s3://bucket/folder/"] {
+            let located = super::locate(url.as_ref()).await;
+            assert!(located.is_err_and(|error| error.to_string().contains("name an object")));
+        }
+    }
+}
