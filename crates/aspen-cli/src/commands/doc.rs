@@ -64,10 +64,10 @@ pub(super) async fn run(
         DocCommand::Drop { collection, recursive } => {
             with_progress(async |progress| {
                 let collections = Collections::in_namespace(namespace).with_progress(progress);
+                let path = collections.resolve(&database, path_segments(&collection)).await?;
                 if recursive {
-                    collections.drop_recursive(&database, path_segments(&collection)).await
+                    collections.drop_recursive(&database, path).await
                 } else {
-                    let path = collections.resolve(&database, path_segments(&collection)).await?;
                     collections.drop(&database, path).await
                 }
             })

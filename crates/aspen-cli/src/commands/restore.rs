@@ -16,7 +16,7 @@ use aspen_core::{KeyRange, KeyValueStore, MemoryStore, Revision, ScanRequest};
 use aspen_import::path_segments;
 use aspen_layers::Namespace;
 use aspen_layers::directory::{Directory, DirectoryError, DirectoryLayer};
-use aspen_layers::document::DocumentError;
+use aspen_layers::document::{Collections, DocumentError};
 use serde_json::json;
 
 use self::source::{Directories, open, read_all};
@@ -55,7 +55,7 @@ pub(super) async fn run(
     let directories = verify(from, args.collection.is_some()).await?;
     if let Some(name) = &args.collection {
         let layer = DirectoryLayer::in_namespace(namespace);
-        let directory = directory(directories.store(namespace).await?, &layer, name).await?;
+        let directory = directory(directories.store(namespace).await?, namespace, name).await?;
         options.range = KeyRange::prefix(directory.subspace().prefix().clone());
         // A collection always has keys, but a plain directory may only be the parent of some.
         if directory.layer().is_empty() && !has_keys(from, &options.range).await? {
@@ -163,11 +163,13 @@ fn restore_failed(error: BackupError) -> CliError {
 /// The directory of a collection as the backup has it.
 async fn directory(
     directories: MemoryStore,
-    layer: &DirectoryLayer,
+    namespace: &Namespace,
     name: &str,
 ) -> Result<Directory, CliError> {
     let database = Database::new(Arc::new(directories));
-    let open = async |tx: Transaction| layer.open(&tx, path_segments(name), b"").await;
+    let path = Collections::in_namespace(namespace).resolve(&database, path_segments(name)).await?;
+    let layer = DirectoryLayer::in_namespace(namespace);
+    let open = async |tx: Transaction| layer.open(&tx, &path, b"").await;
     database.run(open).await.map_err(|error| match error {
         DirectoryError::Missing { .. } => no_collection(name),
         error => DocumentError::from(error).into(),
@@ -253,8 +255,6 @@ fn summary(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use aspen_layers::document::Collections;
-
     use super::*;
 
     #[tokio::test]
@@ -263,6 +263,14 @@ mod tests {
         for _ in 0..300 {
             restore_nested_first().await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_collection_is_found_if_its_name_has_a_slash() {
+        let store = MemoryStore::new();
+        let database = Database::new(Arc::new(store.clone()));
+        Collections::default().create(&database, ["a/b"], Default::default()).await.unwrap();
+        assert_eq!(directory(store, &Namespace::default(), "a/b").await.unwrap().path(), ["a/b"]);
     }
 
     async fn restore_nested_first() {
