@@ -11,5 +11,7 @@ pub mod time_series;
 
 #[cfg(feature = "indexes")]
 pub(crate) mod document_layout;
+#[cfg(feature = "indexes")]
+pub(crate) mod field_list;
 #[cfg(any(feature = "indexes", feature = "time-series"))]
 mod removal_mark;

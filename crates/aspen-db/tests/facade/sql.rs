@@ -167,12 +167,15 @@ async fn a_condition_on_the_id_reads_no_other_row() {
     let db = open(2).await;
     let stored =
         collection(&db, "c", Placement::Global, (0..120).map(|n| (n, json!({"n": n})))).await;
-    // Any query that reads this row fails.
-    db.put(stored.subspace().pack(&(1, "z")).unwrap().as_bytes(), "damaged").await.unwrap();
+    // Any query that decodes another row fails.
+    for id in (0..120).filter(|id| *id != 7) {
+        let key = stored.subspace().pack(&(1, id.to_string())).unwrap();
+        db.put(key.as_bytes(), "damaged").await.unwrap();
+    }
     fails(&db, "SELECT n FROM c WHERE n = 7", "as a row").await;
     for condition in ["= '7'", "= 7", "IN ('7', 'x')", "= (SELECT n FROM c WHERE id = 7) + 0"] {
-        let found = db.sql(format!("SELECT n FROM c WHERE id {condition}")).await.expect(condition);
-        assert_eq!(found.rows(), [[7.into()]]);
+        let found = db.sql(format!("SELECT * FROM c WHERE id {condition}")).await.expect(condition);
+        assert_eq!(found.rows(), [["7".into(), 7.into()]]);
     }
 }
 
@@ -207,13 +210,27 @@ async fn tables_are_read_at_one_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_row_after_the_sample_shows_its_own_fields() {
+async fn a_collection_without_a_field_list_is_sampled() {
     let db = open(1).await;
     let usual = (100..220).map(|id| (id, json!({"id": id, "Name": "a"})));
     let last = (299, json!({"id": 7, "name": "b", "doc": "pdf"}));
-    collection(&db, "c", Placement::Global, usual.chain([last])).await;
+    let stored = collection(&db, "c", Placement::Global, usual.chain([last])).await;
+    let list = stored.subspace().in_one_partition().pack(&(0, "fields")).unwrap();
+    assert!(db.get(list.as_bytes()).await.unwrap().is_some());
+    db.delete(list.as_bytes()).await.unwrap();
     for condition in ["_id = 299", "_id = 299 LIMIT 9", "name = 'b'", "+id = 7"] {
         let found = db.sql(format!("SELECT id, name, doc FROM c WHERE {condition}")).await.unwrap();
         assert_eq!(found.rows(), [[7.into(), "b".into(), "pdf".into()]], "{condition}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_fields_of_every_document_are_columns() {
+    let db = open(2).await;
+    let usual = (100..220).map(|id| (id, json!({"id": id})));
+    let last = [(298, json!({})), (299, json!({"id": 7, "rare": 1}))];
+    collection(&db, "c", Placement::Global, usual.chain(last)).await;
+    let rows = async |query| db.sql(query).await.unwrap().rows().to_vec();
+    assert_eq!(rows("SELECT * FROM c WHERE id = 7").await, [[7.into(), 1.into()]]);
+    assert_eq!(rows("SELECT * FROM c WHERE id = '298'").await, [["298".into(), SqlValue::Null]]);
 }

@@ -43,6 +43,7 @@ mod collection;
 mod collections;
 mod error;
 mod field;
+mod field_recorder;
 mod filter;
 mod find;
 mod id;

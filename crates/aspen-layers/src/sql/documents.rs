@@ -10,10 +10,12 @@ use crate::Namespace;
 use crate::directory::DirectoryLayer;
 use crate::index::{COLLECTION_RECORD_BYTES_MAX, FirstPart, Keys, partition_of};
 use crate::models::document_layout::{FORMAT, LAYER, metadata_key, placement};
+use crate::models::field_list::FieldList;
 
 pub(super) struct StoredDocuments {
     partitions: Arc<[Keys]>,
     metadata: Json,
+    fields_key: Key,
 }
 
 impl StoredDocuments {
@@ -43,7 +45,17 @@ impl StoredDocuments {
             .map_err(unreadable(&key))?;
         let partitions =
             Keys::of(directory.subspace(), placement(count)).map_err(unreadable(&key))?;
-        Ok(Some(Self { partitions, metadata }))
+        let fields_key = FieldList::key(directory.subspace()).map_err(unreadable(&key))?;
+        Ok(Some(Self { partitions, metadata, fields_key }))
+    }
+
+    /// Returns the fields that writers have recorded. Clients before 0.1.3 record none.
+    pub(super) fn recorded_fields(
+        &self,
+        read: ReadRange<'_>,
+    ) -> Result<Option<FieldList>, SqlError> {
+        let list = get(&self.fields_key, read)?.and_then(FieldList::decode);
+        Ok(list.filter(|list| !list.names().is_empty()))
     }
 
     /// Returns the top-level fields that the schema or an index names.

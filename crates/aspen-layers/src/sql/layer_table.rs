@@ -9,17 +9,12 @@ use super::documents::StoredDocuments;
 use super::entries::{key_from_sql, key_to_sql};
 use super::json::{field_names, fields, to_sql};
 use crate::Namespace;
+use crate::models::field_list::{FieldList, integer_id};
 use crate::table::TableKeys;
 use crate::tuple::Element;
 
-/// The number of rows whose fields become columns.
+/// The number of rows whose fields become columns if no fields are recorded.
 const SAMPLE_ROWS: usize = 100;
-
-/// The most fields that become columns. SQLite allows 2,000 columns in a table.
-const FIELD_COLUMNS_MAX: usize = 1_000;
-
-/// The longest field name that becomes a column, in bytes.
-const FIELD_COLUMN_BYTES_MAX: usize = 256;
 
 /// A blocking read of the first entries of a range in a query's snapshot, up to a limit.
 pub type ReadRange<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, SqlError>;
@@ -43,6 +38,8 @@ enum ColumnSource {
     Id,
     /// The id of documents that repeat it as an integer in their field `id`.
     IntegerId,
+    /// The field `id` if it is not always the id. Documents without it still show their id.
+    FieldOrId,
     Whole,
     Field,
 }
@@ -74,7 +71,10 @@ impl LayerTable {
 
     /// Returns each column's name, and its type in a virtual table's declaration.
     pub fn columns(&self) -> Vec<(String, &'static str)> {
-        let has_fields = self.columns.iter().any(|(_, source)| *source == ColumnSource::Field);
+        let has_fields = self
+            .columns
+            .iter()
+            .any(|(_, source)| matches!(source, ColumnSource::Field | ColumnSource::FieldOrId));
         let is_collection = matches!(self.rows, RowSource::Documents(_));
         // `BLOB` means that SQLite converts nothing.
         let declared = |name: &str, source| match (source, name.starts_with('_')) {
@@ -119,7 +119,7 @@ impl LayerTable {
         let (id, json) = self.rows.decode(entry, read)?;
         let fields = fields(&json).map_err(unreadable(&entry.key))?;
         let without_field = |(_, source): &(String, ColumnSource)| match source {
-            ColumnSource::Id => id.clone(),
+            ColumnSource::Id | ColumnSource::FieldOrId => id.clone(),
             ColumnSource::IntegerId => as_integer(&id),
             ColumnSource::Whole => to_sql(&json),
             ColumnSource::Field => SqlValue::Null,
@@ -189,17 +189,9 @@ impl RowSource {
         Ok((id, String::from_utf8(json).map_err(unreadable(&entry.key))?))
     }
 
-    /// Derives the columns from the first rows, the schema and the indexes.
-    fn columns(&self, read: ReadRange<'_>) -> Result<Vec<(String, ColumnSource)>, SqlError> {
-        let (id, whole, declared) = match self {
-            Self::Documents(documents) => ("id", "doc", documents.declared_fields()),
-            Self::Entries(..) => ("key", "value", Vec::new()),
-        };
-        let mut columns = ColumnList::default();
-        columns.add(format!("_{id}"), ColumnSource::Id);
-        columns.add(format!("_{whole}"), ColumnSource::Whole);
-        // A field with the name of the id column hides it, unless it only repeats the id.
-        let (mut left, mut repeats_id, mut repeats_integer) = (SAMPLE_ROWS, true, true);
+    /// Lists the fields of the first rows. `id` is the name of the id column.
+    fn sample(&self, id: &str, read: ReadRange<'_>) -> Result<FieldList, SqlError> {
+        let (mut list, mut left) = (FieldList::default(), SAMPLE_ROWS);
         for range in self.ranges() {
             if left == 0 {
                 break;
@@ -207,51 +199,50 @@ impl RowSource {
             for entry in read(range, left)? {
                 left = left.saturating_sub(1);
                 let (row_id, json) = self.decode(&entry, read)?;
-                field_names(&json).for_each(|name| columns.add(name, ColumnSource::Field));
+                field_names(&json).for_each(|name| list.add(&name));
                 let fields = fields(&json).unwrap_or_default();
-                if let Some((_, field)) =
-                    fields.iter().find(|(name, _)| name.eq_ignore_ascii_case(id))
-                {
-                    repeats_id &= to_sql(field.get()) == row_id;
-                    repeats_integer &= to_sql(field.get()) == as_integer(&row_id);
+                for (_, field) in fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case(id)) {
+                    list.differs_from_id |= to_sql(field.get()) != row_id;
+                    list.differs_from_integer_id |= to_sql(field.get()) != as_integer(&row_id);
                 }
             }
         }
-        declared.into_iter().for_each(|name| columns.add(name, ColumnSource::Field));
-        columns.add(whole.to_owned(), ColumnSource::Whole);
-        let mut columns = columns.columns;
+        Ok(list)
+    }
+
+    fn columns(&self, read: ReadRange<'_>) -> Result<Vec<(String, ColumnSource)>, SqlError> {
+        let (id, whole, recorded, declared) = match self {
+            Self::Documents(documents) => {
+                ("id", "doc", documents.recorded_fields(read)?, documents.declared_fields())
+            }
+            Self::Entries(..) => ("key", "value", None, Vec::new()),
+        };
+        let mut list = recorded.map_or_else(|| self.sample(id, read), Ok)?;
+        declared.iter().for_each(|name| list.add(name));
+        let mut columns =
+            vec![(format!("_{id}"), ColumnSource::Id), (format!("_{whole}"), ColumnSource::Whole)];
+        columns.extend(list.names().iter().map(|name| (name.clone(), ColumnSource::Field)));
+        columns.push((whole.to_owned(), ColumnSource::Whole));
+        // SQLite cannot tell apart names that differ only in case.
+        let mut lowercase = BTreeSet::new();
+        columns.retain(|(name, _)| lowercase.insert(name.to_ascii_lowercase()));
+        let id_source = match (list.differs_from_id, list.differs_from_integer_id, self) {
+            (false, _, _) => ColumnSource::Id,
+            (true, false, _) => ColumnSource::IntegerId,
+            (true, true, Self::Documents(_)) => ColumnSource::FieldOrId,
+            (true, true, Self::Entries(..)) => ColumnSource::Field,
+        };
         match columns.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case(id)) {
-            None => columns.insert(0, (id.to_owned(), ColumnSource::Id)),
-            Some((_, source)) if repeats_id => *source = ColumnSource::Id,
-            Some((_, source)) if repeats_integer => *source = ColumnSource::IntegerId,
-            Some(_) => {}
+            None => columns.insert(0, (id.to_owned(), id_source)),
+            Some((_, source)) => *source = id_source,
         }
         Ok(columns)
     }
 }
 
-/// Columns whose names SQLite accepts and can tell apart.
-#[derive(Default)]
-struct ColumnList {
-    columns: Vec<(String, ColumnSource)>,
-    lowercase: BTreeSet<String>,
-}
-
-impl ColumnList {
-    fn add(&mut self, name: String, source: ColumnSource) {
-        let is_valid = (1..=FIELD_COLUMN_BYTES_MAX).contains(&name.len()) && !name.contains('\0');
-        let has_room = source != ColumnSource::Field || self.columns.len() < FIELD_COLUMNS_MAX + 2;
-        if is_valid && has_room && self.lowercase.insert(name.to_ascii_lowercase()) {
-            self.columns.push((name, source));
-        }
-    }
-}
-
-/// Converts an id that is an integer in its shortest form.
 fn as_integer(id: &SqlValue) -> SqlValue {
     let SqlValue::Text(text) = id else { return id.clone() };
-    let integer = text.parse::<i64>().ok().filter(|integer| integer.to_string() == *text);
-    integer.map_or_else(|| id.clone(), SqlValue::Integer)
+    integer_id(text).map_or_else(|| id.clone(), SqlValue::Integer)
 }
 
 /// Not `Corrupt`: any client can write such a key, and the replica is intact.

@@ -3,6 +3,7 @@
 #![allow(clippy::result_large_err)]
 
 mod collections;
+mod field_list;
 mod generated;
 mod hostile;
 mod large;

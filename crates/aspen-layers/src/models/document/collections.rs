@@ -3,6 +3,7 @@
 use aspen_core::KeyRange;
 use aspen_txn::{Database, RangeQuery, Transaction};
 
+use super::field_recorder::FieldRecorder;
 use super::{Collection, CollectionOptions, DocumentError};
 use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
@@ -55,6 +56,7 @@ impl Collections {
                 created => created?,
             };
             Collection::create_in(&tx, directory.subspace(), &options).await?;
+            FieldRecorder::create_in(&tx, directory.subspace())?;
             Ok(directory)
         };
         let directory = database.run(create).await?;

@@ -74,7 +74,14 @@ impl Metadata {
 
     /// Reads the metadata.
     pub(crate) async fn read(tx: &Transaction, subspace: &Subspace) -> Result<Self, DocumentError> {
-        match tx.get(&Self::key(subspace)?).await? {
+        Self::from_stored(subspace, tx.get(&Self::key(subspace)?).await?)
+    }
+
+    pub(crate) fn from_stored(
+        subspace: &Subspace,
+        stored: Option<StoredValue>,
+    ) -> Result<Self, DocumentError> {
+        match stored {
             Some(stored) => Self::decode(&name_of(subspace), &stored),
             None => Err(DocumentError::NoCollection { name: name_of(subspace) }),
         }

@@ -4,11 +4,13 @@ use aspen_txn::{Database, Transaction};
 use serde_json::Value;
 
 use super::codec::{Body, DocumentCodec};
+use super::field_recorder::FieldRecorder;
 use super::metadata::Metadata;
 use super::schema::Schema;
 use super::{DOCUMENT_BYTES_MAX, DocumentError, DocumentId, shape};
 use crate::boxed::boxed;
 use crate::index::{self, Change, IndexError};
+use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
 
 /// The most attempts to open a collection while its options are being changed.
@@ -18,6 +20,7 @@ const OPEN_ATTEMPTS_MAX: u32 = 10;
 pub(crate) struct OpenedCollection {
     pub(crate) metadata: Metadata,
     schema: Option<Schema>,
+    fields: FieldRecorder,
     pub(crate) records: index::Collection<DocumentCodec>,
 }
 
@@ -34,14 +37,17 @@ impl OpenedCollection {
         database: &Database,
         subspace: &Subspace,
     ) -> Result<Self, DocumentError> {
+        let keys = [Metadata::key(subspace)?, FieldList::key(subspace)?];
         let mut attempt = 1;
         loop {
-            let metadata = database.run(async |tx| Metadata::read(&tx, subspace).await).await?;
+            let mut stored = database.run(async |tx| tx.get_many(&keys).await).await?.into_iter();
+            let metadata = Metadata::from_stored(subspace, stored.next().flatten())?;
+            let fields = FieldRecorder::new(keys[1].clone(), stored.next().flatten());
             let schema = metadata.schema()?;
             match index::Collection::open(database, subspace, metadata.definition()?).await {
                 // The metadata was changed in between.
                 Err(error) if is_outdated(&error) && attempt < OPEN_ATTEMPTS_MAX => attempt += 1,
-                records => return Ok(Self { metadata, schema, records: records? }),
+                records => return Ok(Self { metadata, schema, fields, records: records? }),
             }
         }
     }
@@ -62,7 +68,11 @@ impl OpenedCollection {
             })
         });
         let changes = changes.collect::<Result<Vec<_>, DocumentError>>()?;
-        Ok(self.records.apply(tx, changes).await?)
+        let (before, all) = self.records.prepare(tx, changes).await?;
+        // In between, so that a refused document adds no field and an error writes no document.
+        self.fields.record(self.records.database(), writes).await?;
+        self.records.write(tx, all).await?;
+        Ok(before)
     }
 
     /// Checks a document, and encodes it.

@@ -11,7 +11,7 @@ use super::entry::display_key;
 use super::keys::{Keys, partition_of, range_of};
 use super::statistics_cache::StatisticsCache;
 use super::stored_record::FirstPart;
-use super::write::PartitionWrite;
+use super::write::{PartitionWrite, PreparedWrite};
 use super::{
     Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement, Reader,
 };
@@ -213,6 +213,17 @@ impl<C: Codec> Collection<C> {
         tx: &Transaction,
         changes: Vec<Change<C>>,
     ) -> Result<Vec<Option<C::Record>>, IndexError> {
+        let (before, all) = self.prepare(tx, changes).await?;
+        self.write(tx, all).await?;
+        Ok(before)
+    }
+
+    /// Checks the changes in all partitions without writing; also returns the previous records.
+    pub(crate) async fn prepare(
+        &self,
+        tx: &Transaction,
+        changes: Vec<Change<C>>,
+    ) -> Result<(Vec<Option<C::Record>>, Vec<PreparedWrite>), IndexError> {
         let mut of_partitions: Vec<Vec<(usize, Change<C>)>> = Vec::new();
         of_partitions.resize_with(self.inner.keys.len(), Vec::new);
         let count = changes.len();
@@ -222,7 +233,6 @@ impl<C: Codec> Collection<C> {
         }
         let mut before = Vec::new();
         before.resize_with(count, || None);
-        // All partitions are checked before the first is written.
         let mut all = Vec::new();
         for (partition, changes) in of_partitions.into_iter().enumerate() {
             if changes.is_empty() {
@@ -235,10 +245,18 @@ impl<C: Codec> Collection<C> {
                 before[at] = record;
             }
         }
+        Ok((before, all))
+    }
+
+    pub(crate) async fn write(
+        &self,
+        tx: &Transaction,
+        all: Vec<PreparedWrite>,
+    ) -> Result<(), IndexError> {
         for prepared in all {
             prepared.write(&self.inner.database, tx).await?;
         }
-        Ok(before)
+        Ok(())
     }
 
     /// Returns the states of all indexes in the order in which they were added, with indexes that

@@ -1,0 +1,77 @@
+//! The top-level fields of a collection or typed table, which SQL presents as columns.
+
+use std::collections::BTreeSet;
+
+use aspen_core::{Key, Value};
+
+use crate::subspace::Subspace;
+use crate::tuple::{self, Element, PackError, Tuple};
+
+/// The version of the stored format.
+const VERSION: u8 = 1;
+
+/// The most fields in a list. SQLite allows 2,000 columns in a table.
+const FIELD_COLUMNS_MAX: usize = 1_000;
+
+/// The longest field name in a list, in bytes.
+const FIELD_COLUMN_BYTES_MAX: usize = 256;
+
+/// Field names in the order in which they first appeared.
+#[derive(Clone, Default)]
+pub(crate) struct FieldList {
+    names: Vec<String>,
+    known: BTreeSet<String>,
+    /// Whether some row's field `id` is not its id.
+    pub(crate) differs_from_id: bool,
+    /// The same, with ids converted by [`integer_id`] where possible.
+    pub(crate) differs_from_integer_id: bool,
+}
+
+impl FieldList {
+    /// Returns the key of a collection's list, next to its metadata.
+    pub(crate) fn key(subspace: &Subspace) -> Result<Key, PackError> {
+        subspace.in_one_partition().nested(&(0,))?.pack(&("fields",))
+    }
+
+    /// Returns `None` for an unknown format. The collection then works as one without a list.
+    pub(crate) fn decode(stored: Value) -> Option<Self> {
+        let (version, differs_from_id, differs_from_integer_id, names): (u8, bool, bool, Tuple) =
+            tuple::unpack(stored.as_bytes()).ok()?;
+        let mut list = Self { differs_from_id, differs_from_integer_id, ..Self::default() };
+        for name in names.elements() {
+            let Element::String(name) = name else { return None };
+            list.add(name);
+        }
+        (version == VERSION).then_some(list)
+    }
+
+    #[cfg(feature = "documents")]
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, PackError> {
+        let names: Tuple = self.names.iter().map(|name| name.as_str().into()).collect();
+        tuple::pack(&(VERSION, self.differs_from_id, self.differs_from_integer_id, names))
+    }
+
+    pub(crate) fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// Returns whether a name is new, fits, and is valid for a column.
+    pub(crate) fn accepts(&self, name: &str) -> bool {
+        self.names.len() < FIELD_COLUMNS_MAX
+            && !self.known.contains(name)
+            && (1..=FIELD_COLUMN_BYTES_MAX).contains(&name.len())
+            && !name.contains('\0')
+    }
+
+    pub(crate) fn add(&mut self, name: &str) {
+        if self.accepts(name) {
+            self.known.insert(name.to_owned());
+            self.names.push(name.to_owned());
+        }
+    }
+}
+
+/// Parses an id that is an integer in its shortest form.
+pub(crate) fn integer_id(id: &str) -> Option<i64> {
+    id.parse::<i64>().ok().filter(|integer| integer.to_string() == id)
+}
