@@ -183,6 +183,10 @@ async fn adopt(
     directory: &Directory,
 ) -> Result<(), CliError> {
     let (path, layer) = (directory.path(), directory.layer());
+    let existing = Collections::new(directories.clone()).resolve(database, path).await?;
+    if existing != path {
+        return Err(DocumentError::from(DirectoryError::Exists { path: existing }).into());
+    }
     let adopt = async |tx: Transaction| {
         let prefix = directory.subspace().prefix();
         match directories.open(&tx, path, layer).await {
@@ -270,7 +274,13 @@ mod tests {
         let store = MemoryStore::new();
         let database = Database::new(Arc::new(store.clone()));
         Collections::default().create(&database, ["a/b"], Default::default()).await.unwrap();
-        assert_eq!(directory(store, &Namespace::default(), "a/b").await.unwrap().path(), ["a/b"]);
+        let found = directory(store, &Namespace::default(), "a/b").await.unwrap();
+        assert_eq!(found.path(), ["a/b"]);
+
+        let to = Database::new(Arc::new(MemoryStore::new()));
+        Collections::default().create(&to, ["a", "b"], Default::default()).await.unwrap();
+        let refused = adopt(&to, &DirectoryLayer::new(), &found).await.unwrap_err();
+        assert!(refused.to_string().contains("exists"), "{refused}");
     }
 
     async fn restore_nested_first() {
