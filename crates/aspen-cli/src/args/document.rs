@@ -93,6 +93,11 @@ pub(crate) enum DocCommand {
         #[arg(long, conflicts_with = "schema")]
         remove: bool,
     },
+    /// Rebuild a collection's SQL columns from the fields of its current documents.
+    RebuildColumns {
+        /// The collection.
+        collection: String,
+    },
     /// Drop a collection with all its documents and indexes. Exits with 3 if it has nested
     /// collections.
     Drop {

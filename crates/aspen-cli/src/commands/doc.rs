@@ -13,6 +13,7 @@ use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DOCUMENT_BYTES_MAX, DocumentError, DocumentId,
     Patch, parse,
 };
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value as Json, json};
 
 use super::doc_find;
@@ -61,6 +62,9 @@ pub(super) async fn run(
             let documents = open(&database, namespace, &collection).await?;
             change_schema(&documents, schema, remove, output).await
         }
+        DocCommand::RebuildColumns { collection } => {
+            rebuild_columns(&database, namespace, &collection, output).await
+        }
         DocCommand::Drop { collection, recursive } => {
             with_progress(async |progress| {
                 let collections = Collections::in_namespace(namespace).with_progress(progress);
@@ -78,6 +82,25 @@ pub(super) async fn run(
             }
         }
     }
+}
+
+async fn rebuild_columns(
+    database: &Database,
+    namespace: &Namespace,
+    name: &str,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let documents = open(database, namespace, name).await?;
+    let bar = ProgressBar::new_spinner();
+    if let Ok(style) = ProgressStyle::with_template("{spinner} {pos} documents read ({elapsed})") {
+        bar.set_style(style);
+    }
+    Box::pin(documents.rebuild_columns(|| bar.inc(1))).await?;
+    bar.finish_and_clear();
+    if output.is_json() {
+        return output.json(&json!({"rebuilt": name}));
+    }
+    output.line(format!("rebuilt the columns of {name}"))
 }
 
 async fn insert(

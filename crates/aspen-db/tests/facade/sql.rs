@@ -232,5 +232,16 @@ async fn the_fields_of_every_document_are_columns() {
     collection(&db, "c", Placement::Global, usual.chain(last)).await;
     let rows = async |query| db.sql(query).await.unwrap().rows().to_vec();
     assert_eq!(rows("SELECT * FROM c WHERE id = 7").await, [[7.into(), 1.into()]]);
-    assert_eq!(rows("SELECT * FROM c WHERE id = '298'").await, [["298".into(), SqlValue::Null]]);
+    assert_eq!(rows("SELECT * FROM c WHERE id = 298").await, [[298.into(), SqlValue::Null]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_field_named_id_does_not_change_the_column_type() {
+    let db = open(1).await;
+    let documents = [("7", json!({"n": 1})), ("z", json!({"n": 2, "ID": 7}))];
+    collection(&db, "c", Placement::Global, documents).await;
+    for id in ["7", "'7'"] {
+        let found = db.sql(format!("SELECT * FROM c WHERE id = {id} ORDER BY n")).await.unwrap();
+        assert_eq!(found.rows(), [["7".into(), 1.into()], ["7".into(), 2.into()]]);
+    }
 }

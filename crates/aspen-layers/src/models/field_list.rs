@@ -21,6 +21,8 @@ const FIELD_COLUMN_BYTES_MAX: usize = 256;
 pub(crate) struct FieldList {
     names: Vec<String>,
     known: BTreeSet<String>,
+    /// Whether the column `id` is text. The first document decides, so that the type is stable.
+    pub(crate) is_id_text: bool,
     /// Whether some row's field `id` is not its id.
     pub(crate) differs_from_id: bool,
     /// The same, with ids converted by [`integer_id`] where possible.
@@ -35,9 +37,10 @@ impl FieldList {
 
     /// Returns `None` for an unknown format. The collection then works as one without a list.
     pub(crate) fn decode(stored: Value) -> Option<Self> {
-        let (version, differs_from_id, differs_from_integer_id, names): (u8, bool, bool, Tuple) =
-            tuple::unpack(stored.as_bytes()).ok()?;
-        let mut list = Self { differs_from_id, differs_from_integer_id, ..Self::default() };
+        let (version, is_id_text, differs_from_id, differs_from_integer_id, names) =
+            tuple::unpack::<(u8, bool, bool, bool, Tuple)>(stored.as_bytes()).ok()?;
+        let mut list =
+            Self { is_id_text, differs_from_id, differs_from_integer_id, ..Self::default() };
         for name in names.elements() {
             let Element::String(name) = name else { return None };
             list.add(name);
@@ -48,7 +51,8 @@ impl FieldList {
     #[cfg(feature = "documents")]
     pub(crate) fn encode(&self) -> Result<Vec<u8>, PackError> {
         let names: Tuple = self.names.iter().map(|name| name.as_str().into()).collect();
-        tuple::pack(&(VERSION, self.differs_from_id, self.differs_from_integer_id, names))
+        let Self { is_id_text, differs_from_id, differs_from_integer_id, .. } = *self;
+        tuple::pack(&(VERSION, is_id_text, differs_from_id, differs_from_integer_id, names))
     }
 
     pub(crate) fn names(&self) -> &[String] {

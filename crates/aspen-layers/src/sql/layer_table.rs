@@ -38,8 +38,10 @@ enum ColumnSource {
     Id,
     /// The id of documents that repeat it as an integer in their field `id`.
     IntegerId,
-    /// The field `id` if it is not always the id. Documents without it still show their id.
+    /// A text id that some documents replace with their field `id`.
     FieldOrId,
+    /// The same for a column that is not text.
+    FieldOrIntegerId,
     Whole,
     Field,
 }
@@ -71,15 +73,14 @@ impl LayerTable {
 
     /// Returns each column's name, and its type in a virtual table's declaration.
     pub fn columns(&self) -> Vec<(String, &'static str)> {
-        let has_fields = self
-            .columns
-            .iter()
-            .any(|(_, source)| matches!(source, ColumnSource::Field | ColumnSource::FieldOrId));
+        let has_fields = self.columns.iter().any(|(_, source)| {
+            matches!(source, ColumnSource::Field | ColumnSource::FieldOrIntegerId)
+        });
         let is_collection = matches!(self.rows, RowSource::Documents(_));
         // `BLOB` means that SQLite converts nothing.
         let declared = |name: &str, source| match (source, name.starts_with('_')) {
             (ColumnSource::Id, true) if is_collection => "TEXT HIDDEN",
-            (ColumnSource::Id, false) if is_collection => "TEXT",
+            (ColumnSource::Id | ColumnSource::FieldOrId, false) if is_collection => "TEXT",
             (ColumnSource::Id | ColumnSource::Whole, true) => "BLOB HIDDEN",
             (ColumnSource::Whole, false) if has_fields => "BLOB HIDDEN",
             _ => "BLOB",
@@ -120,7 +121,7 @@ impl LayerTable {
         let fields = fields(&json).map_err(unreadable(&entry.key))?;
         let without_field = |(_, source): &(String, ColumnSource)| match source {
             ColumnSource::Id | ColumnSource::FieldOrId => id.clone(),
-            ColumnSource::IntegerId => as_integer(&id),
+            ColumnSource::IntegerId | ColumnSource::FieldOrIntegerId => as_integer(&id),
             ColumnSource::Whole => to_sql(&json),
             ColumnSource::Field => SqlValue::Null,
         };
@@ -130,9 +131,14 @@ impl LayerTable {
             lowercase.clone_from(name);
             lowercase.make_ascii_lowercase();
             let Some(&position) = self.positions.get(&lowercase) else { continue };
-            let (column, _) = &self.columns[position];
+            let (column, source) = &self.columns[position];
             if name == column || !fields.contains_key(column) {
-                row[position] = to_sql(field.get());
+                row[position] = match (source, to_sql(field.get())) {
+                    (ColumnSource::FieldOrId, SqlValue::Integer(_) | SqlValue::Real(_)) => {
+                        field.get().into()
+                    }
+                    (_, value) => value,
+                };
             }
         }
         Ok(row)
@@ -228,8 +234,9 @@ impl RowSource {
         columns.retain(|(name, _)| lowercase.insert(name.to_ascii_lowercase()));
         let id_source = match (list.differs_from_id, list.differs_from_integer_id, self) {
             (false, _, _) => ColumnSource::Id,
+            _ if list.is_id_text => ColumnSource::FieldOrId,
             (true, false, _) => ColumnSource::IntegerId,
-            (true, true, Self::Documents(_)) => ColumnSource::FieldOrId,
+            (true, true, Self::Documents(_)) => ColumnSource::FieldOrIntegerId,
             (true, true, Self::Entries(..)) => ColumnSource::Field,
         };
         match columns.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case(id)) {

@@ -8,17 +8,21 @@ use std::sync::Arc;
 
 use aspen_core::{Key, Value};
 use aspen_txn::{Database, Transaction};
+use futures_util::TryStreamExt;
 use parking_lot::Mutex;
+use serde_json::Value as Json;
 
-use super::DocumentError;
+use super::metadata::Metadata;
 use super::opened::DocumentWrite;
+use super::{Collection, DocumentError};
 use crate::boxed::boxed;
 use crate::models::field_list::{FieldList, integer_id};
+use crate::query::Query;
 use crate::subspace::Subspace;
 
 pub(super) struct FieldRecorder {
     key: Key,
-    /// A committed version of the list, which only grows. `None` if the collection has no list.
+    /// A committed version of the list, if there is one. It only grows within a generation.
     committed: Mutex<Option<Arc<FieldList>>>,
 }
 
@@ -67,29 +71,73 @@ impl FieldRecorder {
     }
 }
 
+impl Collection {
+    /// Rebuilds the list of fields that SQL presents as columns from the current documents. Reads
+    /// each of them twice, and calls `on_read` each time. Writers need not stop.
+    ///
+    /// # Errors
+    /// If a read or write fails. Call it again then, because the list may lack the fields of
+    /// concurrent writes.
+    pub async fn rebuild_columns(&self, on_read: impl Fn()) -> Result<(), DocumentError> {
+        let mut list = Cow::Owned(FieldList::default());
+        let mut documents = self.find(&self.snapshot().await?, Query::default()).await?;
+        while let Some(document) = documents.try_next().await? {
+            add_document(&mut list, document.id().as_str(), &document.value()?);
+            on_read();
+        }
+        let (key, list) = (FieldList::key(self.subspace())?, Value::new(list.encode()?)?);
+        let replace = async |tx: Transaction| {
+            // Fails if the collection was dropped meanwhile.
+            Metadata::read(&tx, self.subspace()).await?;
+            Ok::<_, DocumentError>(tx.set(key.clone(), list.clone())?)
+        };
+        self.database().run(replace).await?;
+        // A new generation makes every writer load the list. The second pass finds what they wrote
+        // before that.
+        self.change_options(|_| Ok(())).await?;
+        let opened = self.refresh().await?;
+        let mut documents = self.find(&self.snapshot().await?, Query::default()).await?;
+        while let Some(document) = documents.try_next().await? {
+            let writes = [DocumentWrite::Put(document.id(), &document.value()?)];
+            opened.fields.record(self.database(), &writes).await?;
+            on_read();
+        }
+        Ok(())
+    }
+}
+
 /// Returns the list with the fields of the writes, borrowed if it has them already.
 fn extended<'a>(list: &'a FieldList, writes: &[DocumentWrite<'_>]) -> Cow<'a, FieldList> {
     let mut list = Cow::Borrowed(list);
     for write in writes {
-        let (DocumentWrite::Insert(id, document) | DocumentWrite::Put(id, document)) = write else {
-            continue;
-        };
-        for (name, field) in document.as_object().into_iter().flatten() {
-            if list.accepts(name) {
-                list.to_mut().add(name);
-            }
-            if !name.eq_ignore_ascii_case("id") {
-                continue;
-            }
-            let is_id = field == id.as_str();
-            if !is_id && !list.differs_from_id {
-                list.to_mut().differs_from_id = true;
-            }
-            let is_integer_id = integer_id(id.as_str()).map_or(is_id, |integer| field == integer);
-            if !is_integer_id && !list.differs_from_integer_id {
-                list.to_mut().differs_from_integer_id = true;
-            }
+        if let DocumentWrite::Insert(id, document) | DocumentWrite::Put(id, document) = write {
+            add_document(&mut list, id.as_str(), document);
         }
     }
     list
+}
+
+fn add_document(list: &mut Cow<'_, FieldList>, id: &str, document: &Json) {
+    let Some(fields) = document.as_object() else { return };
+    let id_fields = || fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case("id"));
+    if list.names().is_empty() {
+        list.to_mut().is_id_text = id_fields().all(|(_, field)| field == id);
+        if id_fields().next().is_none() {
+            list.to_mut().add("id");
+        }
+    }
+    for name in fields.keys() {
+        if list.accepts(name) {
+            list.to_mut().add(name);
+        }
+    }
+    for (_, field) in id_fields() {
+        if field != id && !list.differs_from_id {
+            list.to_mut().differs_from_id = true;
+        }
+        let is_integer_id = integer_id(id).map_or(field == id, |integer| field == integer);
+        if !is_integer_id && !list.differs_from_integer_id {
+            list.to_mut().differs_from_integer_id = true;
+        }
+    }
 }

@@ -20,7 +20,7 @@ const OPEN_ATTEMPTS_MAX: u32 = 10;
 pub(crate) struct OpenedCollection {
     pub(crate) metadata: Metadata,
     schema: Option<Schema>,
-    fields: FieldRecorder,
+    pub(super) fields: FieldRecorder,
     pub(crate) records: index::Collection<DocumentCodec>,
 }
 

@@ -33,7 +33,7 @@ async fn the_list_is_stored_as_documented() {
     assert!(!insert(&documents, "7", json!({"refused": 1, "id": 8})).await);
     assert_eq!(
         list(&documents).await.unwrap().as_bytes(),
-        b"\x15\x01\x27\x26\x05\x02z\0\x02id\0\0"
+        b"\x15\x01\x26\x27\x26\x05\x02z\0\x02id\0\0"
     );
 }
 
@@ -54,14 +54,34 @@ async fn a_full_list_refuses_no_document() {
     let documents = named(&store().1).await;
     let wide = (0..5_000).map(|field| (format!("{field:0256}"), field)).collect();
     assert!(insert(&documents, "a", wide).await);
-    let (.., names): (u8, bool, bool, Tuple) =
+    let (.., names): (u8, bool, bool, bool, Tuple) =
         tuple::unpack(list(&documents).await.unwrap().as_bytes()).unwrap();
     assert_eq!(names.elements().len(), 1_000);
 }
 
 #[tokio::test]
-async fn a_write_starts_no_list_that_would_lack_earlier_fields() {
+async fn only_a_rebuild_gives_an_existing_collection_a_list() {
     let documents = collection(&store().1, Default::default()).await;
     assert!(insert(&documents, "a", json!({"n": 1})).await);
     assert!(list(&documents).await.is_none());
+    documents.rebuild_columns(|| {}).await.unwrap();
+    assert!(list(&documents).await.unwrap().as_bytes().ends_with(b"\x02n\0\0"));
+}
+
+#[tokio::test]
+async fn open_handles_add_a_field_again_after_a_rebuild_has_removed_it() {
+    let (_, database) = store();
+    let writer = named(&database).await;
+    assert!(insert(&writer, "1", json!({"a": 1})).await);
+    let before = list(&writer).await;
+    assert!(insert(&writer, "2", json!({"b": 1, "id": 5})).await);
+    database.run(async |tx| writer.delete(&tx, &id("2")).await).await.unwrap();
+    let overtaken = database.begin();
+    writer.insert(&overtaken, &id("3"), &json!({"b": 1})).await.unwrap();
+
+    named(&database).await.rebuild_columns(|| {}).await.unwrap();
+    assert_eq!(list(&writer).await, before);
+    overtaken.commit().await.unwrap_err();
+    assert!(insert(&writer, "3", json!({"b": 1})).await);
+    assert!(list(&writer).await.unwrap().as_bytes().ends_with(b"\x02a\0\x02b\0\0"));
 }
