@@ -236,12 +236,14 @@ async fn the_fields_of_every_document_are_columns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_later_field_named_id_does_not_change_the_column_type() {
+async fn the_id_column_is_text_unless_a_field_named_id_is_a_number() {
     let db = open(1).await;
-    let documents = [("7", json!({"n": 1})), ("z", json!({"n": 2, "ID": 7}))];
+    let documents = [("7", json!({"n": 1})), ("z", json!({"n": 2, "ID": "7"}))];
     collection(&db, "c", Placement::Global, documents).await;
     for id in ["7", "'7'"] {
         let found = db.sql(format!("SELECT * FROM c WHERE id = {id} ORDER BY n")).await.unwrap();
         assert_eq!(found.rows(), [["7".into(), 1.into()], ["7".into(), 2.into()]]);
     }
+    collection(&db, "d", Placement::Global, [(7, json!({})), (8, json!({"id": 10}))]).await;
+    assert_eq!(db.sql("SELECT id FROM d WHERE id > 8").await.unwrap().rows(), [[10.into()]]);
 }

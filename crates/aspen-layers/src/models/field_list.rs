@@ -10,7 +10,7 @@ use crate::tuple::{self, Element, PackError, Tuple};
 /// The version of the stored format.
 const VERSION: u8 = 1;
 
-/// The most fields in a list. SQLite allows 2,000 columns in a table.
+/// The most fields in a list, besides `id`. SQLite allows 2,000 columns in a table.
 const FIELD_COLUMNS_MAX: usize = 1_000;
 
 /// The longest field name in a list, in bytes.
@@ -21,8 +21,8 @@ const FIELD_COLUMN_BYTES_MAX: usize = 256;
 pub(crate) struct FieldList {
     names: Vec<String>,
     known: BTreeSet<String>,
-    /// Whether the column `id` is text. The first document decides, so that the type is stable.
-    pub(crate) is_id_text: bool,
+    /// Whether some row's field `id` is a number in SQL.
+    pub(crate) has_numeric_id: bool,
     /// Whether some row's field `id` is not its id.
     pub(crate) differs_from_id: bool,
     /// The same, with ids converted by [`integer_id`] where possible.
@@ -37,10 +37,10 @@ impl FieldList {
 
     /// Returns `None` for an unknown format. The collection then works as one without a list.
     pub(crate) fn decode(stored: Value) -> Option<Self> {
-        let (version, is_id_text, differs_from_id, differs_from_integer_id, names) =
+        let (version, has_numeric_id, differs_from_id, differs_from_integer_id, names) =
             tuple::unpack::<(u8, bool, bool, bool, Tuple)>(stored.as_bytes()).ok()?;
         let mut list =
-            Self { is_id_text, differs_from_id, differs_from_integer_id, ..Self::default() };
+            Self { has_numeric_id, differs_from_id, differs_from_integer_id, ..Self::default() };
         for name in names.elements() {
             let Element::String(name) = name else { return None };
             list.add(name);
@@ -51,8 +51,8 @@ impl FieldList {
     #[cfg(feature = "documents")]
     pub(crate) fn encode(&self) -> Result<Vec<u8>, PackError> {
         let names: Tuple = self.names.iter().map(|name| name.as_str().into()).collect();
-        let Self { is_id_text, differs_from_id, differs_from_integer_id, .. } = *self;
-        tuple::pack(&(VERSION, is_id_text, differs_from_id, differs_from_integer_id, names))
+        let Self { has_numeric_id, differs_from_id, differs_from_integer_id, .. } = *self;
+        tuple::pack(&(VERSION, has_numeric_id, differs_from_id, differs_from_integer_id, names))
     }
 
     pub(crate) fn names(&self) -> &[String] {
@@ -61,8 +61,8 @@ impl FieldList {
 
     /// Returns whether a name is new, fits, and is valid for a column.
     pub(crate) fn accepts(&self, name: &str) -> bool {
-        self.names.len() < FIELD_COLUMNS_MAX
-            && !self.known.contains(name)
+        !self.known.contains(name)
+            && self.names.len() < FIELD_COLUMNS_MAX + usize::from(self.known.contains("id"))
             && (1..=FIELD_COLUMN_BYTES_MAX).contains(&name.len())
             && !name.contains('\0')
     }

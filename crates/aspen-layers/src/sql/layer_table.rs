@@ -40,7 +40,7 @@ enum ColumnSource {
     IntegerId,
     /// A text id that some documents replace with their field `id`.
     FieldOrId,
-    /// The same for a column that is not text.
+    /// The same if some of those fields are numbers.
     FieldOrIntegerId,
     Whole,
     Field,
@@ -74,7 +74,10 @@ impl LayerTable {
     /// Returns each column's name, and its type in a virtual table's declaration.
     pub fn columns(&self) -> Vec<(String, &'static str)> {
         let has_fields = self.columns.iter().any(|(_, source)| {
-            matches!(source, ColumnSource::Field | ColumnSource::FieldOrIntegerId)
+            matches!(
+                source,
+                ColumnSource::Field | ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId
+            )
         });
         let is_collection = matches!(self.rows, RowSource::Documents(_));
         // `BLOB` means that SQLite converts nothing.
@@ -131,14 +134,9 @@ impl LayerTable {
             lowercase.clone_from(name);
             lowercase.make_ascii_lowercase();
             let Some(&position) = self.positions.get(&lowercase) else { continue };
-            let (column, source) = &self.columns[position];
+            let (column, _) = &self.columns[position];
             if name == column || !fields.contains_key(column) {
-                row[position] = match (source, to_sql(field.get())) {
-                    (ColumnSource::FieldOrId, SqlValue::Integer(_) | SqlValue::Real(_)) => {
-                        field.get().into()
-                    }
-                    (_, value) => value,
-                };
+                row[position] = to_sql(field.get());
             }
         }
         Ok(row)
@@ -208,8 +206,11 @@ impl RowSource {
                 field_names(&json).for_each(|name| list.add(&name));
                 let fields = fields(&json).unwrap_or_default();
                 for (_, field) in fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case(id)) {
-                    list.differs_from_id |= to_sql(field.get()) != row_id;
-                    list.differs_from_integer_id |= to_sql(field.get()) != as_integer(&row_id);
+                    let field = to_sql(field.get());
+                    list.has_numeric_id |=
+                        matches!(field, SqlValue::Integer(_) | SqlValue::Real(_));
+                    list.differs_from_id |= field != row_id;
+                    list.differs_from_integer_id |= field != as_integer(&row_id);
                 }
             }
         }
@@ -234,10 +235,10 @@ impl RowSource {
         columns.retain(|(name, _)| lowercase.insert(name.to_ascii_lowercase()));
         let id_source = match (list.differs_from_id, list.differs_from_integer_id, self) {
             (false, _, _) => ColumnSource::Id,
-            _ if list.is_id_text => ColumnSource::FieldOrId,
             (true, false, _) => ColumnSource::IntegerId,
-            (true, true, Self::Documents(_)) => ColumnSource::FieldOrIntegerId,
             (true, true, Self::Entries(..)) => ColumnSource::Field,
+            _ if list.has_numeric_id => ColumnSource::FieldOrIntegerId,
+            _ => ColumnSource::FieldOrId,
         };
         match columns.iter_mut().find(|(name, _)| name.eq_ignore_ascii_case(id)) {
             None => columns.insert(0, (id.to_owned(), id_source)),

@@ -79,17 +79,26 @@ impl Collection {
     /// If a read or write fails. Call it again then, because the list may lack the fields of
     /// concurrent writes.
     pub async fn rebuild_columns(&self, on_read: impl Fn()) -> Result<(), DocumentError> {
+        let key = FieldList::key(self.subspace())?;
+        let stored = async |tx: Transaction| {
+            Ok::<_, DocumentError>(
+                tx.get(&key).await?.and_then(FieldList::decode).unwrap_or_default(),
+            )
+        };
+        let listed = self.database().run(&stored).await?.names().len();
         let mut list = Cow::Owned(FieldList::default());
         let mut documents = self.find(&self.snapshot().await?, Query::default()).await?;
         while let Some(document) = documents.try_next().await? {
             add_document(&mut list, document.id().as_str(), &document.value()?);
             on_read();
         }
-        let (key, list) = (FieldList::key(self.subspace())?, Value::new(list.encode()?)?);
         let replace = async |tx: Transaction| {
             // Fails if the collection was dropped meanwhile.
             Metadata::read(&tx, self.subspace()).await?;
-            Ok::<_, DocumentError>(tx.set(key.clone(), list.clone())?)
+            let mut list = FieldList::clone(&list);
+            // Keeps the fields that were added during the first pass.
+            stored(tx.clone()).await?.names().iter().skip(listed).for_each(|name| list.add(name));
+            Ok::<_, DocumentError>(tx.set(key.clone(), Value::new(list.encode()?)?)?)
         };
         self.database().run(replace).await?;
         // A new generation makes every writer load the list. The second pass finds what they wrote
@@ -120,11 +129,9 @@ fn extended<'a>(list: &'a FieldList, writes: &[DocumentWrite<'_>]) -> Cow<'a, Fi
 fn add_document(list: &mut Cow<'_, FieldList>, id: &str, document: &Json) {
     let Some(fields) = document.as_object() else { return };
     let id_fields = || fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case("id"));
-    if list.names().is_empty() {
-        list.to_mut().is_id_text = id_fields().all(|(_, field)| field == id);
-        if id_fields().next().is_none() {
-            list.to_mut().add("id");
-        }
+    // Keeps the column in front if a later document has the field.
+    if list.names().is_empty() && id_fields().next().is_none() {
+        list.to_mut().add("id");
     }
     for name in fields.keys() {
         if list.accepts(name) {
@@ -132,6 +139,9 @@ fn add_document(list: &mut Cow<'_, FieldList>, id: &str, document: &Json) {
         }
     }
     for (_, field) in id_fields() {
+        if (field.is_number() || field.is_boolean()) && !list.has_numeric_id {
+            list.to_mut().has_numeric_id = true;
+        }
         if field != id && !list.differs_from_id {
             list.to_mut().differs_from_id = true;
         }

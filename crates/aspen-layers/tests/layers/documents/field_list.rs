@@ -33,7 +33,7 @@ async fn the_list_is_stored_as_documented() {
     assert!(!insert(&documents, "7", json!({"refused": 1, "id": 8})).await);
     assert_eq!(
         list(&documents).await.unwrap().as_bytes(),
-        b"\x15\x01\x26\x27\x26\x05\x02z\0\x02id\0\0"
+        b"\x15\x01\x27\x27\x26\x05\x02z\0\x02id\0\0"
     );
 }
 
@@ -56,7 +56,7 @@ async fn a_full_list_refuses_no_document() {
     assert!(insert(&documents, "a", wide).await);
     let (.., names): (u8, bool, bool, bool, Tuple) =
         tuple::unpack(list(&documents).await.unwrap().as_bytes()).unwrap();
-    assert_eq!(names.elements().len(), 1_000);
+    assert_eq!(names.elements().len(), 1_001, "1,000 fields and `id`");
 }
 
 #[tokio::test]
