@@ -319,6 +319,8 @@ async fn process_a_replica_that_was_down_learns_of_a_dispute() {
 async fn process_a_disputed_leader_does_not_overwrite_a_lagging_replica() {
     let (mut cluster, client) = dispute_without_node_3(true).await;
     eventually(|| run(&cluster, "cluster transfer --to 1"));
+    // Otherwise node 2, which has the whole log, takes over if it reaches node 3 first.
+    cluster.terminate(2).await;
     cluster.restart(3);
     eventually(|| {
         with("the receiver may be correct", read(&cluster.node_directory(1).join("log"))?)
