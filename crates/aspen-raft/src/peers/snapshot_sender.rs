@@ -66,9 +66,7 @@ impl SnapshotSender {
                 return Err(storage_error("cannot send a received snapshot file"));
             }
         };
-        if state.is_disputed() {
-            return Err(storage_error("the group is disputed, and the receiver may be correct"));
-        }
+        check_undisputed(&*state)?;
         let covered = snapshot.meta.last_log_id;
         // openraft continues after the snapshot it asked for, whatever else the file covers.
         let needed = covered.map(|id| LogIndex::new(id.index));
@@ -77,6 +75,8 @@ impl SnapshotSender {
         self.begin(vote, &file).await?;
         let throttle = pacing.throttle(file.len_bytes).await;
         self.send_chunks(&file, needed, &throttle).await?;
+        // A comparison may have ended during the transfer.
+        check_undisputed(&*state)?;
         let answered = self.finish(&vote).await?;
         self.link.counters().count_snapshot_sent(file.len_bytes);
         Ok(answered)
@@ -150,6 +150,13 @@ impl SnapshotSender {
         let timeout = self.options.append_timeout();
         self.link.ask(Lane::Bulk, kind, question, timeout).await.map_err(streaming_error)
     }
+}
+
+fn check_undisputed(state: &dyn StateMachine) -> SendResult<()> {
+    if state.is_disputed() {
+        return Err(storage_error("the group is disputed, and the receiver may be correct"));
+    }
+    Ok(())
 }
 
 /// A snapshot file that covers at least `least` and passes its checks. One that has been damaged on

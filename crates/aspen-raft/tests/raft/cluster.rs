@@ -11,7 +11,7 @@ use aspen_core::{
     Transaction, TransactionOutcome, Value, WriteError, runtime,
 };
 use aspen_raft::{Group, RaftHost, RaftOptions};
-use aspen_storage::{MemoryDisk, MemoryLogStore, MemoryStateMachine};
+use aspen_storage::{MemoryDisk, MemoryLogStore, MemoryStateMachine, StateMachine};
 use tempfile::TempDir;
 
 use crate::log_double::LogDouble;
@@ -138,13 +138,22 @@ impl Cluster {
 
     /// Starts a node: new, or again on what it has stored.
     pub(crate) async fn start(&mut self, id: u64) -> Arc<Group> {
+        self.start_with(id, None).await
+    }
+
+    /// Starts a node, with `state` in place of the one on its disk.
+    pub(crate) async fn start_with(
+        &mut self,
+        id: u64,
+        state: Option<Arc<dyn StateMachine>>,
+    ) -> Arc<Group> {
         let disk = self.disks.entry(id).or_insert_with(Disk::new);
         let node = NodeId::new(id);
         let host = RaftHost::new(node, self.network.transport(node), self.options.clone());
         let handler: Arc<dyn PeerHandler> = host.clone();
         let handler: Weak<dyn PeerHandler> = Arc::downgrade(&handler);
         self.network.attach(node, handler);
-        let state = MemoryStateMachine::open(&disk.state);
+        let state = state.unwrap_or_else(|| MemoryStateMachine::open(&disk.state));
         let log = disk.handle.insert(LogDouble::new(disk.log.group(GROUP))).clone();
         let group = host.open_group(GROUP, log, state).await.unwrap();
         self.hosts.insert(id, host);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use aspen_core::{ClusterController, Consistency, GroupRole, NodeId, runtime};
 use aspen_raft::RaftOptions;
+use aspen_storage::SqliteStateMachine;
 
 use crate::cluster::*;
 use crate::network::Verdict;
@@ -239,4 +240,42 @@ async fn a_follower_that_needs_its_chunks_in_order_gets_the_snapshot() {
     cluster.start(lagging).await;
     wait_converged(&cluster, lagging).await;
     assert!(cluster.network.sent(SNAPSHOT_ANY_ORDER) > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dispute_keeps_a_snapshot_in_flight_from_being_installed() {
+    // A state in memory cannot be disputed.
+    let directory = tempfile::tempdir().unwrap();
+    let [one, two, lagging] = ["1", "2", "3"].map(|name| {
+        SqliteStateMachine::open(&directory.path().join(name), GROUP, Default::default()).unwrap()
+    });
+    let mut cluster = Cluster::new(3, options()).await;
+    for id in cluster.ids() {
+        cluster.stop(id).await;
+    }
+    cluster.start_with(1, Some(one)).await;
+    cluster.start_with(2, Some(two)).await;
+    cluster.put("first", "v").await;
+    let state = cluster.group(cluster.leader().await).state().clone();
+    cluster.shorten_log().await;
+    cluster.stop(cluster.follower().await).await;
+
+    let (disputed, (sender, mut chunks)) = (state.clone(), tokio::sync::mpsc::channel(1));
+    cluster.network.intercept(move |envelope| {
+        if envelope.kind == SNAPSHOT_CHUNK {
+            let handle = tokio::runtime::Handle::current();
+            tokio::task::block_in_place(|| handle.block_on(disputed.set_disputed(true))).unwrap();
+            let _ = sender.try_send(());
+        }
+        Verdict::Deliver
+    });
+    cluster.start_with(3, Some(lagging)).await;
+    runtime::timeout(PATIENCE, chunks.recv()).await.expect("the snapshot is sent");
+    // Long enough for the transfer to finish, if it were allowed to.
+    runtime::sleep(Duration::from_millis(500)).await;
+    assert_eq!(cluster.network.sent(SNAPSHOT_FINISH), 0);
+
+    cluster.network.stop_intercepting();
+    state.set_disputed(false).await.unwrap();
+    wait_converged(&cluster, 3).await;
 }
