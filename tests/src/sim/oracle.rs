@@ -199,12 +199,12 @@ impl Oracle {
     }
 
     /// How many of those a replica has begun.
-    pub fn appends_begun(&self, replica: Replica) -> u64 {
+    pub fn appends_begun(&self, replica: Replica) -> appends::BegunAppends {
         self.known.lock().appends.begun(replica)
     }
 
     /// A replica answers a peer that asked when so many had begun.
-    pub fn answers(&self, replica: Replica, begun: u64) {
+    pub fn answers(&self, replica: Replica, begun: appends::BegunAppends) {
         self.judge(|known| known.appends.judge_answer(replica, begun));
     }
 

@@ -222,6 +222,22 @@ fn what_is_answered_is_durable() {
 }
 
 #[test]
+fn an_answer_is_judged_by_the_log_that_was_open_at_the_request() {
+    for is_durable in [true, false] {
+        let found = after(|oracle| {
+            oracle.append_begins(A);
+            let begun = oracle.appends_begun(A);
+            if is_durable {
+                oracle.append_ends(A);
+            }
+            oracle.log_opened(A, &Found::default(), None);
+            oracle.answers(A, begun);
+        });
+        assert_eq!(found.is_none(), is_durable, "{found:?}");
+    }
+}
+
+#[test]
 fn numbers_of_every_length_are_read() {
     for index in [0, 250, 251, 65_535, 65_536, u64::from(u32::MAX) + 1] {
         let id = LogId { term: 7, leader: 3, index };
