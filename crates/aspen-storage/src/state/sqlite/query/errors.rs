@@ -1,6 +1,6 @@
 //! Conversion of SQLite's errors to those of a query.
 
-use aspen_core::{ReadError, SqlError};
+use aspen_core::{ReadError, SQL_COLUMNS_MAX, SqlError};
 use rusqlite::{Error, ErrorCode};
 
 use super::allowed::Refused;
@@ -62,6 +62,9 @@ fn is_of_the_store(code: ErrorCode) -> bool {
 fn words(error: &Error) -> String {
     match error {
         Error::SqlInputError { msg, offset, .. } => format!("{msg} (at byte {offset})"),
+        Error::SqliteFailure(_, Some(message)) if message.starts_with("too many columns") => {
+            format!("{message}; select at most {SQL_COLUMNS_MAX} (SQL_COLUMNS_MAX)")
+        }
         Error::SqliteFailure(_, Some(message)) => message.clone(),
         other => other.to_string(),
     }

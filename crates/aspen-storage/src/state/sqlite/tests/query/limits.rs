@@ -80,6 +80,7 @@ async fn an_answer_has_a_size() {
         let wide = format!("SELECT {}", vec!["1"; SQL_COLUMNS_MAX + 1].join(", "));
         let error = ask(&store, &wide).await.unwrap_err();
         assert!(error.to_string().contains("too many columns"), "{error}");
+        assert!(error.to_string().contains("at most 100 (SQL_COLUMNS_MAX)"), "{error}");
     }
 }
 
