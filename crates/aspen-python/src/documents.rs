@@ -156,6 +156,12 @@ impl Collection {
         call?.spawned()
     }
 
+    fn rebuild_columns(&self) -> Result<Call> {
+        self.0
+            .call(|view| async move { Ok(view.documents.rebuild_columns(|| {}).await?) })?
+            .spawned()
+    }
+
     fn drop_index(&self, name: String) -> Result<Call> {
         self.0.call(|view| async move { Ok(view.documents.drop_index(&name).await?) })?.spawned()
     }

@@ -218,6 +218,15 @@ async def test_documents(db):
     assert [await done(users.delete(id)) for _ in range(2)] == [True, False]
 
 
+async def test_rebuild_columns_removes_unused_fields(db):
+    notes = await done(db.collection("notes"))
+    await done(notes.put("1", {"old": 1}))
+    await done(notes.put("1", {"new": 2}))
+    assert await done(db.sql("SELECT * FROM notes")) == [("1", None, 2)]
+    await done(notes.rebuild_columns())
+    assert await done(db.sql("SELECT * FROM notes")) == [("1", 2)]
+
+
 async def test_queries(db):
     items, n = await done(db.collection("items")), field("n")
 

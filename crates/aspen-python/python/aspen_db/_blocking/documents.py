@@ -82,6 +82,10 @@ class Collection(_Documents):
         """
         return transact(self._db, lambda tx: self._within(tx).update(id, change))
 
+    def rebuild_columns(self) -> None:
+        """Rebuild SQL's columns from the current documents. If interrupted, call it again."""
+        self._handle.rebuild_columns().wait()
+
     def drop_index(self, name: str) -> None:
         """Remove an index."""
         self._handle.drop_index(name).wait()

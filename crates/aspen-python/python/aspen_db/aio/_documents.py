@@ -60,6 +60,9 @@ class Collection(_Documents):
     async def update(self, id: str, change: Callable[[Document], None]) -> Document | None:
         return await transact(self._db, lambda tx: self._within(tx).update(id, change))
 
+    async def rebuild_columns(self) -> None:
+        await wait(self._handle.rebuild_columns())
+
     async def drop_index(self, name: str) -> None:
         await wait(self._handle.drop_index(name))
 
