@@ -34,6 +34,8 @@ pub enum UnfinishedKind {
     DropSeries,
     /// [`crate::time_series::TimeSeries::expire`].
     Expire,
+    /// [`crate::document::Collection::rebuild_columns`].
+    RebuildColumns,
 }
 
 impl UnfinishedKind {
@@ -43,21 +45,27 @@ impl UnfinishedKind {
 }
 
 impl Collections {
-    /// Lists the unfinished drops and index builds.
+    /// Lists the unfinished drops, index builds and column rebuilds.
     ///
     /// # Errors
     /// If a read fails.
     pub async fn unfinished(&self, database: &Database) -> Result<Vec<Unfinished>, DocumentError> {
         let mut found = Vec::new();
         for path in database.run(async |tx| self.list(&tx, Vec::<String>::new()).await).await? {
-            let states =
-                match async { self.open(database, &path).await?.index_states().await }.await {
-                    Err(DocumentError::NoCollection { .. }) => {
-                        found.push(UnfinishedKind::DropCollection.of(path.join("/")));
-                        continue;
-                    }
-                    states => states?,
-                };
+            let read = async {
+                let collection = self.open(database, &path).await?;
+                Ok((collection.index_states().await?, collection.is_rebuilding_columns().await?))
+            };
+            let (states, is_rebuilding_columns) = match read.await {
+                Err(DocumentError::NoCollection { .. }) => {
+                    found.push(UnfinishedKind::DropCollection.of(path.join("/")));
+                    continue;
+                }
+                read => read?,
+            };
+            if is_rebuilding_columns {
+                found.push(UnfinishedKind::RebuildColumns.of(path.join("/")));
+            }
             for (name, state) in &states {
                 // The build of a replacement removes the old entries. A drop would remove both.
                 let is_defined = states

@@ -33,6 +33,7 @@ fn row(namespace: &Namespace, Unfinished { kind, collection, index, .. }: Unfini
         UnfinishedKind::DropCollection => ("drop collection", "doc drop"),
         UnfinishedKind::BuildIndex => ("build index", "index build"),
         UnfinishedKind::DropIndex => ("drop index", "index drop"),
+        UnfinishedKind::RebuildColumns => ("rebuild columns", "doc rebuild-columns"),
         UnfinishedKind::RemoveTimeSeries => ("drop time series", "ts drop --all"),
         UnfinishedKind::DropSeries => ("drop series", "ts drop"),
         _ => ("retention", "ts retention --run"),

@@ -41,6 +41,7 @@
 mod codec;
 mod collection;
 mod collections;
+mod column_rebuild;
 mod error;
 mod field;
 mod field_recorder;

@@ -13,7 +13,12 @@ pub(crate) const LAYER: &[u8] = b"aspen-documents";
 pub(crate) const FORMAT: u32 = 1;
 
 pub(crate) fn metadata_key(subspace: &Subspace) -> Result<Key, PackError> {
-    subspace.in_one_partition().nested(&(0,))?.pack(&("documents",))
+    header_key(subspace, "documents")
+}
+
+/// Returns a key that describes the whole collection. All such keys are in one partition.
+pub(crate) fn header_key(subspace: &Subspace, name: &str) -> Result<Key, PackError> {
+    subspace.in_one_partition().nested(&(0,))?.pack(&(name,))
 }
 
 /// Decodes the number of partitions in the metadata.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use aspen_core::{Key, Value};
 
+use super::document_layout::header_key;
 use crate::subspace::Subspace;
 use crate::tuple::{self, Element, PackError, Tuple};
 
@@ -32,7 +33,7 @@ pub(crate) struct FieldList {
 impl FieldList {
     /// Returns the key of a collection's list, next to its metadata.
     pub(crate) fn key(subspace: &Subspace) -> Result<Key, PackError> {
-        subspace.in_one_partition().nested(&(0,))?.pack(&("fields",))
+        header_key(subspace, "fields")
     }
 
     /// Returns `None` for an unknown format. The collection then works as one without a list.

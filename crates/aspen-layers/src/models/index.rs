@@ -105,6 +105,8 @@ pub use statistics::IndexStatistics;
 pub use stored_record::COLLECTION_RECORD_BYTES_MAX;
 
 pub(crate) use collection::CollectionInner;
+#[cfg(feature = "documents")]
+pub(crate) use collection::Intent;
 pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};
 pub(crate) use statistics_cache::PlannerStatistics;

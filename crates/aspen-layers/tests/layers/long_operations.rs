@@ -1,5 +1,6 @@
 //! Long operations take linear time, are listed while unfinished, and finish when run again.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +13,16 @@ use aspen_core::{
 use aspen_layers::RemovalProgress;
 use aspen_layers::coordination::{Coordinator, QueueOptions};
 use aspen_layers::document::{
-    Collection, CollectionOptions, Collections, DocumentId, DocumentIndex,
+    Collection, CollectionOptions, Collections, DocumentId, DocumentIndex, filter,
 };
+use aspen_layers::index::Placement;
 use aspen_layers::time_series::{
     Point, PointBatch, Selector, Series, TimeSeries, TimeSeriesLayer, TimeSeriesOptions,
 };
 use aspen_layers::unfinished::{Unfinished, UnfinishedKind};
 use aspen_txn::Database;
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 const DAY_NS: i64 = 86_400_000_000_000;
@@ -32,6 +35,8 @@ struct CountingStore {
     seen: Mutex<BTreeSet<Key>>,
     skipped: Mutex<usize>,
     writes_left: Mutex<Option<usize>>,
+    /// Keeps scans from reading far ahead.
+    has_small_pages: bool,
 }
 
 #[async_trait]
@@ -40,7 +45,11 @@ impl KeyValueStore for CountingStore {
         self.store.read(request).await
     }
 
-    async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+    async fn scan(&self, mut request: ScanRequest) -> Result<ScanPage, ReadError> {
+        if self.has_small_pages {
+            request.limit = request.limit.min(2);
+            tokio::task::yield_now().await;
+        }
         let page = self.store.scan(request.clone()).await?;
         let mut seen = self.seen.lock();
         if request.cursor.is_none() {
@@ -146,6 +155,73 @@ async fn interrupted_drops_are_listed_and_resume() {
     assert_eq!(unfinished().await, [UnfinishedKind::DropCollection]);
     collections.drop(database, ["c"]).await.unwrap();
     assert_eq!(unfinished().await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_column_rebuilds_are_listed_and_finish() {
+    let (store, collections) = (Arc::<CountingStore>::default(), Collections::default());
+    let collection = documents(&store, 5).await;
+    let unfinished = async || kinds(collections.unfinished(collection.database()).await.unwrap());
+    for writes in 1..4 {
+        store.interrupt(writes, collection.rebuild_columns(|| {})).await;
+        // A read-only client sees it too.
+        *store.writes_left.lock() = Some(0);
+        assert_eq!(unfinished().await, [UnfinishedKind::RebuildColumns]);
+        *store.writes_left.lock() = None;
+        collection.rebuild_columns(|| {}).await.unwrap();
+        assert_eq!(unfinished().await, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_column_rebuild_leaves_a_later_one_listed() {
+    let store = Arc::<CountingStore>::default();
+    let (collection, reads) = (documents(&store, 1).await, Cell::new(0));
+    let overtake_second_pass = || {
+        if reads.replace(reads.get() + 1) == 1 {
+            store.interrupt(2, collection.rebuild_columns(|| {})).now_or_never().unwrap();
+        }
+    };
+    collection.rebuild_columns(overtake_second_pass).await.unwrap();
+    let unfinished = Collections::default().unfinished(collection.database()).await.unwrap();
+    assert_eq!(kinds(unfinished), [UnfinishedKind::RebuildColumns]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_column_rebuild_outlasts_the_history() {
+    for placement in [Placement::Global, Placement::Local { partitions: 2 }] {
+        let paged = CountingStore { has_small_pages: true, ..Default::default() };
+        let (store, reads) = (paged.store.clone(), Cell::new(0));
+        let database = Database::new(Arc::new(paged));
+        let options = CollectionOptions::default().placement(placement);
+        let collection = Collections::default().create(&database, ["c"], options).await.unwrap();
+        let document = serde_json::json!({});
+        for id in 0..50 {
+            let id = DocumentId::new(id.to_string()).unwrap();
+            database.run(async |tx| collection.insert(&tx, &id, &document).await).await.unwrap();
+        }
+        let compact = || {
+            if reads.replace(reads.get() + 1) % 7 == 0 {
+                let write = store.set(Key::try_from("k").unwrap(), Value::default());
+                write.now_or_never().unwrap().unwrap();
+                store.compact(store.revision()).unwrap();
+            }
+        };
+        collection.rebuild_columns(compact).await.unwrap();
+        assert_eq!(reads.get(), 100);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_change_does_not_lock_out_read_only_clients() {
+    let store = Arc::<CountingStore>::default();
+    let writer = documents(&store, 5).await;
+    store.interrupt(1, writer.add_index(DocumentIndex::new("n").field("m"))).await;
+    *store.writes_left.lock() = Some(0);
+    let reader = Collections::default().open(writer.database(), ["c"]).await.unwrap();
+    let snapshot = reader.snapshot().await.unwrap();
+    assert_eq!(reader.count(&snapshot, filter("n[*] = 7").unwrap()).await.unwrap(), 5);
+    assert_eq!(reader.count(&snapshot, filter("m = 7").unwrap()).await.unwrap(), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use aspen_client::txn::Database;
 use aspen_core::{KeyValueStore, Value, runtime};
 use aspen_layers::coordination::{Coordinator, QueueOptions};
+use aspen_layers::document::Collections;
 use aspen_layers::table::TableKeys;
 use serde_json::json;
 
@@ -115,4 +117,17 @@ async fn index_create_resumes_and_leaves_nothing_after_duplicates() {
     assert_eq!(shell.column("operations", "finish_with").await, json!(["aspen index build c b"]));
     shell.ok("index create c b b").await;
     assert_eq!(shell.column("operations", "index").await, json!([]));
+}
+
+#[tokio::test]
+async fn operations_names_the_command_that_finishes_a_column_rebuild() {
+    let shell = Shell::new();
+    let database = Database::new(shell.store.clone());
+    let documents = Collections::default().create(&database, ["c"], Default::default()).await;
+    let mark = documents.unwrap().subspace().in_one_partition().pack(&(0, "rebuilding")).unwrap();
+    shell.store.set(mark, Value::default()).await.unwrap();
+    let listed = shell.column("operations", "finish_with").await;
+    assert_eq!(listed, json!(["aspen doc rebuild-columns c"]));
+    shell.ok("doc rebuild-columns c").await;
+    assert_eq!(shell.column("operations", "operation").await, json!([]));
 }

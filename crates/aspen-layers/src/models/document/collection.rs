@@ -9,7 +9,7 @@ use super::metadata::Metadata;
 use super::opened::OpenedCollection;
 use super::{CollectionOptions, DocumentError, name_of};
 use crate::boxed::boxed;
-use crate::index::Keys;
+use crate::index::{Intent, Keys};
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
 
@@ -81,7 +81,7 @@ impl Collection {
     /// # Errors
     /// [`DocumentError::NoCollection`] when there is none.
     pub async fn open(database: &Database, subspace: &Subspace) -> Result<Self, DocumentError> {
-        let opened = Box::pin(OpenedCollection::newest(database, subspace)).await?;
+        let opened = Box::pin(OpenedCollection::newest(Intent::Read, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
         Ok(Self { inner: Arc::new(inner) })
@@ -149,11 +149,19 @@ impl Collection {
     }
 
     /// Loads the newest options.
-    #[boxed]
     pub(crate) async fn refresh(&self) -> Result<Arc<OpenedCollection>, DocumentError> {
+        self.refresh_for(Intent::Write).await
+    }
+
+    #[boxed]
+    pub(super) async fn refresh_for(
+        &self,
+        intent: Intent,
+    ) -> Result<Arc<OpenedCollection>, DocumentError> {
         // Boxed, since it is rare and its future is large.
         let newest =
-            Box::pin(OpenedCollection::newest(&self.inner.database, &self.inner.subspace)).await?;
+            Box::pin(OpenedCollection::newest(intent, &self.inner.database, &self.inner.subspace))
+                .await?;
         let newest = Arc::new(newest);
         *self.inner.opened.lock() = newest.clone();
         Ok(newest)

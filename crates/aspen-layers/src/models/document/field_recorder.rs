@@ -8,16 +8,13 @@ use std::sync::Arc;
 
 use aspen_core::{Key, Value};
 use aspen_txn::{Database, Transaction};
-use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use serde_json::Value as Json;
 
-use super::metadata::Metadata;
+use super::DocumentError;
 use super::opened::DocumentWrite;
-use super::{Collection, DocumentError};
 use crate::boxed::boxed;
 use crate::models::field_list::{FieldList, integer_id};
-use crate::query::Query;
 use crate::subspace::Subspace;
 
 pub(super) struct FieldRecorder {
@@ -71,50 +68,6 @@ impl FieldRecorder {
     }
 }
 
-impl Collection {
-    /// Rebuilds the list of fields that SQL presents as columns from the current documents. Reads
-    /// each of them twice, and calls `on_read` each time. Writers need not stop.
-    ///
-    /// # Errors
-    /// If a read or write fails. Call it again then, because the list may lack the fields of
-    /// concurrent writes.
-    pub async fn rebuild_columns(&self, on_read: impl Fn()) -> Result<(), DocumentError> {
-        let key = FieldList::key(self.subspace())?;
-        let stored = async |tx: Transaction| {
-            Ok::<_, DocumentError>(
-                tx.get(&key).await?.and_then(FieldList::decode).unwrap_or_default(),
-            )
-        };
-        let listed = self.database().run(&stored).await?.names().len();
-        let mut list = Cow::Owned(FieldList::default());
-        let mut documents = self.find(&self.snapshot().await?, Query::default()).await?;
-        while let Some(document) = documents.try_next().await? {
-            add_document(&mut list, document.id().as_str(), &document.value()?);
-            on_read();
-        }
-        let replace = async |tx: Transaction| {
-            // Fails if the collection was dropped meanwhile.
-            Metadata::read(&tx, self.subspace()).await?;
-            let mut list = FieldList::clone(&list);
-            // Keeps the fields that were added during the first pass.
-            stored(tx.clone()).await?.names().iter().skip(listed).for_each(|name| list.add(name));
-            Ok::<_, DocumentError>(tx.set(key.clone(), Value::new(list.encode()?)?)?)
-        };
-        self.database().run(replace).await?;
-        // A new generation makes every writer load the list. The second pass finds what they wrote
-        // before that.
-        self.change_options(|_| Ok(())).await?;
-        let opened = self.refresh().await?;
-        let mut documents = self.find(&self.snapshot().await?, Query::default()).await?;
-        while let Some(document) = documents.try_next().await? {
-            let writes = [DocumentWrite::Put(document.id(), &document.value()?)];
-            opened.fields.record(self.database(), &writes).await?;
-            on_read();
-        }
-        Ok(())
-    }
-}
-
 /// Returns the list with the fields of the writes, borrowed if it has them already.
 fn extended<'a>(list: &'a FieldList, writes: &[DocumentWrite<'_>]) -> Cow<'a, FieldList> {
     let mut list = Cow::Borrowed(list);
@@ -126,7 +79,7 @@ fn extended<'a>(list: &'a FieldList, writes: &[DocumentWrite<'_>]) -> Cow<'a, Fi
     list
 }
 
-fn add_document(list: &mut Cow<'_, FieldList>, id: &str, document: &Json) {
+pub(super) fn add_document(list: &mut Cow<'_, FieldList>, id: &str, document: &Json) {
     let Some(fields) = document.as_object() else { return };
     let id_fields = || fields.iter().filter(|(name, _)| name.eq_ignore_ascii_case("id"));
     // Keeps the column in front if a later document has the field.

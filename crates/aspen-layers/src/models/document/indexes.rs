@@ -2,7 +2,7 @@
 
 use super::{Collection, DocumentError, DocumentIndex};
 use crate::RemovalProgress;
-use crate::index::{CheckReport, IndexState, IndexStatistics, Progress};
+use crate::index::{CheckReport, IndexState, IndexStatistics, Intent, Progress};
 
 impl Collection {
     /// Adds an index. Writes update it at once; queries use it once it is built
@@ -125,7 +125,7 @@ impl Collection {
 
     /// Returns the states of all indexes, including those that are being dropped.
     pub(crate) async fn index_states(&self) -> Result<Vec<(String, IndexState)>, DocumentError> {
-        let opened = self.refresh().await?;
+        let opened = self.refresh_for(Intent::Read).await?;
         Ok(opened.records.states(&opened.records.snapshot().await?).await?)
     }
 
@@ -134,7 +134,7 @@ impl Collection {
     /// # Errors
     /// Read errors.
     pub async fn indexes(&self) -> Result<Vec<(DocumentIndex, IndexState)>, DocumentError> {
-        let opened = self.refresh().await?;
+        let opened = self.refresh_for(Intent::Read).await?;
         let snapshot = opened.records.snapshot().await?;
         let states = opened.records.states(&snapshot).await?;
         let of = |name: &str| {
@@ -153,7 +153,7 @@ impl Collection {
         &self,
         name: &str,
     ) -> Result<Vec<IndexStatistics>, DocumentError> {
-        let opened = self.refresh().await?;
+        let opened = self.refresh_for(Intent::Read).await?;
         let snapshot = opened.records.snapshot().await?;
         Ok(opened.records.statistics(&snapshot, name).await?)
     }
@@ -171,7 +171,7 @@ impl Collection {
     /// # Errors
     /// [`crate::index::IndexError::NoSuchIndex`].
     pub async fn check_index(&self, name: &str) -> Result<CheckReport, DocumentError> {
-        Ok(self.refresh().await?.records.check(name).await?)
+        Ok(self.refresh_for(Intent::Read).await?.records.check(name).await?)
     }
 
     /// Checks an index against the documents, and repairs any differences.

@@ -9,7 +9,7 @@ use super::metadata::Metadata;
 use super::schema::Schema;
 use super::{DOCUMENT_BYTES_MAX, DocumentError, DocumentId, shape};
 use crate::boxed::boxed;
-use crate::index::{self, Change, IndexError};
+use crate::index::{self, Change, IndexError, Intent};
 use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
 
@@ -34,6 +34,7 @@ pub(crate) enum DocumentWrite<'a> {
 impl OpenedCollection {
     #[boxed]
     pub(crate) async fn newest(
+        intent: Intent,
         database: &Database,
         subspace: &Subspace,
     ) -> Result<Self, DocumentError> {
@@ -44,7 +45,9 @@ impl OpenedCollection {
             let metadata = Metadata::from_stored(subspace, stored.next().flatten())?;
             let fields = FieldRecorder::new(keys[1].clone(), stored.next().flatten());
             let schema = metadata.schema()?;
-            match index::Collection::open(database, subspace, metadata.definition()?).await {
+            match index::Collection::open_for(intent, database, subspace, metadata.definition()?)
+                .await
+            {
                 // The metadata was changed in between.
                 Err(error) if is_outdated(&error) && attempt < OPEN_ATTEMPTS_MAX => attempt += 1,
                 records => return Ok(Self { metadata, schema, fields, records: records? }),

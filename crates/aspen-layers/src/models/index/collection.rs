@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Key, Value};
+use aspen_core::{ErrorKind, Key, Value};
 use aspen_txn::{Database, RangeQuery, Snapshot, Transaction};
 
 use super::catalog::{Catalog, StoredIndex};
@@ -17,6 +17,16 @@ use super::{
 };
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
+
+/// Why a collection is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// A client that may not write leaves outdated catalogs as they are. Its queries use only the
+    /// indexes on which they agree with its definition.
+    Read,
+    /// Every catalog must be updated to match the definition.
+    Write,
+}
 
 /// A collection of indexed records. Every write through the collection updates the indexes in the
 /// same transaction. Clones are handles to the same collection.
@@ -59,13 +69,25 @@ impl<C: Codec> Collection<C> {
         subspace: &Subspace,
         definition: CollectionDefinition<C>,
     ) -> Result<Self, IndexError> {
+        Self::open_for(Intent::Write, database, subspace, definition).await
+    }
+
+    pub(crate) async fn open_for(
+        intent: Intent,
+        database: &Database,
+        subspace: &Subspace,
+        definition: CollectionDefinition<C>,
+    ) -> Result<Self, IndexError> {
         definition.validate()?;
         let keys = Keys::of(subspace, definition.placement)?;
         let root = Keys::root(subspace)?;
         database.run(async |tx| agree(&tx, &root, definition.placement).await).await?;
         for keys in keys.iter() {
             let definition = &definition;
-            database.run(async |tx| adopt(&tx, keys, definition).await).await?;
+            match database.run(async |tx| adopt(&tx, keys, definition).await).await {
+                Err(error) if intent == Intent::Read && error.kind() == ErrorKind::Denied => {}
+                adopted => adopted?,
+            }
         }
         let CollectionDefinition { codec, placement, generation, indexes } = definition;
         let (catalog_cache, statistics_cache) =

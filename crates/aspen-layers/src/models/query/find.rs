@@ -190,6 +190,31 @@ impl<C: Codec> Collection<C> {
         Ok(QueryPage { records: rows.into_iter().filter_map(record).collect(), cursor, revision })
     }
 
+    /// Streams every record, and continues at the latest revision when its own is compacted.
+    /// Records that are written meanwhile may be left out.
+    #[cfg(feature = "documents")]
+    pub(crate) fn scan_across_revisions(&self) -> Results<(C::Key, C::Record)> {
+        let next = async |(this, mut rows, after): (Self, Option<Results<Row<C>>>, Option<_>)| loop {
+            if let Some(current) = &mut rows {
+                match current.try_next().await {
+                    Err(QueryError::Compacted { .. }) => {}
+                    row => {
+                        let Some(row) = row? else { return Ok(None) };
+                        let after = Some(row.position.clone());
+                        return Ok(record(row).map(|record| (record, (this, rows, after))));
+                    }
+                }
+            }
+            let reader = Reader::from(&this.snapshot().await?);
+            let access = super::plan::PlannedAccess::Scan { records: 0.0 };
+            let scan = Choice { access, sorts: false, cost: 0.0 };
+            rows = Some(
+                this.execution(reader, Query::default(), scan, None).rows(after.clone(), None),
+            );
+        };
+        futures_util::stream::try_unfold((self.clone(), None, None), next).boxed()
+    }
+
     fn execution(
         &self,
         reader: Reader,
