@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aspen_client::txn::Database;
-use aspen_core::KeyValueStore;
+use aspen_core::{ErrorKind, KeyValueStore};
 use aspen_layers::Namespace;
 use aspen_layers::document::{Collection, DocumentIndex};
 use aspen_layers::index::{CheckReport, Finding, IndexState, IndexStatistics, Progress};
@@ -123,6 +123,9 @@ async fn build_with_progress(
         BuildMode::Again => documents.rebuild_index(name, observe).await,
     };
     bar.finish_and_clear();
+    if built.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied) {
+        return Ok(built?);
+    }
     let exists = documents.options().indexes.iter().any(|index| index.name == name);
     let state = if exists { "is unfinished (see `aspen operations`)" } else { "was not created" };
     built.map_err(|error| CliError::from(error).at(format!("index {name} {state}")))

@@ -75,6 +75,7 @@ mod definition;
 mod entry;
 mod error;
 mod keys;
+mod opening;
 mod pace;
 mod placement;
 mod progress;
@@ -105,9 +106,9 @@ pub use statistics::IndexStatistics;
 pub use stored_record::COLLECTION_RECORD_BYTES_MAX;
 
 pub(crate) use collection::CollectionInner;
-#[cfg(feature = "documents")]
-pub(crate) use collection::Intent;
 pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};
+#[cfg(feature = "documents")]
+pub(crate) use opening::{Intent, Opening};
 pub(crate) use statistics_cache::PlannerStatistics;
 pub(crate) use stored_record::FirstPart;

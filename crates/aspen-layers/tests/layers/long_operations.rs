@@ -13,7 +13,7 @@ use aspen_core::{
 use aspen_layers::RemovalProgress;
 use aspen_layers::coordination::{Coordinator, QueueOptions};
 use aspen_layers::document::{
-    Collection, CollectionOptions, Collections, DocumentId, DocumentIndex, filter,
+    Collection, CollectionOptions, Collections, DocumentError, DocumentId, DocumentIndex, filter,
 };
 use aspen_layers::index::Placement;
 use aspen_layers::time_series::{
@@ -79,6 +79,13 @@ impl CountingStore {
     fn take_skipped(&self) -> usize {
         self.seen.lock().clear();
         std::mem::take(&mut self.skipped.lock())
+    }
+
+    async fn read_only<T>(&self, operation: impl Future<Output = T>) -> T {
+        *self.writes_left.lock() = Some(0);
+        let result = operation.await;
+        *self.writes_left.lock() = None;
+        result
     }
 
     async fn interrupt<T, E>(&self, writes: usize, operation: impl Future<Output = Result<T, E>>) {
@@ -147,6 +154,7 @@ async fn interrupted_drops_are_listed_and_resume() {
     let unfinished = async || kinds(collections.unfinished(database).await.unwrap());
     for writes in 1..4 {
         store.interrupt(writes, collection.drop_index("n")).await;
+        assert_eq!(store.read_only(unfinished()).await, [UnfinishedKind::DropIndex]);
         assert_eq!(unfinished().await, [UnfinishedKind::DropIndex]);
         collection.drop_index("n").await.unwrap();
         collection.create_index(DocumentIndex::new("n").field("n[*]"), |_| {}).await.unwrap();
@@ -164,10 +172,7 @@ async fn interrupted_column_rebuilds_are_listed_and_finish() {
     let unfinished = async || kinds(collections.unfinished(collection.database()).await.unwrap());
     for writes in 1..4 {
         store.interrupt(writes, collection.rebuild_columns(|| {})).await;
-        // A read-only client sees it too.
-        *store.writes_left.lock() = Some(0);
-        assert_eq!(unfinished().await, [UnfinishedKind::RebuildColumns]);
-        *store.writes_left.lock() = None;
+        assert_eq!(store.read_only(unfinished()).await, [UnfinishedKind::RebuildColumns]);
         collection.rebuild_columns(|| {}).await.unwrap();
         assert_eq!(unfinished().await, []);
     }
@@ -222,6 +227,30 @@ async fn an_interrupted_change_does_not_lock_out_read_only_clients() {
     let snapshot = reader.snapshot().await.unwrap();
     assert_eq!(reader.count(&snapshot, filter("n[*] = 7").unwrap()).await.unwrap(), 5);
     assert_eq!(reader.count(&snapshot, filter("m = 7").unwrap()).await.unwrap(), 0);
+    let unfinished = Collections::default().unfinished(reader.database()).await.unwrap();
+    assert_eq!(kinds(unfinished), [UnfinishedKind::BuildIndex]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drop_at_any_scan_of_a_rebuild_leaves_no_keys() {
+    for polls in 1.. {
+        let store = Arc::new(CountingStore { has_small_pages: true, ..Default::default() });
+        let (database, collections) = (Database::new(store.clone()), Collections::default());
+        let options = CollectionOptions::default().placement(Placement::Local { partitions: 3 });
+        let collection = collections.create(&database, ["c"], options).await.unwrap();
+        let mut rebuild = Box::pin(collection.rebuild_columns(|| {}));
+        for _ in 0..polls {
+            if let Some(rebuilt) = rebuild.as_mut().now_or_never() {
+                assert!(polls > 3, "each partition is scanned");
+                return rebuilt.unwrap();
+            }
+            tokio::task::yield_now().await;
+        }
+        collections.drop(&database, ["c"]).await.unwrap();
+        assert!(matches!(rebuild.await, Err(DocumentError::NoCollection { .. })));
+        let left = store.scan(ScanRequest::new(collection.subspace().all())).await.unwrap();
+        assert_eq!(left.entries, []);
+    }
 }
 
 #[tokio::test(start_paused = true)]

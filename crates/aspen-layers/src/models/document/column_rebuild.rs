@@ -90,6 +90,8 @@ impl Collection {
     #[boxed]
     async fn end_rebuild(&self, mark: &Value) -> Result<(), DocumentError> {
         let end = async |tx: Transaction| {
+            // Fails if the collection was dropped meanwhile.
+            Metadata::read(&tx, self.subspace()).await?;
             let key = self.rebuild_key()?;
             if tx.get(&key).await?.as_ref() == Some(mark) {
                 tx.delete(key)?;

@@ -9,7 +9,7 @@ use super::metadata::Metadata;
 use super::schema::Schema;
 use super::{DOCUMENT_BYTES_MAX, DocumentError, DocumentId, shape};
 use crate::boxed::boxed;
-use crate::index::{self, Change, IndexError, Intent};
+use crate::index::{self, Change, IndexError, Intent, Opening};
 use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;
 
@@ -39,13 +39,14 @@ impl OpenedCollection {
         subspace: &Subspace,
     ) -> Result<Self, DocumentError> {
         let keys = [Metadata::key(subspace)?, FieldList::key(subspace)?];
+        let opening = Opening { intent, owner: Some(keys[0].clone()) };
         let mut attempt = 1;
         loop {
             let mut stored = database.run(async |tx| tx.get_many(&keys).await).await?.into_iter();
             let metadata = Metadata::from_stored(subspace, stored.next().flatten())?;
             let fields = FieldRecorder::new(keys[1].clone(), stored.next().flatten());
             let schema = metadata.schema()?;
-            match index::Collection::open_for(intent, database, subspace, metadata.definition()?)
+            match index::Collection::open_with(&opening, database, subspace, metadata.definition()?)
                 .await
             {
                 // The metadata was changed in between.

@@ -5,7 +5,7 @@
 use aspen_core::Value;
 
 use super::keys::next_index;
-use super::{Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement};
+use super::{Codec, IndexDefinition, IndexError, IndexState, Placement};
 use crate::tuple::{self, Element, Tuple, UnpackError};
 
 /// The version of the stored format.
@@ -82,19 +82,20 @@ impl Catalog {
     /// changed.
     pub(crate) fn adopt<C: Codec>(
         &mut self,
-        definition: &CollectionDefinition<C>,
+        generation: u64,
+        indexes: &[IndexDefinition<C>],
         state: IndexState,
     ) -> bool {
         let before = self.clone();
-        if definition.generation > self.generation {
-            self.generation = definition.generation;
+        if generation > self.generation {
+            self.generation = generation;
             for stored in &mut self.indexes {
-                if definition.indexes.iter().all(|index| index.name != stored.name) {
+                if indexes.iter().all(|index| index.name != stored.name) {
                     stored.state = IndexState::Dropping;
                 }
             }
         }
-        for index in &definition.indexes {
+        for index in indexes {
             let described = index.to_string();
             let of_this_name = self.indexes.iter_mut();
             let mut of_this_name =

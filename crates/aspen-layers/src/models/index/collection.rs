@@ -2,31 +2,21 @@
 
 use std::sync::Arc;
 
-use aspen_core::{ErrorKind, Key, Value};
-use aspen_txn::{Database, RangeQuery, Snapshot, Transaction};
+use aspen_core::{Key, Value};
+use aspen_txn::{Database, Snapshot, Transaction};
 
 use super::catalog::{Catalog, StoredIndex};
 use super::catalog_cache::CatalogCache;
 use super::entry::display_key;
 use super::keys::{Keys, partition_of, range_of};
+use super::opening::{Intent, Opening};
 use super::statistics_cache::StatisticsCache;
 use super::stored_record::FirstPart;
 use super::write::{PartitionWrite, PreparedWrite};
 use super::{
     Change, Codec, CollectionDefinition, IndexDefinition, IndexError, IndexState, Placement, Reader,
 };
-use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;
-
-/// Why a collection is opened.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Intent {
-    /// A client that may not write leaves outdated catalogs as they are. Its queries use only the
-    /// indexes on which they agree with its definition.
-    Read,
-    /// Every catalog must be updated to match the definition.
-    Write,
-}
 
 /// A collection of indexed records. Every write through the collection updates the indexes in the
 /// same transaction. Clones are handles to the same collection.
@@ -47,6 +37,8 @@ pub(crate) struct CollectionInner<C: Codec> {
     pub(crate) keys: Arc<[Keys]>,
     pub(crate) catalog_cache: CatalogCache,
     pub(crate) statistics_cache: StatisticsCache,
+    /// The generation that this read-only handle could not store in the catalogs.
+    pending_generation: Option<u64>,
 }
 
 impl<C: Codec> Clone for Collection<C> {
@@ -69,26 +61,24 @@ impl<C: Codec> Collection<C> {
         subspace: &Subspace,
         definition: CollectionDefinition<C>,
     ) -> Result<Self, IndexError> {
-        Self::open_for(Intent::Write, database, subspace, definition).await
+        Self::open_with(
+            &Opening { intent: Intent::Write, owner: None },
+            database,
+            subspace,
+            definition,
+        )
+        .await
     }
 
-    pub(crate) async fn open_for(
-        intent: Intent,
+    pub(crate) async fn open_with(
+        opening: &Opening,
         database: &Database,
         subspace: &Subspace,
         definition: CollectionDefinition<C>,
     ) -> Result<Self, IndexError> {
         definition.validate()?;
         let keys = Keys::of(subspace, definition.placement)?;
-        let root = Keys::root(subspace)?;
-        database.run(async |tx| agree(&tx, &root, definition.placement).await).await?;
-        for keys in keys.iter() {
-            let definition = &definition;
-            match database.run(async |tx| adopt(&tx, keys, definition).await).await {
-                Err(error) if intent == Intent::Read && error.kind() == ErrorKind::Denied => {}
-                adopted => adopted?,
-            }
-        }
+        let is_pending = opening.update_catalogs(database, subspace, &keys, &definition).await?;
         let CollectionDefinition { codec, placement, generation, indexes } = definition;
         let (catalog_cache, statistics_cache) =
             (CatalogCache::new(generation), StatisticsCache::default());
@@ -102,6 +92,7 @@ impl<C: Codec> Collection<C> {
             keys,
             catalog_cache,
             statistics_cache,
+            pending_generation: is_pending.then_some(generation),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -352,58 +343,21 @@ impl<C: Codec> CollectionInner<C> {
     pub(crate) async fn catalogs(&self, reader: &Reader) -> Result<Vec<Catalog>, IndexError> {
         let keys = self.keys.iter().map(Keys::catalog_key).collect::<Result<Vec<_>, _>>()?;
         let values = reader.get_many(&keys).await?;
-        let catalogs = values.iter().map(|value| Catalog::decode(value.as_ref()));
-        catalogs.map(|catalog| catalog?.ok_or_else(|| self.no_collection())).collect()
+        let decode = |value: &Option<Value>| {
+            let mut catalog =
+                Catalog::decode(value.as_ref())?.ok_or_else(|| self.no_collection())?;
+            if let Some(pending) = self.pending_generation
+                && pending > catalog.generation
+            {
+                catalog.adopt(pending, &self.indexes, IndexState::Building);
+            }
+            Ok(catalog)
+        };
+        values.iter().map(decode).collect()
     }
 
     /// The error when a partition has no catalog, since the collection was dropped.
     pub(crate) fn no_collection(&self) -> IndexError {
         IndexError::NoCollection { name: self.subspace.described() }
     }
-}
-
-/// Makes sure that every opener uses the same placement. It is stored in a catalog at the
-/// collection's root, which is also the partition's own catalog when there is only one.
-async fn agree(tx: &Transaction, root: &Key, placement: Placement) -> Result<(), IndexError> {
-    let asked = Catalog::new(placement);
-    match Catalog::decode(tx.get(root).await?.as_ref())? {
-        None => Ok(tx.set(root.clone(), asked.encode()?)?),
-        Some(stored) if stored.placement == placement => Ok(()),
-        Some(stored) => Err(IndexError::OtherPlacement {
-            stored: stored.placement.to_string(),
-            asked: asked.placement.to_string(),
-        }),
-    }
-}
-
-/// Updates a partition's catalog to match a definition.
-async fn adopt<C: Codec>(
-    tx: &Transaction,
-    keys: &Keys,
-    definition: &CollectionDefinition<C>,
-) -> Result<(), IndexError> {
-    let stored = Catalog::decode(tx.get(&keys.catalog_key()?).await?.as_ref())?;
-    let is_new = stored.is_none();
-    let mut catalog = stored.unwrap_or_else(|| Catalog::new(definition.placement));
-    let state = match is_empty(tx, keys).await? {
-        true => IndexState::Readable,
-        false => IndexState::Building,
-    };
-    let (stored, known) = (catalog.generation, definition.generation);
-    if stored > known {
-        return Err(IndexError::OtherGeneration { stored, known });
-    }
-    let changed = catalog.adopt(definition, state);
-    catalog.maintained(&definition.indexes)?;
-    match is_new || changed {
-        // The change may drop an index.
-        true => Ok(set_removal_mark(tx, keys.catalog_key()?, catalog.encode()?)?),
-        false => Ok(()),
-    }
-}
-
-/// Whether there is no record; the read conflict keeps this true until the commit.
-async fn is_empty(tx: &Transaction, keys: &Keys) -> Result<bool, IndexError> {
-    let first = RangeQuery::new(keys.records.range()).limit(1).page(1);
-    Ok(tx.get_range(first).await?.entries.is_empty())
 }

@@ -194,7 +194,7 @@ impl<C: Codec> Collection<C> {
     /// Records that are written meanwhile may be left out.
     #[cfg(feature = "documents")]
     pub(crate) fn scan_across_revisions(&self) -> Results<(C::Key, C::Record)> {
-        let next = async |(this, mut rows, after): (Self, Option<Results<Row<C>>>, Option<_>)| loop {
+        let next = async |(this, mut rows, after): (Self, Option<Results<Row<C>>>, _)| loop {
             if let Some(current) = &mut rows {
                 match current.try_next().await {
                     Err(QueryError::Compacted { .. }) => {}
@@ -209,7 +209,8 @@ impl<C: Codec> Collection<C> {
             let access = super::plan::PlannedAccess::Scan { records: 0.0 };
             let scan = Choice { access, sorts: false, cost: 0.0 };
             rows = Some(
-                this.execution(reader, Query::default(), scan, None).rows(after.clone(), None),
+                this.execution(reader, Query::default(), scan, None)
+                    .rows(Option::clone(&after), None),
             );
         };
         futures_util::stream::try_unfold((self.clone(), None, None), next).boxed()
