@@ -1,6 +1,7 @@
 //! Long operations on documents and time series that are running or were interrupted.
 
-use aspen_txn::Database;
+use aspen_core::ErrorKind;
+use aspen_txn::{Database, TransactionError};
 
 use crate::document::{Collections, DocumentError};
 use crate::index::IndexState;
@@ -59,6 +60,12 @@ impl Collections {
             let (states, is_rebuilding_columns) = match read.await {
                 Err(DocumentError::NoCollection { .. }) => {
                     found.push(UnfinishedKind::DropCollection.of(path.join("/")));
+                    continue;
+                }
+                // Only a writer can open a collection that is still being created.
+                Err(DocumentError::Transaction(TransactionError::Commit(error)))
+                    if error.kind() == ErrorKind::Denied =>
+                {
                     continue;
                 }
                 read => read?,

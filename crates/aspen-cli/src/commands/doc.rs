@@ -92,7 +92,9 @@ async fn rebuild_columns(
 ) -> Result<(), CliError> {
     let documents = open(database, namespace, name).await?;
     let bar = ProgressBar::new_spinner();
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {pos} documents read ({elapsed})") {
+    if let Ok(style) =
+        ProgressStyle::with_template("{spinner} {pos} reads, two per document ({elapsed})")
+    {
         bar.set_style(style);
     }
     Box::pin(documents.rebuild_columns(|| bar.inc(1))).await?;

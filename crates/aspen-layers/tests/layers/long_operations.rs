@@ -232,6 +232,17 @@ async fn an_interrupted_change_does_not_lock_out_read_only_clients() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_half_created_collection_is_not_listed_as_dropped() {
+    for writes in 1..4 {
+        let (store, collections) = (Arc::<CountingStore>::default(), Collections::default());
+        let database = Database::new(store.clone());
+        let options = CollectionOptions::default().placement(Placement::Local { partitions: 3 });
+        store.interrupt(writes, collections.create(&database, ["c"], options)).await;
+        assert_eq!(store.read_only(collections.unfinished(&database)).await.unwrap(), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drop_at_any_scan_of_a_rebuild_leaves_no_keys() {
     for polls in 1.. {
         let store = Arc::new(CountingStore { has_small_pages: true, ..Default::default() });
