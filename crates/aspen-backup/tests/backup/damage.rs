@@ -66,7 +66,8 @@ impl Damage {
 
 fn files(directory: &Path, beginning: &str) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(directory).unwrap().map(|it| it.unwrap().path()).collect();
-    files.retain(|path| name(path).starts_with(beginning));
+    // The thread that wrote a cancelled base may remove its partial file at any moment.
+    files.retain(|path| name(path).starts_with(beginning) && !name(path).ends_with(".partial"));
     files.sort();
     files
 }
