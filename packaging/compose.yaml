@@ -11,7 +11,7 @@ x-node: &node
     ASPEN_REPLACE_LOST: "true"
     ASPEN_OPS_LISTEN: 0.0.0.0:9800
     ASPEN_OPS_PUBLIC: "true"
-    # Automatic backups; see docs/recovery.md.
+    # Automatic backups; see docs/backups.md.
     # ASPEN_BACKUP_TO: s3://bucket/aspen
     # ASPEN_BACKUP_CONTINUOUS: "true"
     # AWS_REGION: us-east-1

@@ -64,7 +64,7 @@ spec:
             - {name: ASPEN_JOIN_TIMEOUT_MS, value: "3600000"}
             - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
             - {name: ASPEN_OPS_PUBLIC, value: "true"}
-            # Automatic backups; see docs/recovery.md. The secret holds the AWS_ variables.
+            # Automatic backups; see docs/backups.md. The secret holds the AWS_ variables.
             # - {name: ASPEN_BACKUP_TO, value: "s3://bucket/aspen"}
             # - {name: ASPEN_BACKUP_CONTINUOUS, value: "true"}
           # envFrom:
