@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aspen_core::runtime::Backoff;
 use aspen_core::{
-    Consistency, KeyRange, KeyValueStore, LEASE_TTL_MS_MIN, LeaseGrant, LeaseId, LoadId, LoadStep,
-    Projection, Rejection, Revision, ScanRequest, WriteError, WriteFailure, runtime,
+    Consistency, KeyRange, LEASE_TTL_MS_MIN, LeaseGrant, LeaseId, LoadId, LoadStep, Projection,
+    Rejection, Revision, ScanRequest, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::{join_all, try_join_all};
 
@@ -42,7 +42,7 @@ pub(crate) async fn close(
         // Its own read waits for locks, and resolves those that were left behind.
         let projection = Projection::KeysOnly;
         let first = ScanRequest { limit: 1, projection, ..ScanRequest::new(KeyRange::all()) };
-        store.whole.scan(first).await?;
+        store.probe(first).await?;
     }
 }
 

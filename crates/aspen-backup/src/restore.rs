@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use aspen_core::request::credentials::Credentials;
 use aspen_core::{
-    KeyRange, KeyValueStore, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, ReadError, Revision,
-    ScanRequest, ShardId, runtime,
+    KeyRange, LOAD_REVISION_MAX, LoadId, LoadStep, Projection, ReadError, Revision, ScanRequest,
+    ShardId, runtime,
 };
 
 use crate::follow::in_background;
@@ -176,7 +176,7 @@ fn skip_to_match(
 pub(crate) async fn count_keys(store: &StoreShards, range: &KeyRange) -> Result<u64, BackupError> {
     let request =
         ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) };
-    let count = || async { Ok(store.whole.scan(request.clone()).await?.count) };
+    let count = || async { Ok(store.probe(request.clone()).await?.count) };
     let reason = match runtime::timeout(COUNT_TIMEOUT, patiently(&Progress::default(), count)).await
     {
         Ok(Ok(count)) => return Ok(count),

@@ -1,9 +1,12 @@
 //! The shards of a store, each for itself and all as one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::pacing::{Clients, Rate, Throttle};
-use aspen_core::{Consistency, KeyRange, Participant, Projection, ScanRequest, ShardId, Watch};
+use aspen_core::{
+    Consistency, KeyRange, Participant, Projection, ScanPage, ScanRequest, ShardId, Shards, Watch,
+};
 use aspen_sharding::{Router, ShardedStore};
 use aspen_txn::CrossShardStore;
 
@@ -104,6 +107,12 @@ impl StoreShards {
             }
         }
         Ok(true)
+    }
+
+    /// Reads a first page from each shard's own latest state. It waits for locks and resolves
+    /// abandoned ones, but takes none, which a closed shard would refuse.
+    pub(crate) async fn probe(&self, request: ScanRequest) -> Result<ScanPage, BackupError> {
+        Ok(self.whole.scan_at(request, &BTreeMap::new()).await?.found)
     }
 
     /// Returns the store with its cluster's current shards and keyspace.

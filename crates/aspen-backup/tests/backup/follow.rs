@@ -1,6 +1,7 @@
 //! Continuous backups, from which every recorded moment is restored.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::Path;
 use std::time::Duration;
 
@@ -207,17 +208,29 @@ async fn a_directory_belongs_to_one_store_and_one_process() {
     let other = FollowOptions { origin: [7; 16], ..FollowOptions::default() };
     let refused = followed(&store, directory.path(), &other, 1).await.unwrap_err();
     assert!(refused.to_string().contains("another store"), "{refused}");
-    let mut nothing = |_: &FollowStatus| ();
-    let (first, second) = tokio::join!(
-        followed(&store, directory.path(), &options, 2),
-        runtime::timeout(
-            Duration::from_secs(1),
-            follow(&store.shards, directory.path(), &options, &mut nothing)
-        )
-    );
-    first.unwrap();
-    let refused = second.unwrap().unwrap_err();
+
+    let (recorded, mut has_recorded) = tokio::sync::watch::channel(());
+    let mut observe = |_: &FollowStatus| recorded.send_replace(());
+    let mut first = Box::pin(follow(&store.shards, directory.path(), &options, &mut observe));
+    // The lock is taken on another thread, so starting first does not mean getting it.
+    tokio::select! {
+        failed = &mut first => panic!("{failed:?}"),
+        seen = runtime::timeout(Duration::from_secs(60), has_recorded.changed()) => {
+            seen.unwrap().unwrap();
+        }
+    }
+    let refused = followed(&store, directory.path(), &options, 1).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Invalid, "{refused}");
+    assert!(refused.to_string().contains("another process"), "{refused}");
+
+    let is_locked = || File::open(directory.path().join("lock")).unwrap().try_lock().is_err();
+    assert!(is_locked());
+    drop(first);
+    assert!(!is_locked(), "a stopped follower releases the lock at once");
+    // Paused time advances only once the last write to a file has ended.
+    runtime::sleep(Duration::from_millis(1)).await;
+    let statuses = followed(&store, directory.path(), &options, 2).await.unwrap();
+    check(&store, directory.path(), &statuses).await;
 }
 
 #[tokio::test(start_paused = true)]
