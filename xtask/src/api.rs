@@ -9,8 +9,8 @@ use crate::failure::{Failure, Outcome};
 use crate::scope::git;
 use crate::{tools, workspace};
 
-/// The commit of the last release, version 0.1.2.
-const LAST_RELEASE: &str = "da86474";
+/// The commit of the last release, version 0.1.3.
+const LAST_RELEASE: &str = "92c0b773";
 
 /// Arguments of `cargo xtask api`.
 #[derive(clap::Args)]
@@ -30,9 +30,10 @@ pub(crate) fn run(arguments: &ApiArguments) -> Outcome {
 fn api(crates: &[String]) -> Outcome<Verdict> {
     // Crates that were added since the release have no baseline.
     let released = git(&["ls-tree", "--name-only", &format!("{LAST_RELEASE}:crates")])?;
-    let released: Vec<&str> = released.lines().collect();
+    // The Python extension has no Rust API.
+    let released: Vec<&str> = released.lines().filter(|name| *name != "aspen-python").collect();
     if let Some(name) = crates.iter().find(|name| !released.contains(&name.as_str())) {
-        return Err(Failure::new(format!("the last release has no crate `{name}`")));
+        return Err(Failure::new(format!("the last release has no Rust library `{name}`")));
     }
     let is_wanted = |name: &&str| crates.is_empty() || crates.iter().any(|other| other == name);
     let packages = released.into_iter().filter(is_wanted).flat_map(|name| ["-p", name]);

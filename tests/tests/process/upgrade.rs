@@ -18,10 +18,10 @@ use crate::shell::{Daemon, aspen, eventually, output, read, with};
 const RELEASED: &str = "../../shared/released";
 
 /// The directory of the last release in [`RELEASED`].
-pub(crate) const LAST_RELEASE: &str = "da86474a";
+pub(crate) const LAST_RELEASE: &str = "92c0b773";
 
 /// The version that the last release reports.
-const LAST_VERSION: &str = "0.1.2";
+const LAST_VERSION: &str = "0.1.3";
 
 const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -85,24 +85,34 @@ fn wait_for_versions(cluster: &ProcessCluster, versions: [&str; 3]) -> Json {
     })
 }
 
-/// Finishing the upgrade enables the capabilities that were added since the last release. If there
-/// are none, the upgrade counts as finished throughout, and a downgrade remains possible.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
+    upgrade_and_downgrade(LAST_RELEASE, LAST_VERSION).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_a_release_with_fewer_capabilities_is_upgraded_and_downgraded_under_load() {
+    upgrade_and_downgrade("da86474a", "0.1.2").await;
+}
+
+/// Finishing the upgrade enables the capabilities that were added since the version `old`. If there
+/// are none, the upgrade counts as finished throughout, and a downgrade remains possible.
+async fn upgrade_and_downgrade(commit: &str, old: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let Some(program) = released(LAST_RELEASE, directory.path()) else { return };
+    let Some(program) = released(commit, directory.path()) else { return };
     let mut cluster = ProcessCluster::of_program(program.clone());
     cluster.launch(3).await;
     let load = Load::start(&cluster, &["transactions", "leases"], 7).await;
-    let mut versions = [LAST_VERSION; 3];
+    let mut versions = [old; 3];
     let enabled = wait_for_versions(&cluster, versions)["enabled"].clone();
     let added = Capabilities::supported().without(&Capabilities::deserialize(&enabled).unwrap());
 
-    let (old, new) = (LAST_VERSION, THIS_VERSION);
+    let new = THIS_VERSION;
     for (id, version) in [(1, new), (2, new), (1, old), (3, new), (1, new)] {
-        match version {
-            LAST_VERSION => cluster.downgrade(id).await,
-            _ => cluster.upgrade(id).await,
+        if version == old {
+            cluster.downgrade(id).await;
+        } else {
+            cluster.upgrade(id).await;
         }
         cluster.wait_converged().await;
         load.more_writes(50, &cluster).await;
@@ -110,8 +120,8 @@ async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
         let status = wait_for_versions(&cluster, versions);
         assert_eq!((&status["enabled"], &status["pending"]), (&enabled, &json!(added)));
         assert_eq!(status["finished"], added.is_empty());
-        if !added.is_empty() && versions.contains(&LAST_VERSION) {
-            let reason = format!("runs {LAST_VERSION} without {added}");
+        if !added.is_empty() && versions.contains(&old) {
+            let reason = format!("runs {old} without {added}");
             assert_refused(&cluster, "cluster upgrade finish", &reason);
         }
     }
@@ -121,7 +131,7 @@ async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
     wait_for_status(&cluster, |it| it["finished"] == true && it["enabled"] == all);
     load.more_writes(50, &cluster).await;
     load.finish(&cluster).await;
-    released_client_works(&cluster, LAST_RELEASE, &program);
+    released_client_works(&cluster, commit, &program);
 
     cluster.downgrade(3).await;
     if added.is_empty() {

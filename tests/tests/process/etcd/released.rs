@@ -3,6 +3,9 @@
 //! `da86474-etcd.tar.gz` is a killed node with two shards. Besides the data of every archive
 //! (`crate::released`), it has the keys of [`archived_keys`], the etcd users `root` and `app`, and
 //! the named tickets `shop` and `gone`. `da86474-etcd-backups.tar.gz` has backups of that node.
+//!
+//! `92c0b773-backups.tar.gz` has backups of the same data with its credentials, and also the queue
+//! `mail` and the collection `towns`.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,8 +24,11 @@ use crate::released::{COOKIE, is_whole, unpack};
 use crate::shell::{Daemon, aspen, eventually, output, read, with};
 use crate::upgrade::{LAST_RELEASE, released};
 
-/// The lease of `/app/leased`.
-const LEASE: i64 = 1_093_834_676_133_046_441;
+/// The lease of `/app/leased` in the archives of da86474.
+const LEASE_OF_DA86474: i64 = 1_093_834_676_133_046_441;
+
+/// The same for 92c0b773.
+const LEASE_OF_92C0B773: i64 = 8_228_547_648_272_276_333;
 
 fn run(ticket: &str, arguments: &str) -> Result<String, String> {
     output(&mut aspen(ticket, arguments)).map(|text| text.trim().to_owned())
@@ -40,15 +46,17 @@ fn created(key: &str, value: &str, revision: i64) -> KeyValue {
     }
 }
 
-/// Returns the archived keyspace in key order. `/app/key-2` was deleted.
-fn archived_keys() -> Vec<KeyValue> {
+/// Returns the archived keyspace in key order. `/app/key-2` was deleted, and only continuous
+/// backups have `/later`.
+fn archived_keys(lease: i64, is_continuous: bool) -> Vec<KeyValue> {
     let numbered = |n: i64| created(&format!("/app/key-{n}"), &format!("value {n}"), n + 1);
     let mut keys: Vec<KeyValue> = (3..=40).map(numbered).collect();
     keys.extend([
         KeyValue { mod_revision: 42, version: 2, ..created("/app/key-1", "changed", 2) },
-        KeyValue { lease: LEASE, ..created("/app/leased", "lives", 44) },
+        KeyValue { lease, ..created("/app/leased", "lives", 44) },
         created("/other/key", "hidden", 45),
     ]);
+    keys.extend(is_continuous.then(|| created("/later", "yes", 46)));
     keys.sort_by(|a, b| a.key.cmp(&b.key));
     keys
 }
@@ -58,10 +66,10 @@ async fn range(etcd: &RemoteEtcd, request: RangeRequest) -> Result<Vec<KeyValue>
 }
 
 /// Checks the keys and the lease in the etcd keyspace, and the data in the shards.
-async fn has_archived_data(ticket: &str, etcd: &RemoteEtcd, keys: &[KeyValue]) {
+async fn has_archived_data(ticket: &str, etcd: &RemoteEtcd, lease: i64, is_continuous: bool) {
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
-    assert_eq!(range(etcd, all).await.unwrap(), keys);
-    let request = LeaseTimeToLiveRequest { id: LEASE, keys: true };
+    assert_eq!(range(etcd, all).await.unwrap(), archived_keys(lease, is_continuous));
+    let request = LeaseTimeToLiveRequest { id: lease, keys: true };
     let lease: LeaseTimeToLiveResponse =
         etcd.unary("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap();
     assert_eq!(lease.granted_ttl, 300_000_000);
@@ -89,24 +97,20 @@ async fn process_a_killed_node_of_da86474_keeps_its_keyspace_users_and_tickets()
 
         let anonymous = endpoint.grpc().await;
         let root = anonymous.login("root", "root-password").await.unwrap();
-        has_archived_data(&admin, &root, &archived_keys()).await;
-        users_keep_their_roles(&anonymous).await;
+        has_archived_data(&admin, &root, LEASE_OF_DA86474, false).await;
+        users_keep_their_roles(&anonymous, created("/app/key-2", "value 2", 3), 5).await;
         tickets_keep_their_scopes(&admin, dir.path());
         std::fs::remove_file(&ticket_file).unwrap();
     }
 }
 
-async fn users_keep_their_roles(anonymous: &RemoteEtcd) {
-    let get = |key: &'static str, revision| RangeRequest {
-        key: key.into(),
-        revision,
-        ..Default::default()
-    };
+/// Checks that `app` can read `allowed` at `revision`, and that other keys stay protected.
+async fn users_keep_their_roles(anonymous: &RemoteEtcd, allowed: KeyValue, revision: i64) {
+    let get = |key, revision| RangeRequest { key, revision, ..Default::default() };
     let app = anonymous.login("app", "app-password").await.unwrap();
-    let deleted = range(&app, get("/app/key-2", 5)).await.unwrap();
-    assert_eq!(deleted, [created("/app/key-2", "value 2", 3)]);
+    assert_eq!(range(&app, get(allowed.key.clone(), revision)).await.unwrap(), [allowed]);
     for (user, reason) in [(&app, "permission denied"), (anonymous, "user name is empty")] {
-        with(reason, range(user, get("/other/key", 0)).await.unwrap_err().message).unwrap();
+        with(reason, range(user, get("/other/key".into(), 0)).await.unwrap_err().message).unwrap();
     }
 }
 
@@ -131,12 +135,48 @@ async fn process_backups_of_da86474_restore_both_keyspaces() {
         let (ticket, path) = (&target.ticket(), dir.path().join(backup));
         output(aspen(ticket, "backup inspect").arg(&path)).unwrap();
         output(aspen(ticket, "restore").arg(&path)).unwrap();
-        let mut keys = archived_keys();
-        keys.extend(is_continuous.then(|| created("/later", "yes", 46)));
-        keys.sort_by(|a, b| a.key.cmp(&b.key));
-        has_archived_data(ticket, &endpoint.grpc().await, &keys).await;
+        has_archived_data(ticket, &endpoint.grpc().await, LEASE_OF_DA86474, is_continuous).await;
         assert_eq!(run(ticket, "kv get after-base").is_ok(), is_continuous);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_backup_file_of_92c0b773_restores_data_credentials_and_columns() {
+    restore_backup_of_92c0b773(false).await;
+}
+
+/// Its changes add a key to each keyspace, and the ticket `later`.
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_continuous_backup_of_92c0b773_restores_its_later_changes() {
+    restore_backup_of_92c0b773(true).await;
+}
+
+async fn restore_backup_of_92c0b773(is_continuous: bool) {
+    let dir = tempfile::tempdir().unwrap();
+    unpack("92c0b773-backups.tar.gz", dir.path());
+    let path = dir.path().join(if is_continuous { "continuous" } else { "file" });
+    let (target, [endpoint]) = cluster("").await;
+    let ticket = &target.ticket();
+    output(aspen(ticket, "backup inspect").arg(&path)).unwrap();
+    output(aspen(ticket, "restore").arg(&path)).unwrap();
+
+    let anonymous = endpoint.grpc().await;
+    let root = anonymous.login("root", "root-password").await.unwrap();
+    has_archived_data(ticket, &root, LEASE_OF_92C0B773, is_continuous).await;
+    users_keep_their_roles(&anonymous, created("/app/key-3", "value 3", 4), 0).await;
+    assert_eq!(run(ticket, "kv get after-base").is_ok(), is_continuous);
+    assert_eq!(run(ticket, "ticket reissue later").is_ok(), is_continuous);
+    let shop = &run(ticket, "ticket reissue shop").unwrap();
+    assert_eq!(eventually(|| run(shop, "kv get user/00002")), "back");
+    with("is limited", run(shop, "kv get counter").unwrap_err()).unwrap();
+
+    // Only a deleted document had a `mayor`, so that column must come from the stored field list.
+    let towns = output(aspen(ticket, "sql --format csv").arg("SELECT * FROM towns ORDER BY code"));
+    let rows = ["id,code,town,people,mayor", "0101,0101,Altdorf,1200,", "0202,0202,Neudorf,340,"];
+    assert_eq!(Vec::from_iter(towns.unwrap().lines()), rows);
+    let mail = run(ticket, "queue peek mail").unwrap();
+    let bodies = mail.lines().filter_map(|line| line.split_whitespace().last());
+    assert_eq!(Vec::from_iter(bodies), ["body", "first", "second"]);
 }
 
 /// Replicas of both versions must reach the same state, whichever gateway takes a write.
