@@ -35,17 +35,18 @@ pub(crate) const CLIENT_ONLY: Check =
 pub(crate) const DENY: Check =
     Check { id: "deny", name: "licenses and sources of dependencies", run: deny };
 
-/// Runs `checks` in order, a heading each, and ends with a summary; stops at the first failure.
+/// Runs all `checks` in order, a heading each, and ends with a summary; reports every failure.
 pub(crate) fn run_all(checks: &[Check], scope: &Scope) -> Outcome {
-    let mut lines = Vec::new();
-    let outcome = checks.iter().enumerate().try_for_each(|(index, check)| {
+    let (mut lines, mut failures) = (Vec::new(), Vec::new());
+    for (index, check) in checks.iter().enumerate() {
         let (verdict, took) = run_one(check, index, checks.len(), scope);
         lines.push(summary_line(check.name, &verdict, took));
-        let failed = |cause| Failure::of(format!("the check \"{}\" failed", check.name), cause);
-        verdict.map(drop).map_err(failed)
-    });
+        if let Err(cause) = verdict {
+            failures.push(format!("the check \"{}\" failed: {cause}", check.name));
+        }
+    }
     eprintln!("\n== summary ==\n{}", lines.join("\n"));
-    outcome
+    if failures.is_empty() { Ok(()) } else { Err(Failure::new(failures.join("\n"))) }
 }
 
 /// Runs the check at `index` of `count` under its heading, and returns its verdict and duration.
@@ -132,14 +133,13 @@ mod tests {
 
     const PASSES: Check = Check { id: "a", name: "passes", run: |_| Ok(Verdict::Passed) };
     const FAILS: Check = Check { id: "b", name: "fails", run: |_| Err(Failure::new("broken")) };
-    const UNREACHED: Check =
-        Check { id: "c", name: "unreached", run: |_| panic!("ran after a failure") };
 
     #[test]
-    fn the_first_failure_ends_the_list_and_is_named() {
-        let failure =
-            run_all(&[PASSES, FAILS, UNREACHED], &Scope::Workspace).unwrap_err().to_string();
-        assert_eq!(failure, "the check \"fails\" failed: broken");
+    fn every_failure_is_named() {
+        let checks = [FAILS, PASSES, Check { name: "later", ..FAILS }, PASSES];
+        let failure = run_all(&checks, &Scope::Workspace).unwrap_err().to_string();
+        let expected = ["the check \"fails\" failed: broken", "the check \"later\" failed: broken"];
+        assert_eq!(Vec::from_iter(failure.lines()), expected);
     }
 
     #[test]

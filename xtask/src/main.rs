@@ -41,7 +41,7 @@ struct TaskArguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Run the tests, stopping at the first failure.
+    /// Run the tests, and report every failure.
     Test(test::TestArguments),
     /// Check the formatting, and run clippy and tidy. Does not modify files.
     Lint,

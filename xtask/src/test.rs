@@ -106,14 +106,15 @@ fn default_tests(scope: &Scope) -> Outcome<Verdict> {
     // A process test that was edited, or whose page was, is worth running at once.
     let edited = scope.edited_process_tests().map(|module| format!(" or test(/^{module}::/)"));
     let filter = format!("not {EXTENDED_FILTER}{}", edited.collect::<String>());
-    let verdict = tests(scope, &filter, &[], &["--skip", "::slow_", "--skip", "::process_"])?;
+    let verdict = tests(scope, &filter, &[], &["--skip", "::slow_", "--skip", "::process_"]);
     if is_installed("cargo-nextest") || !scope.includes("aspen-tests") {
-        return Ok(verdict);
+        return verdict;
     }
     // `cargo test` cannot make exceptions to `--skip`.
     let mut names = vec!["process_kill_each_node_under_load".to_owned()];
     names.extend(scope.edited_process_tests().map(|module| format!("{module}::process_")));
-    tests(scope, &filter, &[], &names.iter().map(String::as_str).collect::<Vec<_>>())
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    both(verdict, tests(scope, &filter, &[], &names))
 }
 
 fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
@@ -125,8 +126,16 @@ fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
     let simulation = std::thread::spawn(sim::check_in_background);
     let verdict = tests();
     eprintln!("waiting for the simulation");
-    simulation.join().map_err(|_| Failure::new("the simulation's thread panicked"))??;
-    verdict
+    let panicked = |_| Err(Failure::new("the simulation's thread panicked"));
+    both(verdict, simulation.join().unwrap_or_else(panicked))
+}
+
+/// Returns the first verdict, or the failures of both parts of a check.
+fn both<T>(first: Outcome<Verdict>, second: Outcome<T>) -> Outcome<Verdict> {
+    match (first, second) {
+        (Err(first), Err(second)) => Err(Failure::new(format!("{first}; {second}"))),
+        (first, second) => second.and(first),
+    }
 }
 
 fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {
@@ -150,13 +159,13 @@ fn tests(scope: &Scope, filter: &str, nextest: &[&str], libtest: &[&str]) -> Out
         }
     } else {
         eprintln!("cargo-nextest is not installed: `cargo test` runs this tier in every package");
-        command = cargo(["test"]);
+        command = cargo(["test", "--no-fail-fast"]);
         command.args(TARGETS).arg("--").args(libtest);
     }
     exec::run(command.env(PROGRAMS_BUILT, "1")).map(|()| Verdict::Passed)
 }
 
-/// The profile for CI reports every failure; the default one stops at the first.
+/// The profile for CI also writes a JUnit report.
 fn profile() -> &'static str {
     if std::env::var("CI").is_ok_and(|value| value == "true") { "ci" } else { "default" }
 }
@@ -165,7 +174,7 @@ fn doc_tests(scope: &Scope) -> Outcome<Verdict> {
     if scope.is_empty() {
         return Ok(Verdict::Skipped("no package has changed"));
     }
-    let mut command = cargo(["test", "--doc", "--workspace"]);
+    let mut command = cargo(["test", "--doc", "--workspace", "--no-fail-fast"]);
     if let Some(packages) = scope.packages() {
         rustdoc_filter::restrict(&mut command, &packages)?;
     }

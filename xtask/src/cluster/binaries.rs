@@ -1,16 +1,12 @@
 //! The programs of a cluster, and their builds.
 
-use super::build_progress::{in_words, run_with_progress};
+use super::build_progress::run_with_progress;
 use crate::exec::{cargo, run};
 use crate::failure::{Failure, Outcome};
 use crate::workspace::target;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-
-/// The processor time of a first trial build, in seconds, on a fast machine.
-const TRIAL_PROCESSOR_S: u64 = 550;
 
 /// The build profile of the programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,17 +89,14 @@ impl Binaries {
     }
 }
 
-/// The message before a build: what is built, and how long that takes the first time.
-fn announcement(profile: Profile) -> String {
-    let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+/// The message before a build. Its duration is estimated later, from its progress.
+fn announcement(profile: Profile) -> &'static str {
     match profile {
-        Profile::Trial => format!(
-            "building Aspen for a trial; the first time takes about {} here. `--release` builds \
-             faster programs in twice the time",
-            in_words(Duration::from_secs(TRIAL_PROCESSOR_S / processors))
-        ),
-        Profile::Debug => "building Aspen without optimization".to_string(),
-        Profile::Release | Profile::Dist => "building optimized programs".to_string(),
+        Profile::Trial => {
+            "building Aspen for a trial; `--release` builds faster programs in twice the time"
+        }
+        Profile::Debug => "building Aspen without optimization",
+        Profile::Release | Profile::Dist => "building optimized programs",
     }
 }
 

@@ -125,7 +125,7 @@ fn time_left(elapsed: Duration, skipped: u32, reached: u32) -> Option<Duration> 
 }
 
 /// A duration as rough as the estimate: `40 s`, `7 min`.
-pub(super) fn in_words(duration: Duration) -> String {
+fn in_words(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ 0..90 => format!("{} s", seconds.div_ceil(10) * 10),
         seconds => format!("{} min", (seconds + 30) / 60),
