@@ -37,7 +37,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::runtime::Runtime;
 
 use crate::{Error, ErrorKind, KeyBounds, Result, Rights, Rows, Scan, Watch};
-pub use table::{Table, TransactionTable};
+pub use table::{SnapshotTable, Table, TransactionTable};
 
 /// How many threads run the background work.
 const WORKER_THREADS: usize = 2;
@@ -78,6 +78,21 @@ macro_rules! blocking {
     )*};
 }
 use blocking;
+
+/// Defines the scans of plain keys.
+macro_rules! scans {
+    () => {
+        /// Reads the keys in a range, with their values.
+        pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Iter<Scan<Bytes, Bytes>> {
+            Iter(self.0.range(range))
+        }
+
+        /// Reads the keys that start with a prefix, with their values.
+        pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Iter<Scan<Bytes, Bytes>> {
+            Iter(self.0.prefix(prefix))
+        }
+    };
+}
 
 impl Aspen {
     /// Opens the database in a directory; see [`crate::Aspen::open`].
@@ -121,15 +136,7 @@ impl Aspen {
         fn try_lock(name: impl AsRef<[u8]>) -> Option<crate::coordination::LockGuard>;
     }
 
-    /// Reads the keys in a range, with their values.
-    pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Iter<Scan<Bytes, Bytes>> {
-        Iter(self.0.range(range))
-    }
-
-    /// Reads the keys that start with a prefix, with their values.
-    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Iter<Scan<Bytes, Bytes>> {
-        Iter(self.0.prefix(prefix))
-    }
+    scans!();
 
     /// Watches the keys that start with a prefix. The iterator blocks until the next change.
     pub fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<Iter<Watch<Bytes, Bytes>>> {
@@ -139,6 +146,11 @@ impl Aspen {
     /// Runs a closure in a transaction; see [`crate::Aspen::transact`].
     pub fn transact<T>(&self, mut body: impl FnMut(Transaction) -> Result<T>) -> Result<T> {
         wait(self.0.transact(|tx| std::future::ready(body(Transaction(tx)))))
+    }
+
+    /// Takes a snapshot; see [`crate::Aspen::snapshot`].
+    pub fn snapshot(&self) -> Result<Snapshot> {
+        wait(self.0.snapshot()).map(Snapshot)
     }
 
     /// Closes the database; see [`crate::Aspen::close`].
@@ -180,18 +192,27 @@ impl Transaction {
         self.0.delete(key)
     }
 
-    /// Reads the keys in a range, with their values.
-    pub fn range(&self, range: impl KeyBounds<Key: AsRef<[u8]>>) -> Iter<Scan<Bytes, Bytes>> {
-        Iter(self.0.range(range))
-    }
-
-    /// Reads the keys that start with a prefix, with their values.
-    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Iter<Scan<Bytes, Bytes>> {
-        Iter(self.0.prefix(prefix))
-    }
+    scans!();
 
     /// Returns the async transaction, for its other operations.
     pub fn as_async(&self) -> &crate::Transaction {
+        &self.0
+    }
+}
+
+/// A read-only view of one state; see [`crate::Snapshot`].
+#[derive(Clone, Debug)]
+pub struct Snapshot(crate::Snapshot);
+
+impl Snapshot {
+    blocking! { "Snapshot":
+        fn get(key: impl AsRef<[u8]>) -> Option<Bytes>;
+    }
+
+    scans!();
+
+    /// Returns the async snapshot, for collections and its other operations.
+    pub fn as_async(&self) -> &crate::Snapshot {
         &self.0
     }
 }

@@ -45,7 +45,7 @@ mod document_type {
     pub use aspen_layers::document::DocumentType;
 }
 
-use crate::{Aspen, Error, Items, Result, Transaction};
+use crate::{Aspen, Error, Items, Result, Snapshot, Transaction};
 
 impl Aspen {
     /// Opens a collection of documents, creating it if needed. Indexes that `T` declares and the
@@ -104,6 +104,13 @@ impl Transaction {
     /// Returns a view of a collection whose reads and writes are part of this transaction.
     pub fn collection<T>(&self, collection: &Collection<T>) -> TransactionCollection<T> {
         TransactionCollection { documents: collection.documents.clone(), tx: self.clone() }
+    }
+}
+
+impl Snapshot {
+    /// Returns a view of a collection in this snapshot. Queries fail if it did not exist yet.
+    pub fn collection<T>(&self, collection: &Collection<T>) -> SnapshotCollection<T> {
+        SnapshotCollection { documents: collection.documents.clone(), snapshot: self.clone() }
     }
 }
 
@@ -240,6 +247,36 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
 impl<T> fmt::Debug for TransactionCollection<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionCollection").finish_non_exhaustive()
+    }
+}
+
+/// A [`Collection`] within a snapshot; see [`Snapshot::collection`].
+pub struct SnapshotCollection<T> {
+    documents: TypedCollection<T>,
+    snapshot: Snapshot,
+}
+
+impl<T: DocumentType + 'static> SnapshotCollection<T> {
+    /// Returns the document with an id, or `None`.
+    pub async fn get(&self, id: impl fmt::Display) -> Result<Option<T>> {
+        Ok(self.documents.get(self.snapshot.if_open()?, &to_id(id)?).await?)
+    }
+
+    /// Finds the documents that match a [`Predicate`] or [`Query`].
+    pub fn find(&self, query: impl Into<Query>) -> Items<T> {
+        let reader = Some(self.snapshot.raw().into());
+        Items::new(&self.snapshot.db, find(self.documents.clone(), reader, query.into()))
+    }
+
+    /// Counts the documents that match.
+    pub async fn count(&self, query: impl Into<Query>) -> Result<u64> {
+        Ok(self.documents.collection().count(self.snapshot.if_open()?, query).await?)
+    }
+}
+
+impl<T> fmt::Debug for SnapshotCollection<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotCollection").finish_non_exhaustive()
     }
 }
 

@@ -90,6 +90,20 @@ impl Error {
         self.kind == ErrorKind::Corrupt && self.cause.is::<ReadError>()
     }
 
+    /// Returns whether a read needed history that is gone. Transactions retry instead.
+    fn is_expired_snapshot(&self) -> bool {
+        #[cfg(feature = "documents")]
+        if let Some(error) = self.downcast_ref() {
+            use aspen_layers::{document::DocumentError, query::QueryError};
+            return matches!(
+                error,
+                DocumentError::Query(QueryError::Compacted { .. })
+                    | DocumentError::Transaction(TransactionError::Compacted { .. })
+            );
+        }
+        matches!(self.downcast_ref(), Some(TransactionError::Compacted { .. }))
+    }
+
     pub(crate) fn applied_if(self, may_have_applied: bool) -> Self {
         Self { may_have_applied, ..self }
     }
@@ -100,6 +114,9 @@ impl fmt::Display for Error {
         self.cause.fmt(f)?;
         if self.is_damaged_store() {
             f.write_str(" (if no other node has the data, restore a backup into a new directory)")?;
+        }
+        if self.is_expired_snapshot() {
+            f.write_str(" (the snapshot has expired; start again with a new one)")?;
         }
         Ok(())
     }

@@ -29,6 +29,7 @@
 //! | read and write bytes | [`Aspen::get`], [`Aspen::put`], [`Aspen::range`], [`Aspen::prefix`] |
 //! | store Rust values under ordered keys | [`Aspen::table`] |
 //! | change several keys atomically | [`Aspen::transact`] |
+//! | make several reads of one state | [`Aspen::snapshot`] |
 //! | follow changes | [`Aspen::watch`], [`Aspen::snapshot_and_watch`] |
 //! | coordinate processes | [`Aspen::lock`], [`Aspen::election`], [`Aspen::queue`] |
 //! | query by field | `Aspen::collection` |
@@ -83,6 +84,7 @@ mod keys;
 mod scan;
 #[cfg(feature = "node")]
 mod sharing;
+mod snapshot;
 mod sql;
 mod table;
 mod table_key;
@@ -99,8 +101,9 @@ pub use builder::Builder;
 pub use error::{Error, Result};
 pub use handle::Aspen;
 pub use scan::{Items, Scan};
+pub use snapshot::Snapshot;
 pub use sql::Rows;
-pub use table::{Table, TransactionTable};
+pub use table::{SnapshotTable, Table, TransactionTable};
 pub use table_key::{AsKey, CompositeKey, TableKey};
 pub use transaction::Transaction;
 pub use watch::{Change, Watch};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use aspen_core::{Key, KeyRange, Value};
-use aspen_txn::{RangeQuery, Snapshot};
+use aspen_txn::RangeQuery;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt};
 
-use crate::{Aspen, Error, Result};
+use crate::{Aspen, Error, Result, Snapshot};
 
 /// A stream of results, which are read page by page as it is polled.
 #[must_use = "nothing is read until the stream is polled"]
@@ -59,26 +59,18 @@ impl<T> fmt::Debug for Items<T> {
 #[derive(Clone)]
 pub(crate) enum Source {
     Latest(Aspen),
-    /// The handle keeps an embedded node running.
-    Snapshot {
-        snapshot: Snapshot,
-        _db: Aspen,
-    },
+    Snapshot(Snapshot),
     Transaction(aspen_txn::Transaction),
 }
 
 impl Source {
-    async fn read(
-        self,
-        range: KeyRange,
-        query: RangeQuery,
-    ) -> Result<BoxStream<'static, Result<(Key, Value)>>> {
-        let snapshot = match self {
+    fn read(&self, query: RangeQuery) -> Result<BoxStream<'static, Result<(Key, Value)>>> {
+        let entries = match self {
             Self::Transaction(tx) => return Ok(tx.stream(query).err_into().boxed()),
-            Self::Snapshot { snapshot, .. } => snapshot,
-            Self::Latest(db) => db.if_open()?.database().snapshot_of(&range).await?,
+            Self::Snapshot(snapshot) => snapshot.if_open()?.stream(query),
+            Self::Latest(db) => db.if_open()?.database().scan(query),
         };
-        Ok(snapshot.stream(query).map_ok(|entry| (entry.key, entry.value)).err_into().boxed())
+        Ok(entries.map_ok(|entry| (entry.key, entry.value)).err_into().boxed())
     }
 }
 
@@ -100,10 +92,10 @@ impl Decoder<Bytes, Bytes> for AsBytes {
     }
 }
 
-/// A stream of keys and values in key order, all from one consistent state.
+/// A stream of keys and values in key order, which is read page by page.
 ///
-/// It is read page by page. Outside a transaction it stays readable for as long as history is
-/// kept, five minutes by default.
+/// Outside a [`Transaction`](crate::Transaction), all pages show one consistent state, which stays
+/// readable for as long as history is kept, five minutes by default.
 ///
 /// ```
 /// # #[tokio::main]
@@ -182,10 +174,10 @@ impl<K, V> Scan<K, V> {
             Ok(range) => range,
             Err(error) => return stream::iter([Err(error)]).boxed(),
         };
-        let query = RangeQuery::new(range.clone());
+        let query = RangeQuery::new(range);
         let query = if self.is_reversed { query.reverse() } else { query };
         let query = self.limit.into_iter().fold(query, RangeQuery::limit);
-        stream::once(self.source.clone().read(range, query)).try_flatten().fuse().boxed()
+        stream::iter([self.source.read(query)]).try_flatten().fuse().boxed()
     }
 }
 

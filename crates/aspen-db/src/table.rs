@@ -12,11 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::scan::Source;
-use crate::{AsKey, Aspen, CompositeKey, KeyBounds, Result, Scan, TableKey, Transaction, Watch};
+use crate::{
+    AsKey, Aspen, CompositeKey, KeyBounds, Result, Scan, Snapshot, TableKey, Transaction, Watch,
+};
 use codec::TableCodec;
 
 impl Aspen {
-    /// Returns the names of the tables that have entries, in order.
+    /// Returns the names of the tables that have entries, in order. This is not a snapshot: a table
+    /// that is filled or emptied during the call may or may not be listed.
     pub async fn table_names(&self) -> Result<Vec<String>> {
         Ok(aspen_layers::table::table_names(self.if_open()?.client(), &self.layers.namespace)
             .await?)
@@ -33,6 +36,37 @@ impl Transaction {
     pub fn table<K, V>(&self, table: &Table<K, V>) -> TransactionTable<K, V> {
         TransactionTable { tx: self.clone(), codec: table.codec.clone() }
     }
+}
+
+impl Snapshot {
+    /// Returns a view of a table in this snapshot.
+    pub fn table<K, V>(&self, table: &Table<K, V>) -> SnapshotTable<K, V> {
+        SnapshotTable { snapshot: self.clone(), codec: table.codec.clone() }
+    }
+}
+
+/// Defines the scans that every kind of table has.
+macro_rules! scans {
+    () => {
+        /// Reads all entries.
+        #[doc(alias = "iter")]
+        pub fn scan(&self) -> Scan<K, V> {
+            Scan::new(self.source(), Ok(self.codec.all()), self.codec.clone())
+        }
+
+        /// Reads the entries in a range of keys, such as `10..20`.
+        pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
+            Scan::new(self.source(), self.codec.range(range), self.codec.clone())
+        }
+
+        /// Reads the entries whose tuple key has this first element.
+        pub fn prefix(&self, first: impl AsKey<K::First>) -> Scan<K, V>
+        where
+            K: CompositeKey,
+        {
+            Scan::new(self.source(), self.codec.starting_with(first), self.codec.clone())
+        }
+    };
 }
 
 /// An ordered map from keys of type `K` to values of type `V`. Cheap to clone.
@@ -113,8 +147,7 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
         self.db.delete_prefix(self.codec.all().start).await
     }
 
-    /// Counts the entries. This visits every key, but transfers none. Each shard is counted at a
-    /// slightly different time.
+    /// Counts the entries, in one consistent state. This visits every key, but transfers none.
     #[doc(alias = "len")]
     pub async fn count(&self) -> Result<u64> {
         let request =
@@ -122,24 +155,7 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
         Ok(self.db.if_open()?.client().scan(request).await?.count)
     }
 
-    /// Reads all entries.
-    #[doc(alias = "iter")]
-    pub fn scan(&self) -> Scan<K, V> {
-        Scan::new(self.source(), Ok(self.codec.all()), self.codec.clone())
-    }
-
-    /// Reads the entries in a range of keys, such as `10..20`.
-    pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
-        Scan::new(self.source(), self.codec.range(range), self.codec.clone())
-    }
-
-    /// Reads the entries whose tuple key has this first element.
-    pub fn prefix(&self, first: impl AsKey<K::First>) -> Scan<K, V>
-    where
-        K: CompositeKey,
-    {
-        Scan::new(self.source(), self.codec.starting_with(first), self.codec.clone())
-    }
+    scans!();
 
     /// Watches the table. It delivers every change after this call returns.
     pub async fn watch(&self) -> Result<Watch<K, V>> {
@@ -214,27 +230,48 @@ impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
         Ok(self.tx.raw().delete_range(self.codec.all())?)
     }
 
-    /// Reads all entries.
-    pub fn scan(&self) -> Scan<K, V> {
-        Scan::new(self.tx.source(), Ok(self.codec.all()), self.codec.clone())
-    }
+    scans!();
 
-    /// Reads the entries in a range of keys.
-    pub fn range(&self, range: impl KeyBounds<Key: AsKey<K>>) -> Scan<K, V> {
-        Scan::new(self.tx.source(), self.codec.range(range), self.codec.clone())
-    }
-
-    /// Reads the entries whose tuple key has this first element.
-    pub fn prefix(&self, first: impl AsKey<K::First>) -> Scan<K, V>
-    where
-        K: CompositeKey,
-    {
-        Scan::new(self.tx.source(), self.codec.starting_with(first), self.codec.clone())
+    fn source(&self) -> Source {
+        self.tx.source()
     }
 }
 
 impl<K, V> fmt::Debug for TransactionTable<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("TransactionTable").field(&self.codec.name).finish()
+    }
+}
+
+/// A [`Table`] within a snapshot; see [`Snapshot::table`].
+pub struct SnapshotTable<K, V> {
+    snapshot: Snapshot,
+    codec: Arc<TableCodec<K, V>>,
+}
+
+impl<K: TableKey, V: DeserializeOwned + 'static> SnapshotTable<K, V> {
+    /// Returns the value of a key, or `None` if it does not exist.
+    pub async fn get(&self, key: impl AsKey<K>) -> Result<Option<V>> {
+        let key = self.codec.encode_key(key)?;
+        let json = self.snapshot.get(&key).await?;
+        json.map(|json| self.codec.decode_value(&key, &json)).transpose()
+    }
+
+    /// Counts the entries. This visits every key, but transfers none.
+    #[doc(alias = "len")]
+    pub async fn count(&self) -> Result<u64> {
+        Ok(self.snapshot.if_open()?.count(self.codec.all()).await?)
+    }
+
+    scans!();
+
+    fn source(&self) -> Source {
+        self.snapshot.source()
+    }
+}
+
+impl<K, V> fmt::Debug for SnapshotTable<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SnapshotTable").field(&self.codec.name).finish()
     }
 }

@@ -16,6 +16,10 @@ impl Aspen {
     /// The closure runs again if something that it read has changed in the meantime, so it must
     /// have no side effects outside the transaction. If it returns an error, nothing is written.
     ///
+    /// On several shards, an attempt that is retried may have seen inconsistent data; see
+    /// [`Transaction`]. Unless a request fails or times out, a closure that only reads runs at most
+    /// three times, and no writer waits for it.
+    ///
     /// Write it as `async |tx| { .. }`, which borrows what it uses. A closure that is `async move`,
     /// or that mutates a captured variable, does not compile; return results instead. To use `?` on
     /// an error of your own, map it with [`Error::custom`](crate::Error::custom).
@@ -57,8 +61,13 @@ impl Aspen {
 
 /// One attempt of a transaction; see [`Aspen::transact`].
 ///
-/// Reads see one consistent state, and the transaction's own writes. Writes are buffered until the
-/// commit, so they need no `await`.
+/// Reads see the transaction's own writes. Writes are buffered until the commit, so they need no
+/// `await`.
+///
+/// The attempt whose result or error is returned has read one consistent state. On several shards,
+/// an earlier attempt can see each shard at a different time before it is retried. A panic is not
+/// retried, so return an error if the data looks impossible. Reads from [`Aspen::snapshot`] always
+/// see one state.
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) tx: aspen_txn::Transaction,

@@ -13,8 +13,8 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use crate::bounds::prefix_range;
 use crate::keys::to_key;
-use crate::scan::{AsBytes, Decoder, Source};
-use crate::{Aspen, Error, Items, Result, Scan};
+use crate::scan::{AsBytes, Decoder};
+use crate::{Aspen, Error, Items, Result, Scan, Snapshot};
 
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,8 +65,8 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         let snapshot = db.if_open()?.database().snapshot_of(&range).await?;
         let request = WatchRequest::new(range.clone());
         let changes = db.client().watch_after(request, snapshot.position()).await?;
-        let scan =
-            Scan::new(Source::Snapshot { snapshot, _db: db.clone() }, Ok(range), decoder.clone());
+        let snapshot = Snapshot { state: snapshot, db: db.clone() };
+        let scan = Scan::new(snapshot.source(), Ok(range), decoder.clone());
         Ok((scan, Self::new(db, changes, decoder)))
     }
 

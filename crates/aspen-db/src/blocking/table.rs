@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Aspen, Iter, Transaction, blocking, wait};
+use super::{Aspen, Iter, Snapshot, Transaction, blocking, wait};
 use crate::{AsKey, CompositeKey, KeyBounds, Result, Scan, TableKey, Watch};
 
 impl Aspen {
@@ -23,7 +23,14 @@ impl Transaction {
     }
 }
 
-/// Defines the scans that both kinds of table have.
+impl Snapshot {
+    /// Returns a view of a table in this snapshot.
+    pub fn table<K, V>(&self, table: &Table<K, V>) -> SnapshotTable<K, V> {
+        SnapshotTable(self.0.table(&table.0))
+    }
+}
+
+/// Defines the scans that every kind of table has.
 macro_rules! scans {
     () => {
         /// Reads all entries.
@@ -101,4 +108,17 @@ impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
     pub fn as_async(&self) -> &crate::TransactionTable<K, V> {
         &self.0
     }
+}
+
+/// A [`Table`] within a snapshot.
+#[derive(Debug)]
+pub struct SnapshotTable<K, V>(crate::SnapshotTable<K, V>);
+
+impl<K: TableKey, V: DeserializeOwned + 'static> SnapshotTable<K, V> {
+    blocking! { "SnapshotTable":
+        fn get(key: impl AsKey<K>) -> Option<V>;
+        fn count() -> u64;
+    }
+
+    scans!();
 }

@@ -5,7 +5,7 @@ use aspen_db::raw::core::runtime;
 use aspen_db::testing::TestCluster;
 use aspen_db::{Aspen, ErrorKind, Result, Rights};
 
-use crate::{TIMEOUT, layers, tables};
+use crate::{TIMEOUT, layers, snapshots, tables};
 
 async fn issue(admin: &Aspen) -> String {
     admin.client().request(&IssueTicket::new("app", Rights::Write, ["app/", "b/"])).await.unwrap()
@@ -30,6 +30,7 @@ async fn everything_works_inside_a_scope_until_it_is_revoked() -> Result<()> {
     }
     run!(tables::counters, tables::cache, layers::locks, layers::elections, layers::queues);
     run!(layers::documents, layers::new_indexes, layers::time_series);
+    run!(snapshots::ignore_later_writes);
 
     let _held = db.lock("shared").await?;
     assert!(admin.namespace("app/")?.try_lock("shared").await?.is_none());

@@ -32,6 +32,23 @@ fn threads_share_a_database_without_a_runtime() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_snapshot_ignores_later_writes() -> Result<()> {
+    let db = Aspen::memory()?;
+    let table = db.table::<u32, u32>("t");
+    db.put("key", "old")?;
+    table.put(1, &1)?;
+    let snapshot = db.snapshot()?;
+    db.delete("key")?;
+    table.clear()?;
+    assert_eq!(snapshot.get("key")?.unwrap(), "old");
+    assert_eq!(snapshot.prefix("k").next().unwrap()?.1, "old");
+    let table = snapshot.table(&table);
+    assert_eq!((table.get(1)?, table.count()?), (Some(1), 1));
+    assert_eq!(table.scan().collect::<Result<Vec<_>>>()?, [(1, 1)]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn it_does_not_panic_inside_a_runtime() -> Result<()> {
     let db = Aspen::memory()?;

@@ -8,6 +8,7 @@ mod embedded;
 mod keys;
 mod layers;
 mod sharing;
+mod snapshots;
 mod sql;
 mod tables;
 
@@ -33,6 +34,7 @@ async fn suite(db: Aspen) {
     run!(tables::order, tables::isolation, tables::type_errors, tables::counters, tables::cache);
     run!(layers::locks, layers::elections, layers::queues, layers::documents, layers::new_indexes);
     run!(layers::unreadable_documents, layers::time_series, keys::backup);
+    run!(snapshots::ignore_later_writes, snapshots::beside_writers);
     db.close().await;
 }
 
