@@ -23,6 +23,7 @@ paths:
         description: Return only the bytes of the value.
         schema: {type: boolean}
       - {$ref: '#/components/parameters/etcd'}
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -73,6 +74,8 @@ paths:
         description: Omit the values.
         schema: {type: boolean}
       - {$ref: '#/components/parameters/etcd'}
+      - {$ref: '#/components/parameters/paged'}
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -84,7 +87,10 @@ paths:
                 properties:
                   entries: {type: array, items: {$ref: '#/components/schemas/Entry'}}
                   cursor: {$ref: '#/components/schemas/Cursor'}
-                  position: {type: string, description: Pass it to /v1/watch as `after`.}
+                  position:
+                    type: [string, 'null']
+                    description: Pass it to /v1/watch as `after`. Null only with paged=false.
+                  more: {type: boolean, description: Only with paged=false. Whether more entries follow.}
                   token: {$ref: '#/components/schemas/Token'}
         default: {$ref: '#/components/responses/Problem'}
     delete:
@@ -110,6 +116,7 @@ paths:
       - {$ref: '#/components/parameters/from'}
       - {$ref: '#/components/parameters/to'}
       - {$ref: '#/components/parameters/etcd'}
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -214,10 +221,30 @@ paths:
           content: {text/event-stream: {schema: {type: string}}}
         default: {$ref: '#/components/responses/Problem'}
 
+  /v1/snapshot:
+    post:
+      operationId: takeSnapshot
+      summary: Take a snapshot of everything that the ticket may read
+      description: It needs only read rights, holds no resources, and lasts as long as the nodes keep history.
+      responses:
+        '200':
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [snapshot, position]
+                properties:
+                  snapshot: {type: string, description: Pass it to reads as `snapshot`.}
+                  position: {type: string, description: Pass it to /v1/watch as `after`.}
+        default: {$ref: '#/components/responses/Problem'}
+
   /v1/read:
     post:
       operationId: readKeys
       summary: Read several keys at one state
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       requestBody:
         required: true
         content:
@@ -603,6 +630,8 @@ paths:
     get:
       operationId: listTables
       summary: List the tables that have entries
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -628,6 +657,8 @@ paths:
       - {$ref: '#/components/parameters/limit'}
       - {$ref: '#/components/parameters/reverse'}
       - {$ref: '#/components/parameters/cursor'}
+      - {$ref: '#/components/parameters/paged'}
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -639,7 +670,10 @@ paths:
                 properties:
                   entries: {type: array, items: {$ref: '#/components/schemas/Row'}}
                   cursor: {$ref: '#/components/schemas/Cursor'}
-                  position: {type: string, description: Pass it to /v1/watch as `after`.}
+                  position:
+                    type: [string, 'null']
+                    description: Pass it to /v1/watch as `after`. Null only with paged=false.
+                  more: {type: boolean, description: Only with paged=false. Whether more entries follow.}
                   token: {$ref: '#/components/schemas/Token'}
         default: {$ref: '#/components/responses/Problem'}
 
@@ -655,6 +689,8 @@ paths:
       operationId: getRow
       summary: Read an entry
       description: The 404 for an absent entry has a token and the stored key.
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -690,6 +726,8 @@ paths:
     get:
       operationId: listCollections
       summary: List the document collections
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -756,6 +794,8 @@ paths:
     post:
       operationId: findDocuments
       summary: Read a page of the documents that match a filter
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       requestBody:
         required: false
         content:
@@ -852,6 +892,8 @@ paths:
     get:
       operationId: getDocument
       summary: Read a document
+      parameters:
+      - {$ref: '#/components/parameters/snapshot'}
       responses:
         '200':
           description: Success.
@@ -1248,7 +1290,17 @@ components:
     cursor:
       name: cursor
       in: query
-      description: From the previous page. Repeat the range and the order.
+      description: From the previous page. Repeat the range, the order and the snapshot.
+      schema: {type: string}
+    paged:
+      name: paged
+      in: query
+      description: If false, return one page with no cursor, position or token, and lock no keys beyond it.
+      schema: {type: boolean, default: true}
+    snapshot:
+      name: snapshot
+      in: query
+      description: Read this state, which /v1/snapshot returned for the same ticket. Fails with 410 once it has expired.
       schema: {type: string}
     ttl_ms:
       name: ttl_ms
@@ -1320,7 +1372,7 @@ components:
     Base64: {type: string, contentEncoding: base64}
     Token:
       type: [string, 'null']
-      description: Records a read for /v1/commit. Null in the etcd keyspace.
+      description: Records a read for /v1/commit. Null in the etcd keyspace, and with paged=false.
     Cursor:
       type: [string, 'null']
       description: Continues with the next page, at the same state. Null on the last page.

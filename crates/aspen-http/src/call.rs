@@ -23,12 +23,16 @@ use crate::limits::Permit;
 use crate::params::Params;
 use crate::problem::{Code, Result, invalid};
 use crate::routes::{Kind, Route};
+use crate::snapshot::Snapshot;
 
 pub(crate) struct Call {
     pub(crate) server: Arc<Server>,
     pub(crate) caller: Arc<Caller>,
     pub(crate) params: Params,
     pub(crate) namespace: Namespace,
+    pub(crate) snapshot: Option<Arc<Snapshot>>,
+    /// Reads the snapshot if the request names one.
+    database: Database,
     headers: HeaderMap,
     /// The mutex only makes the call `Sync`.
     body: Mutex<Body>,
@@ -55,6 +59,11 @@ impl Call {
         let params = Params::parse(route.path, route.query, &uri)?;
         let namespace = params.bytes("namespace").map(Namespace::new).transpose()?;
         let namespace = namespace.unwrap_or_else(|| server.namespace.clone());
+        let snapshot = Snapshot::of_request(&caller, &params)?;
+        let database = match &snapshot {
+            Some(snapshot) => Database::new(snapshot.clone()),
+            None => caller.database.clone(),
+        };
         let memory = server.limits.memory.take(0)?;
         let (body, permit) = (Mutex::new(body), server.limits.requests.take(1)?);
         Ok(Self {
@@ -62,6 +71,8 @@ impl Call {
             caller,
             params,
             namespace,
+            snapshot,
+            database,
             headers,
             body,
             received: None,
@@ -83,7 +94,7 @@ impl Call {
     }
 
     pub(crate) fn database(&self) -> &Database {
-        &self.caller.database
+        &self.database
     }
 
     pub(crate) fn coordinator(&self) -> Coordinator {

@@ -98,8 +98,11 @@ async fn handle(call: &mut Call, route: &Route) -> Result<Reply> {
         }
         _ => None,
     };
-    let reply = (route.handler)(call).await?;
-    reply.held_in(&call.server.limits.memory).map_err(|problem| problem.uncertain(true))
+    let reply = (route.handler)(call).await;
+    if let Some(snapshot) = &call.snapshot {
+        snapshot.check_expiry()?;
+    }
+    reply?.held_in(&call.server.limits.memory).map_err(|problem| problem.uncertain(true))
 }
 
 async fn refine(problem: Problem, caller: &Caller, route: &Route) -> Problem {

@@ -24,6 +24,7 @@ mod problem;
 mod reply;
 mod routes;
 mod server;
+mod snapshot;
 mod tls;
 mod transaction;
 

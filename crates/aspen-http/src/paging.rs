@@ -12,12 +12,12 @@ use crate::problem::{Code, Result, invalid};
 pub(crate) struct Paging(String);
 
 impl Paging {
-    /// `request` is what every page must repeat.
+    /// `request` is what every page must repeat, along with the snapshot.
     pub(crate) fn of(call: &Call, route: &str, request: &impl Serialize) -> Result<Self> {
         let identity = codec::encode(&(call.caller.ticket.cluster, route, request));
-        Ok(Self(
-            blake3::hash(&identity.map_err(|error| Code::Internal.because(error))?).to_string(),
-        ))
+        let identity = identity.map_err(|error| Code::Internal.because(error))?;
+        let snapshot = call.params.bytes("snapshot").unwrap_or_default();
+        Ok(Self(blake3::Hasher::new().update(&identity).update(&snapshot).finalize().to_string()))
     }
 
     pub(crate) fn encode(&self, next: Option<impl Serialize>) -> Result<Option<String>> {

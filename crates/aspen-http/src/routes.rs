@@ -69,17 +69,19 @@ macro_rules! routes {
 }
 
 pub(crate) static ROUTES: &[Route] = routes! {
-    GET "/kv/{*key}" "raw etcd" => Key keys::get;
+    GET "/kv/{*key}" "raw etcd snapshot" => Key keys::get;
     PUT "/kv/{*key}" "ttl_ms lease" => Key keys::put;
     DELETE "/kv/{*key}" "" => Key keys::delete;
-    GET "/range" "prefix from to limit reverse cursor keys_only etcd" => Query ranges::page;
+    GET "/range" "prefix from to limit reverse cursor paged keys_only etcd snapshot"
+        => Query ranges::page;
     DELETE "/range" "prefix from to" => Write ranges::delete;
-    GET "/count" "prefix from to etcd" => Query ranges::count;
+    GET "/count" "prefix from to etcd snapshot" => Query ranges::count;
     GET "/tree" "prefix from etcd" => Query browse::tree;
     GET "/history" "key limit etcd" => Query browse::history;
     GET "/watch" "key prefix from to after previous etcd" => Wait watch::open;
 
-    POST "/read" "" => Query transactions::read;
+    POST "/snapshot" "" => Query transactions::snapshot;
+    POST "/read" "snapshot" => Query transactions::read;
     POST "/commit" "" => Write transactions::commit;
     POST "/txn" "" => Write transactions::conditional;
 
@@ -100,20 +102,21 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/queues/{name}/extend" "namespace" => Write queues::extend;
     POST "/queues/{name}/retry" "namespace" => Write queues::retry;
 
-    GET "/tables" "namespace" => Query tables::list;
-    GET "/tables/{name}" "namespace key_type from to limit reverse cursor" => Query tables::page;
-    GET "/tables/{name}/{key}" "namespace key_type" => Key tables::get;
+    GET "/tables" "namespace snapshot" => Query tables::list;
+    GET "/tables/{name}" "namespace key_type from to limit reverse cursor paged snapshot"
+        => Query tables::page;
+    GET "/tables/{name}/{key}" "namespace key_type snapshot" => Key tables::get;
     PUT "/tables/{name}/{key}" "namespace key_type ttl_ms lease" => Key tables::put;
     DELETE "/tables/{name}/{key}" "namespace key_type" => Key tables::delete;
 
-    GET "/collections" "namespace" => Query collections::list;
+    GET "/collections" "namespace snapshot" => Query collections::list;
     GET "/collections/{name}" "namespace" => Query collections::describe;
     PUT "/collections/{name}" "namespace" => Write collections::create;
     DELETE "/collections/{name}" "namespace" => Write collections::remove;
-    POST "/collections/{name}/find" "namespace" => Query documents::find;
+    POST "/collections/{name}/find" "namespace snapshot" => Query documents::find;
     POST "/collections/{name}/explain" "namespace" => Query documents::explain;
     POST "/collections/{name}/documents" "namespace id" => Write documents::insert;
-    GET "/collections/{name}/documents/{id}" "namespace" => Query documents::get;
+    GET "/collections/{name}/documents/{id}" "namespace snapshot" => Query documents::get;
     PUT "/collections/{name}/documents/{id}" "namespace" => Write documents::put;
     PATCH "/collections/{name}/documents/{id}" "namespace" => Write documents::patch;
     DELETE "/collections/{name}/documents/{id}" "namespace" => Write documents::delete;

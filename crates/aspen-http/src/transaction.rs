@@ -13,5 +13,5 @@ mod read;
 mod token;
 
 pub(crate) use commit::commit;
-pub(crate) use read::{read_keys, scan};
+pub(crate) use read::{read_at, read_keys, scan, scan_at};
 pub(crate) use token::{Reads, Token};

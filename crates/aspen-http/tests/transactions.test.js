@@ -80,6 +80,138 @@ test("a single read never sees part of a transaction, even with read rights", as
   await Promise.all([write(), read("POST read", { keys }), read("GET range?prefix=k/")]);
 });
 
+for (const shards of [1, 4]) {
+  test(`a snapshot shows one state until it expires, on ${shards} shards`, async (t) => {
+    const [cluster, api] = await start(t, { shards });
+    const keys = numbered("k/", 32);
+    const fill = async (value) => {
+      await api.putAll(keys, value);
+      await api.ok("PUT collections/c", { indexes: [{ name: "by_value", fields: ["value"] }] });
+      for (const id of ["a", value])
+        for (const path of ["tables/t", `tables/${value}`, "collections/c/documents"])
+          await api.ok(`PUT ${path}/${id}`, { value });
+    };
+    const reads = [
+      ["GET kv/k/000?"],
+      ["POST read?", { keys }],
+      ["GET range?prefix=k/"],
+      ["GET range?prefix=k/&limit=2&paged=false"],
+      ["GET count?"],
+      ["GET tables?"],
+      ["GET tables/t?"],
+      ["GET tables/t/a?"],
+      ["GET collections?"],
+      ["GET collections/c/documents/a?"],
+      ["POST collections/c/find?", { filter: 'value = "old"' }],
+    ];
+    const readAll = async (server, query) => {
+      const replies = await Promise.all(
+        reads.map(([route, body]) => server.ok(route + query, body)),
+      );
+      return replies.map((reply) => ({ ...reply, token: null, position: null }));
+    };
+    await fill("old");
+    const before = await readAll(api, "");
+    const { snapshot, position } = await api.ok("POST snapshot");
+    const at = `&snapshot=${snapshot}`;
+    const tokens = [];
+    for (const [route, body] of reads.slice(0, 3))
+      tokens.push((await api.ok(route + at, body)).token);
+    await api.ok("POST commit", { tokens });
+    await api.ok("DELETE collections/c");
+    await api.ok("PUT collections/later");
+    await fill("new");
+
+    assert.deepEqual(await readAll(await cluster.serve(), at), before);
+    await api.fails("404 not_found", `POST collections/later/find?${at}`);
+    for (const token of tokens) await isRefused(api, "409 conflict", token);
+    const next = await api.watch(`key=k/000&after=${position}`);
+    assert.equal((await next("change")).events[0].value, "new");
+
+    const page = await api.ok(`GET range?prefix=k/&limit=1${at}`);
+    const rest = await api.ok(`GET range?prefix=k/&cursor=${page.cursor}${at}`);
+    assert.deepEqual([...page.entries, ...rest.entries], before[2].entries);
+    const { cursor } = await api.ok(`POST collections/c/find?${at}`, { limit: 1 });
+    assert.equal(
+      (await api.ok(`POST collections/c/find?${at}`, { cursor })).documents[0].id,
+      "old",
+    );
+    await api.fails("400 invalid", "POST collections/c/find", { cursor });
+
+    const [latest, after] = [await api.ok("POST snapshot"), await readAll(api, "")];
+    await cluster.aspen("compact", latest.position);
+    for (const [route, body] of reads) await api.fails("410 compacted", route + at, body);
+    await cluster.aspen("shard resize 2");
+    await api.putAll(keys, "newer");
+    for (const server of [api, await cluster.serve()])
+      assert.deepEqual(await readAll(server, `&snapshot=${latest.snapshot}`), after);
+  });
+}
+
+test("a snapshot is refused wherever it does not apply", async (t) => {
+  const [cluster, api] = await start(t);
+  const app = api.as(await eventually(() => cluster.aspen("ticket --name app --prefix app/")));
+  await api.putAll(numbered("k/", 8));
+  const [own, narrow] = [await api.ok("POST snapshot"), await app.ok("POST snapshot")];
+  const { cursor, position, token } = await api.ok("GET range?limit=1");
+  for (const other of ["", cursor, position, token, narrow.snapshot])
+    assert.match(
+      (await api.fails("400 invalid", `GET range?snapshot=${other}`)).detail,
+      /^snapshot/,
+    );
+  await app.fails("403 denied", `GET kv/k/000?snapshot=${narrow.snapshot}`);
+  await app.ok("PUT collections/c?namespace=app/");
+  await app.ok(
+    `POST collections/c/find?namespace=app/&snapshot=${(await app.ok("POST snapshot")).snapshot}`,
+  );
+  for (const route of [
+    "PUT kv/a?",
+    "GET tree?",
+    "GET watch?",
+    "GET count?etcd=true",
+    `GET range?cursor=${cursor}`,
+  ])
+    await api.fails("400 invalid", `${route}&snapshot=${own.snapshot}`);
+  await api.fails("400 invalid", "POST read", { keys: ["a"], snapshot: own.snapshot });
+  await api.fails("400 invalid", "POST snapshot", { prefix: "k/" });
+  await api.fails("400 invalid", `GET range?paged=false&cursor=${cursor}`);
+});
+
+test("a reader of two prefixes sees one state beside a writer, without retries", async (t) => {
+  const [cluster, api] = await start(t);
+  const issue = "ticket --name reader --rights read --prefix a/ --prefix z/";
+  const reader = api.as(await eventually(() => cluster.aspen(issue)));
+  const keys = [...numbered("a/", 8), ...numbered("z/", 8)];
+  const manyKeys = [...keys, ...numbered("z/absent", 500)];
+  await api.putAll(keys);
+  let isDone = false;
+  const write = async () => {
+    for (let round = 0; !isDone; round++) await api.putAll(keys, `${round}`);
+  };
+  const isOneState = (count, ...pages) => {
+    const values = pages.flatMap(({ entries }) =>
+      entries.filter(Boolean).map(({ value }) => value),
+    );
+    assert.deepEqual(values, Array(count).fill(values[0]));
+  };
+  const read = async () => {
+    for (let round = 0; round < 5; round++) {
+      isOneState(16, await reader.ok("POST read", { keys: round ? keys : manyKeys }));
+      const range = `GET range?snapshot=${(await reader.ok("POST snapshot")).snapshot}`;
+      isOneState(16, await reader.ok(`${range}&prefix=a/`), await reader.ok(`${range}&prefix=z/`));
+      const page = await reader.ok("GET range?prefix=a/&limit=5&paged=false");
+      isOneState(5, page);
+      assert.deepEqual([page.more, page.cursor, page.token], [true, null, null]);
+    }
+  };
+  await Promise.all([
+    write(),
+    read().finally(() => {
+      isDone = true;
+    }),
+  ]);
+});
+
 test("a resize keeps ETags, cursors and watches, and hides no change from a token", async (t) => {
   const [cluster, api] = await start(t, { shards: 1 });
   const keys = numbered("k/", 8);

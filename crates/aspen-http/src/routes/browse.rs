@@ -1,4 +1,4 @@
-//! Folders and earlier versions of keys. These reads take no snapshot, so they delay no writer.
+//! Folders and earlier versions of keys. A listing takes several reads, so it is not a snapshot.
 
 use aspen_core::{KeyValue, Leases};
 use aspen_text::Dialect::Http;

@@ -39,7 +39,11 @@ pub(super) async fn delete(call: &Call) -> Result<Reply> {
 /// Returns a key and its token. The problem for an absent key has a token too.
 pub(super) async fn read(call: &Call, key: Key) -> Result<(KeyValue, Json)> {
     let mut reply = call.store().await?.read(ReadRequest::one(key.clone())).await?;
-    let token = token_json(call, &Token::of_keys(reply.revision.into(), &[key], &reply.values))?;
+    let position = match &call.snapshot {
+        Some(snapshot) => snapshot.position.clone(),
+        None => reply.revision.into(),
+    };
+    let token = token_json(call, &Token::of_keys(position, &[key], &reply.values))?;
     match reply.values.pop().flatten() {
         Some(entry) => Ok((entry, token)),
         None => Err(Code::NotFound.because("the key does not exist").with(json!({"token": token}))),

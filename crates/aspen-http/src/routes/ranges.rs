@@ -2,7 +2,7 @@
 
 use aspen_core::{
     Cursor, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, Revision,
-    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, WriteCommand,
+    SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX, ScanOrder, ScanPage, ScanRequest, WriteCommand,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::removal::check_removal;
@@ -12,9 +12,9 @@ use serde_json::{Value as Json, json};
 use super::keys::{deleted, token_json};
 use crate::call::Call;
 use crate::paging::Paging;
-use crate::problem::{Code, Result};
+use crate::problem::{Code, Result, invalid};
 use crate::reply::Reply;
-use crate::transaction::{Reads, Token, scan};
+use crate::transaction::{self, Reads, Token};
 
 pub(super) async fn page(call: &Call) -> Result<Reply> {
     let keys_only = call.params.flag("keys_only")?;
@@ -35,7 +35,7 @@ pub(super) async fn count(call: &Call) -> Result<Reply> {
     let range = call.params.range()?;
     let request =
         ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) };
-    let (page, position) = scan(&call.store().await?, request, None).await?;
+    let (page, position) = scan(call, request, None).await?;
     let token = token_json(call, &Token { position, reads: Reads::Range(range) })?;
     Ok(json!({"count": page.count, "token": token}).into())
 }
@@ -55,11 +55,14 @@ pub(super) async fn read_page(
     let order = if call.params.flag("reverse")? { ScanOrder::Reverse } else { ScanOrder::Forward };
     let limit = call.params.limit(SCAN_RESULTS_DEFAULT, SCAN_RESULTS_MAX)?;
     let mut request = ScanRequest { order, limit, projection, ..ScanRequest::new(range) };
+    if call.params.bytes("paged").is_some() && !call.params.flag("paged")? {
+        return read_single_page(call, request).await;
+    }
     let paging = Paging::of(call, "range", &(call.params.flag("etcd")?, &request.range, order))?;
     let cursor = paging.decode(call.params.text("cursor")?)?;
     let at = cursor.map(|cursor| resume(&mut request, cursor)).transpose()?;
     let mut covered = request.range.clone();
-    let (page, position) = scan(&call.store().await?, request, at).await?;
+    let (page, position) = scan(call, request, at).await?;
     let mut json = json!({"cursor": null, "position": position.to_string()});
     if let Some(Cursor { last_key, .. }) = page.cursor {
         json["cursor"] = paging.encode(Some((position.encode()?, &last_key)))?.into();
@@ -70,6 +73,28 @@ pub(super) async fn read_page(
     }
     json["token"] = token_json(call, &Token { position, reads: Reads::Range(covered) })?;
     Ok((page.entries, json))
+}
+
+/// Reads a page that cannot be continued, so the rest of the range needs no snapshot.
+async fn read_single_page(call: &Call, request: ScanRequest) -> Result<(Vec<KeyValue>, Json)> {
+    if call.params.bytes("cursor").is_some() {
+        return Err(invalid("cursor", "not allowed together with paged=false"));
+    }
+    let page = call.store().await?.scan_first(request).await?;
+    let more = page.cursor.is_some();
+    Ok((page.entries, json!({"cursor": null, "position": null, "token": null, "more": more})))
+}
+
+/// Reads a page at the request's snapshot, at a cursor's position, or else at the latest state.
+async fn scan(
+    call: &Call,
+    request: ScanRequest,
+    at: Option<Position>,
+) -> Result<(ScanPage, Position)> {
+    match &call.snapshot {
+        Some(snapshot) => Ok((snapshot.scan(request).await?, snapshot.position.clone())),
+        None => transaction::scan(&call.store().await?, request, at).await,
+    }
 }
 
 /// Narrows a scan to the keys after a cursor, and returns the cursor's position.

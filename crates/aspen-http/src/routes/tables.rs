@@ -20,7 +20,7 @@ fn open(call: &Call) -> Result<TableKeys> {
 }
 
 pub(super) async fn list(call: &Call) -> Result<Reply> {
-    let names = table_names(call.client(), &call.namespace).await?;
+    let names = table_names(&*call.store().await?, &call.namespace).await?;
     Ok(json!({"tables": names}).into())
 }
 

@@ -1,8 +1,8 @@
-//! Reads of several keys, commits with tokens, and conditional transactions.
+//! Snapshots, reads of several keys, commits with tokens, and conditional transactions.
 
 use aspen_core::{
-    InvalidRequest, Key, Operation, READ_KEYS_MAX, ReadReply, TRANSACTION_OPERATIONS_MAX,
-    Transaction,
+    Consistency, InvalidRequest, Key, KeyValueStore, Operation, READ_KEYS_MAX, ReadReply,
+    ReadRequest, TRANSACTION_OPERATIONS_MAX, Transaction,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
@@ -14,12 +14,32 @@ use super::keys::token_json;
 use crate::call::Call;
 use crate::problem::{Code, Result, invalid};
 use crate::reply::Reply;
+use crate::snapshot::Snapshot;
 use crate::transaction::{self, Token, read_keys};
+
+pub(super) async fn snapshot(call: &mut Call) -> Result<Reply> {
+    Object::new("", &call.arguments().await?, &[])?;
+    let position = call.database().snapshot().await?.position().clone();
+    let snapshot = Snapshot::encode(&call.caller, &position)?;
+    Ok(json!({"snapshot": snapshot, "position": position.to_string()}).into())
+}
 
 pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     let keys = Object::new("", &call.arguments().await?, &["keys"])?.list("keys", parse_key)?;
     InvalidRequest::check_limit("READ_KEYS_MAX", READ_KEYS_MAX, keys.len())?;
-    let (found, token) = read_keys(&call.caller, &keys).await?;
+    if keys.is_empty() {
+        return Err(invalid("keys", "expected at least one"));
+    }
+    let (found, token) = match &call.snapshot {
+        Some(snapshot) => {
+            let request =
+                ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
+            let found = snapshot.read(request).await?.values;
+            let token = Token::of_keys(snapshot.position.clone(), &keys, &found);
+            (found, token)
+        }
+        None => read_keys(&call.caller, &keys).await?,
+    };
     let mut json = json!({"token": token_json(call, &token)?});
     json["entries"] =
         found.iter().map(|entry| entry.as_ref().map(|entry| Http.entry(entry))).collect();

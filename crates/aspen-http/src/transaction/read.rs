@@ -19,16 +19,13 @@ const ATTEMPTS_WITHOUT_SNAPSHOT: u32 = 50;
 type Found = (Vec<Option<KeyValue>>, Token);
 
 pub(crate) async fn read_keys(caller: &Caller, keys: &[Key]) -> Result<Found> {
-    let (Some(first), Some(last)) = (keys.iter().min(), keys.iter().max()) else {
-        return Err(Code::Invalid.because("keys: expected at least one"));
-    };
     match read_optimistically(caller, keys, OPTIMISTIC_ATTEMPTS).await {
         Err(problem) if has_changed(&problem) => {}
         result => return result,
     }
-    let span = KeyRange::half_open(first.clone().into_bytes(), last.successor());
-    let snapshot = match caller.database.snapshot_of(&span).await.map_err(Problem::from) {
-        // The keys are under different prefixes of a scoped ticket.
+    let ranges = keys.iter().map(KeyRange::single).collect();
+    let snapshot = match caller.database.snapshot_of_ranges(ranges).await.map_err(Problem::from) {
+        // Nodes before 0.1.4 cannot take a snapshot of several prefixes for a scoped ticket.
         Err(problem) if problem.code == Code::Denied => {
             return read_optimistically(caller, keys, ATTEMPTS_WITHOUT_SNAPSHOT).await;
         }
@@ -96,22 +93,37 @@ pub(crate) async fn scan(
         Some(position) => position,
         None => Database::new(store.clone()).snapshot_of(&request.range).await?.position().clone(),
     };
-    let store = fixed(store, Some(&position)).await?;
-    let page = match (store.shards(), &position) {
-        (Some(shards), Position::OfShards(revisions)) => {
-            shards.scan_at(request, &revisions.clone().into()).await.map(|read| read.found)
-        }
-        _ => {
-            let consistency = Consistency::AtRevision(position.revision());
-            store.scan(ScanRequest { consistency, ..request }).await
-        }
-    };
-    match page {
+    match scan_at(store, request, &position).await {
         Err(ReadError::Moved(_)) => {
             Err(Code::Compacted.because("the cursor's shards were resized"))
         }
         page => Ok((page?, position)),
     }
+}
+
+pub(crate) async fn scan_at(
+    store: &Arc<dyn KeyValueStore>,
+    request: ScanRequest,
+    at: &Position,
+) -> Result<ScanPage, ReadError> {
+    let store = fixed(store, Some(at)).await?;
+    if let (Some(shards), Position::OfShards(revisions)) = (store.shards(), at) {
+        return Ok(shards.scan_at(request, &revisions.clone().into()).await?.found);
+    }
+    store.scan(ScanRequest { consistency: Consistency::AtRevision(at.revision()), ..request }).await
+}
+
+pub(crate) async fn read_at(
+    store: &Arc<dyn KeyValueStore>,
+    keys: Vec<Key>,
+    at: &Position,
+) -> Result<Vec<Option<KeyValue>>, ReadError> {
+    let store = fixed(store, Some(at)).await?;
+    if let (Some(shards), Position::OfShards(revisions)) = (store.shards(), at) {
+        return Ok(shards.read_at(keys, &revisions.clone().into()).await?.found);
+    }
+    let consistency = Consistency::AtRevision(at.revision());
+    Ok(store.read(ReadRequest { keys, consistency }).await?.values)
 }
 
 /// Returns the store with shards that a concurrent resize does not change.
