@@ -231,6 +231,16 @@ impl KeyValueStore for Client {
         retry_moved(&self.shared.options, || self.scan_routed(request.clone())).await
     }
 
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        if revision_of(request.effective_consistency()).is_some() {
+            return self.scan(request).await;
+        }
+        let attempt = || async {
+            self.topology_for(None, || request.validate()).await?.scan_first(request.clone()).await
+        };
+        retry_moved(&self.shared.options, attempt).await
+    }
+
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
         retry_moved(&self.shared.options, || self.write_routed(command.clone())).await
     }

@@ -28,6 +28,13 @@ impl KeyValueStore for CachedTopology {
         }
     }
 
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        match self.sharded.only() {
+            Some(shard) => shard.scan_page(request).await,
+            None => self.cross_shard().scan_first(request).await,
+        }
+    }
+
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
         match self.sharded.only() {
             Some(shard) => shard.write_once(command).await,

@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::access::KeySet;
+use aspen_core::request::RequestError;
 use aspen_core::request::backup::GetConsistentRevisions;
+use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
-    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, KeyRange,
-    KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict, ReadError,
-    ReadRequest, Reply, Revision, ShardId, Validation, WriteError,
+    ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, ErrorKind,
+    KeyRange, KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict,
+    ReadError, ReadRequest, Reply, Revision, ShardId, Validation, WriteError, WriteFailure,
 };
 use async_trait::async_trait;
 
 use crate::ShardClient;
 use crate::read::{AttemptTimeout, ReadCall, wrong_answer};
 use crate::routes::Affinity;
+use crate::shards::write_unsent;
 use crate::write::wrong_reply;
 
 #[async_trait]
@@ -62,6 +66,33 @@ impl Participant for ShardClient {
         Err(ReadError::Unavailable(failure))
     }
 
+    async fn shared_snapshot(
+        &self,
+        keys: &KeySet,
+        shards: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        let (shards, ranges) = (shards.to_vec(), keys.ranges().to_vec());
+        let request = TakeSnapshot { group: self.group.id, shards, ranges };
+        let taken = if_supported(self.shared.request(&request).await).map_err(write_unsent)?;
+        if let Some(Err(WriteError { failure: WriteFailure::Moved(moved), .. })) = &taken {
+            self.shared.moved(*moved);
+        }
+        Ok(taken.transpose()?.map(BTreeMap::from_iter))
+    }
+
+    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+        if !self.shared.has_named_ticket {
+            return Ok(Some(KeyRange::all().into()));
+        }
+        let known = &self.shared.readable_keys;
+        if known.get().is_none()
+            && let Some(ranges) = if_supported(self.shared.request(&GetReadableRanges).await)?
+        {
+            known.get_or_init(|| ranges.into_iter().collect());
+        }
+        Ok(known.get().cloned())
+    }
+
     fn chooses_lease_ids(&self) -> bool {
         self.shared.has_named_ticket
     }
@@ -76,5 +107,17 @@ impl Participant for ShardClient {
             Reply::Loaded { is_repeated, .. } => Ok(is_repeated),
             other => Err(WriteError::maybe_applied(wrong_reply("Load", &other))),
         }
+    }
+}
+
+/// Returns `None` if the nodes are too old for a request, or a custom channel does not carry it.
+fn if_supported<T>(response: Result<T, RequestError>) -> Result<Option<T>, ReadError> {
+    match response {
+        Ok(response) => Ok(Some(response)),
+        Err(error) if error.is_unsupported() || error.kind() == ErrorKind::Invalid => Ok(None),
+        Err(error) if error.kind() == ErrorKind::Denied => {
+            Err(ReadError::Denied(error.to_string()))
+        }
+        Err(error) => Err(ReadError::Unavailable(error.to_string())),
     }
 }

@@ -1,9 +1,10 @@
 //! State that all handles of one client share.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
+use aspen_core::access::KeySet;
 use aspen_core::{GroupId, Moved};
 use aspen_net::Ticket;
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ pub(crate) struct Shared {
     pub(crate) options: ClientOptions,
     pub(crate) routes: Routes,
     pub(crate) has_named_ticket: bool,
+    /// A named ticket's keys, which never change.
+    pub(crate) readable_keys: OnceLock<KeySet>,
     pub(crate) refresh: RefreshGate,
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
@@ -39,6 +42,7 @@ impl Shared {
             channel,
             routes: Routes::new(ticket),
             has_named_ticket: ticket.grant.as_ref().is_some_and(|grant| grant.id().is_named()),
+            readable_keys: OnceLock::new(),
             refresh: RefreshGate::default(),
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             claims: ClaimLimits::new(),

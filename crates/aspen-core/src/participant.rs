@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 
+use crate::access::KeySet;
 use crate::{
     CommitReply, CommitStep, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, LoadStep,
     PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Rejection, Revision, ScanPage,
-    ScanRequest, ShardId, Transaction, WriteError,
+    ScanRequest, ShardId, Transaction, WriteError, WriteFailure,
 };
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,27 @@ pub trait Participant: KeyValueStore {
     ) -> Result<Option<BTreeMap<ShardId, Revision>>, ReadError> {
         Ok(None)
     }
+
+    /// Asks the store behind this shard to lock `keys` in `shards` and read their revisions, once
+    /// for all waiting callers. Returns `None` if it cannot, which is the default.
+    ///
+    /// # Errors
+    /// Fails like [`Shards::snapshot`].
+    async fn shared_snapshot(
+        &self,
+        _keys: &KeySet,
+        _shards: &[ShardId],
+    ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
+        Ok(None)
+    }
+
+    /// See [`Shards::readable_keys`].
+    ///
+    /// # Errors
+    /// Fails like any read.
+    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+        Ok(Some(KeyRange::all().into()))
+    }
 }
 
 /// The result of validating reads.
@@ -118,6 +140,28 @@ pub trait Shards: Send + Sync {
     /// Fails like any write, because a store under constant writes is locked briefly.
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, WriteError>;
 
+    /// Takes a [`Shards::snapshot`] of several ranges. The shards in `optional` are left out if
+    /// they do not respond. The default takes a snapshot of all keys.
+    ///
+    /// # Errors
+    /// Fails like [`Shards::snapshot`].
+    async fn snapshot_of_keys(
+        &self,
+        keys: &KeySet,
+        optional: &[ShardId],
+    ) -> Result<BTreeMap<ShardId, Revision>, WriteError> {
+        let _ = (keys, optional);
+        self.snapshot(&KeyRange::all()).await
+    }
+
+    /// Returns the keys that the caller may read, or `None` if the store cannot tell.
+    ///
+    /// # Errors
+    /// Fails like any read.
+    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+        Ok(Some(KeyRange::all().into()))
+    }
+
     /// Commits a transaction's parts in all shards or in none, provided that nothing they read has
     /// changed. Each part holds its read conflicts and, in `success`, its operations. `coordinator`
     /// is the shard of the first key written. Returns the revision, which is
@@ -151,6 +195,32 @@ pub trait Shards: Send + Sync {
     /// Fails like any write. [`crate::Rejection::Conflict`] identifies the change.
     async fn validate(&self, reads: BTreeMap<ShardId, Vec<ReadConflict>>)
     -> Result<(), WriteError>;
+}
+
+impl WriteError {
+    /// Converts the error of a [`Shards::snapshot`] or [`Shards::validate`] for the read that
+    /// needed it.
+    pub fn into_read_error(self) -> ReadError {
+        let detail = self.failure.to_string();
+        match self.failure {
+            WriteFailure::NotLeader(hint) => hint.into(),
+            WriteFailure::NoSuchGroup(group) => ReadError::NoSuchGroup(group),
+            WriteFailure::Overloaded(detail) => ReadError::Overloaded(detail),
+            WriteFailure::Timeout(detail) => ReadError::Timeout(detail),
+            WriteFailure::Invalid(invalid) => invalid.into(),
+            WriteFailure::Denied(detail) => ReadError::Denied(detail),
+            WriteFailure::Bug(detail) => ReadError::Bug(detail),
+            WriteFailure::ShardUnavailable { shard, detail } => {
+                ReadError::ShardUnavailable { shard, detail }
+            }
+            WriteFailure::Moved(moved) => moved.into(),
+            WriteFailure::Rejected(Rejection::LockHeld(held)) => held.into(),
+            WriteFailure::Rejected(_)
+            | WriteFailure::Unavailable(_)
+            | WriteFailure::DiskFull(_)
+            | WriteFailure::TooManyShards { .. } => ReadError::Unavailable(detail),
+        }
+    }
 }
 
 /// The result of a read, with the revision of each shard that was read.

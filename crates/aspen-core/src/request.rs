@@ -15,6 +15,7 @@ pub mod growth;
 pub mod health;
 pub mod integrity;
 pub mod replication;
+pub mod snapshot;
 pub mod transfers;
 pub mod upgrade;
 pub mod watch;

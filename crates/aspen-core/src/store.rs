@@ -30,6 +30,19 @@ pub trait KeyValueStore: Send + Sync {
     /// See [`ReadError`].
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError>;
 
+    /// Reads the first page of a range, for a caller that needs no further page. Its cursor only
+    /// shows that there may be more keys, and must not be followed.
+    ///
+    /// On several shards, [`KeyValueStore::scan`] needs one state of the whole range, and may
+    /// briefly lock it. This method locks nothing because of keys beyond its page. A store that
+    /// wraps another should forward it.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        self.scan(request).await
+    }
+
     /// Runs a write, atomically, exactly once.
     ///
     /// A failed compare is not an error: `succeeded` is false and the failure branch ran. A failed

@@ -22,6 +22,7 @@ mod replication;
 mod requests;
 mod rights;
 mod scope;
+pub(crate) mod shared_snapshots;
 mod slow_requests;
 mod status;
 mod stranded_watches;

@@ -154,6 +154,12 @@ impl Group {
         Box::pin(self.reader.parts(request))
     }
 
+    /// Returns whether a transaction's prepare should be refused for now, because it would lock
+    /// keys that a read has long been waiting for.
+    pub fn holds_back_prepare(&self, transaction: &aspen_core::Transaction) -> bool {
+        self.replica.prepare_gate.refuses(transaction, aspen_core::runtime::now())
+    }
+
     /// How many transactions over several shards hold locks here, as far as this replica knows.
     pub fn prepared_transactions(&self) -> usize {
         self.replica.state.prepared_transactions()

@@ -112,6 +112,7 @@ impl ReplicaBuilder {
             snapshot_files: SnapshotFiles::default(),
             leader_commit_end: AtomicU64::new(0),
             lock_contended: Notify::new(),
+            prepare_gate: Default::default(),
             leader_changes: Default::default(),
             keeps_history: AtomicBool::new(false),
             stopping: AtomicBool::new(false),

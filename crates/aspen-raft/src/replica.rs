@@ -30,6 +30,7 @@ use crate::peers::message_checks::KnownCommit;
 use crate::peers::vote_holdoff::VoteHoldoff;
 use crate::peers::watch_interest::WatchInterest;
 use crate::reads::leadership::FastestFollowers;
+use crate::reads::prepare_gate::PrepareGate;
 use crate::reads::sole_member::SharedIndex;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
@@ -68,6 +69,7 @@ pub(crate) struct Replica {
     pub(crate) leader_commit_end: AtomicU64,
     /// Notified when a request meets a transaction lock: a deferred finish is proposed at once.
     pub(crate) lock_contended: Notify,
+    pub(crate) prepare_gate: PrepareGate,
     /// History is not compacted by its age.
     pub(crate) keeps_history: AtomicBool,
     pub(crate) leader_changes: AtomicU64,

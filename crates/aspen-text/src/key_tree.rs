@@ -106,7 +106,8 @@ pub async fn list_prefix(
         let from = items.last().map_or_else(|| start.clone(), TreeItem::end);
         let range = KeyRange { start: from.into(), ..KeyRange::prefix(prefix.to_vec()) };
         let (limit, projection) = (LISTED_ITEMS_MAX as u32 + 1, Projection::KeysOnly);
-        let page = store.scan(ScanRequest { limit, projection, ..ScanRequest::new(range) }).await?;
+        let page =
+            store.scan_first(ScanRequest { limit, projection, ..ScanRequest::new(range) }).await?;
         items.extend(page.entries.into_iter().map(|entry| TreeItem::in_folder(folder, entry.key)));
         items.dedup();
         if page.cursor.is_none() && items.len() <= LISTED_ITEMS_MAX {

@@ -87,9 +87,12 @@ impl Inner {
     /// The reads to validate so that all of them are known to be of one consistent state; none if
     /// they are anyway.
     fn reads_to_check(&self, shards: &dyn Shards, state: &State) -> Conflicts {
-        match self.stored().was_one_moment() {
-            true => Conflicts::new(),
-            false => state.reads.changes(ShardAccess::All(shards), &self.stored().revisions()),
+        let stored = self.stored();
+        let reads = || state.reads.changes(ShardAccess::All(shards), &stored.revisions());
+        match stored.snapshot() {
+            Some(snapshot) => snapshot.reads_to_check(reads()),
+            None if stored.was_one_moment() => Conflicts::new(),
+            None => reads(),
         }
     }
 }

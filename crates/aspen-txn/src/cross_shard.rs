@@ -11,9 +11,12 @@ mod leases;
 mod lock_wait;
 mod lock_waiting_store;
 mod options;
+mod read;
 mod resolver;
 mod shards;
+mod short_scan;
 mod snapshot;
+mod snapshot_lock;
 mod split;
 mod watch;
 mod write;
@@ -49,8 +52,9 @@ pub use options::{COMMIT_WAIT_MS_MAX, CommitOptions};
 ///   holder if its coordinator appears to have failed. After [`CommitOptions::wait_ms`], the
 ///   request fails with [`aspen_core::LockHeld`] and can be retried.
 /// * Leases are store-wide: keys in any shard can be attached to one ([`aspen_core::Leases`]).
-/// * A multi-key read or a scan is linearizable per shard, as in a [`ShardedStore`]. For a
-///   consistent view across shards, read in a transaction or a [`crate::Snapshot`].
+/// * A linearizable multi-key read, count or scan returns one state of all its shards, and so do a
+///   scan's later pages. If writes keep interfering, it briefly locks its keys, as a
+///   [`crate::Snapshot`] does.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -173,11 +177,15 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 #[async_trait]
 impl<S: Participant + ?Sized + 'static> KeyValueStore for CrossShardStore<S> {
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
-        self.routed.read(request).await
+        self.read_one_state(request).await
     }
 
     async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
-        self.routed.scan(request).await
+        self.scan_one_state(request).await
+    }
+
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        self.short_scan(request).await
     }
 
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {

@@ -73,14 +73,14 @@ impl Database {
         Transaction::new(self.store.clone(), &self.options, None)
     }
 
-    /// Takes a snapshot at the latest revision. It stays readable for as long as history is
+    /// Takes a snapshot of all keys that the caller may read. It stays readable while history is
     /// retained, typically a few minutes. If the store has multiple shards, all of them must be
     /// available; to read only a range, see [`Database::snapshot_of`].
     ///
     /// # Errors
     /// See [`Database::snapshot_of`].
     pub async fn snapshot(&self) -> Result<Snapshot, TransactionError> {
-        self.snapshot_of(&KeyRange::all()).await
+        Snapshot::newest_of_keys(self.store.clone(), None).await
     }
 
     /// Takes a snapshot of a range. If the store has multiple shards, only those that may hold keys
@@ -88,13 +88,23 @@ impl Database {
     /// guaranteed only for keys in the range, and only writes to the range delay the snapshot.
     ///
     /// A cross-shard snapshot takes two requests per shard if the range is not being written. If
-    /// writes keep interfering, it locks the range against writes for a few more requests, which
-    /// requires write permission.
+    /// writes keep interfering, it locks the range against writes for a few more requests.
     ///
     /// # Errors
     /// Fails if the latest revisions cannot be read.
     pub async fn snapshot_of(&self, range: &KeyRange) -> Result<Snapshot, TransactionError> {
         Snapshot::newest(self.store.clone(), range).await
+    }
+
+    /// Takes one snapshot of several ranges; see [`Database::snapshot_of`].
+    ///
+    /// # Errors
+    /// See [`Database::snapshot_of`].
+    pub async fn snapshot_of_ranges(
+        &self,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Snapshot, TransactionError> {
+        Snapshot::newest_of_keys(self.store.clone(), Some(ranges.into_iter().collect())).await
     }
 
     /// Takes a snapshot at the latest revision and pins it, so that it stays readable for the
@@ -136,6 +146,9 @@ impl Database {
 
     /// Returns a snapshot at the revision of a transaction or of another snapshot. Pass a single
     /// shard's revision, a [`Snapshot::position`], or the position of a watch.
+    ///
+    /// With several shards, only a snapshot's position is a state that existed, and only for that
+    /// snapshot's keys. The others can lack an earlier commit, or part of one.
     pub fn snapshot_at(&self, revision: impl Into<Position>) -> Snapshot {
         Snapshot::new(self.store.clone(), revision.into())
     }

@@ -34,7 +34,11 @@ impl Inner {
         query.validate()?;
         let mut page = PageRead::new(&query);
         while !page.is_full() {
-            let Some(segment) = self.next_segment(&page).await? else { break };
+            let Some(mut segment) = self.next_segment(&page).await? else { break };
+            if let (Some(range), Some(_)) = (&segment.unknown, query.limit) {
+                segment.unknown =
+                    Some(self.stored().narrowed(page.request(range, &segment)).await?);
+            }
             let stored = match &segment.unknown {
                 Some(range) => Some(self.stored().scan(page.request(range, &segment)).await?),
                 None => None,
@@ -229,6 +233,14 @@ fn before(range: &KeyRange, part: &KeyRange, order: ScanOrder) -> KeyRange {
             Some(end) => KeyRange { start: end.clone(), ..range.clone() },
             None => KeyRange::half_open(range.start.clone(), range.start.clone()),
         },
+    }
+}
+
+/// Returns the part of a scan's range that its first page covers.
+pub(crate) fn extent(request: &ScanRequest, page: &ScanPage) -> KeyRange {
+    match &page.cursor {
+        Some(cursor) => through(&request.range, &cursor.last_key, request.order),
+        None => request.range.clone(),
     }
 }
 

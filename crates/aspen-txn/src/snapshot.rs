@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use aspen_core::access::KeySet;
 use aspen_core::{
-    Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Revision, ScanOrder, ScanPage,
-    ScanRequest,
+    Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Projection, Revision,
+    ScanOrder, ScanPage, ScanRequest,
 };
 use futures_util::stream::{self, BoxStream};
 
@@ -55,6 +56,28 @@ impl Snapshot {
         range: &KeyRange,
     ) -> Result<Self, TransactionError> {
         retry_moved(has_moved, || Self::newest_once(store.clone(), range)).await
+    }
+
+    /// Takes the newest state of some keys, or of all that the caller may read.
+    pub(crate) async fn newest_of_keys(
+        store: Arc<dyn KeyValueStore>,
+        keys: Option<KeySet>,
+    ) -> Result<Self, TransactionError> {
+        let attempt = || async {
+            let newest = StoredReads::new(store.clone(), None);
+            let ShardAccess::All(shards) = newest.shards().await? else {
+                return Self::newest_once(newest.fixed_store(), &KeyRange::all()).await;
+            };
+            let keys = match &keys {
+                None => shards.readable_keys().await.map_err(TransactionError::of_read)?,
+                given => given.clone(),
+            };
+            let keys = keys.unwrap_or_else(|| KeyRange::all().into());
+            let revisions = shards.snapshot_of_keys(&keys, &[]).await;
+            let revisions = revisions.map_err(TransactionError::of_write)?;
+            Ok(Self::new(newest.fixed_store(), Position::OfShards(revisions.into())))
+        };
+        retry_moved(has_moved, attempt).await
     }
 
     async fn newest_once(
@@ -140,6 +163,7 @@ impl Snapshot {
 
     /// Returns the snapshot's position. Use it to read the same state again
     /// ([`Database::snapshot_at`]) or to watch later changes ([`aspen_core::Watch::watch_after`]).
+    /// Both must stay within the snapshot's range.
     ///
     /// [`Database::snapshot_at`]: crate::Database::snapshot_at
     pub fn position(&self) -> &Position {
@@ -196,6 +220,15 @@ impl Snapshot {
         let rest = page.cursor.is_some().then(|| rest_of(&query.range, &page, order));
         let next = rest.and_then(|rest| query.rest(rest, page.entries.len()));
         Ok(RangePage { entries: page.entries, next })
+    }
+
+    /// Counts the keys in a range.
+    ///
+    /// # Errors
+    /// See [`Snapshot::get`].
+    pub async fn count(&self, range: KeyRange) -> Result<u64, TransactionError> {
+        let request = ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range) };
+        Ok(self.stored.scan(request).await?.count)
     }
 
     /// Reads a range page by page, as the stream is polled.

@@ -10,8 +10,8 @@ use crate::inner::{Inner, Isolation, stream_of};
 use crate::range_query::{RangePage, RangeQuery};
 
 /// Reads within a transaction that are not checked for conflicts. They weaken its isolation: make
-/// sure that the writes are correct even if the values read are stale or, across shards,
-/// inconsistent.
+/// sure that the writes are correct even if the values read are stale or, in a store with
+/// several shards, inconsistent.
 #[derive(Clone)]
 pub struct SnapshotReads {
     pub(crate) inner: Arc<Inner>,

@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection, ReadAt,
-    ReadError, Revision, ScanPage, ScanRequest, ShardId,
+    Consistency, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection,
+    ReadAt, ReadError, Revision, ScanPage, ScanRequest, ShardId,
 };
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::TransactionError;
+use crate::range_read::extent;
+use crate::retry_snapshot::RetrySnapshot;
 use crate::shard_access::{Revisions, SOLE_SHARD, ShardAccess};
 
 /// Reads of a store. The first read of a shard is linearizable and sets the revision of all others
@@ -34,6 +36,8 @@ pub(crate) struct StoredReads {
     progress: parking_lot::Mutex<ReadProgress>,
     /// Values at the revision of their shard, which need no request.
     prefetched: BTreeMap<Key, Option<KeyValue>>,
+    /// Supplies the revision for the first read of each of its shards.
+    snapshot: Option<RetrySnapshot>,
 }
 
 /// Values that came with a turn. Their revision was current at some point during the run.
@@ -79,6 +83,16 @@ impl StoredReads {
         Self::of(store, None, Scope::Any, Revisions::new(), age_ms_max)
     }
 
+    /// Reads of a transaction that is retried on a snapshot.
+    pub(crate) fn on(snapshot: RetrySnapshot, age_ms_max: u64) -> Self {
+        let reads = Self::new(snapshot.store.clone(), Some(age_ms_max));
+        Self { snapshot: Some(snapshot), ..reads }
+    }
+
+    pub(crate) fn snapshot(&self) -> Option<&RetrySnapshot> {
+        self.snapshot.as_ref()
+    }
+
     /// Reads of a given state.
     pub(crate) fn at(store: Arc<dyn KeyValueStore>, position: Position) -> Self {
         let (scope, revisions) = match position.clone() {
@@ -107,6 +121,7 @@ impl StoredReads {
             bound: OnceLock::new(),
             progress,
             prefetched: BTreeMap::new(),
+            snapshot: None,
         }
     }
 
@@ -321,12 +336,32 @@ impl StoredReads {
         Ok(self.end_read(in_flight, found))
     }
 
+    /// Returns the part of its range that a scan with a limit will probably need, if it is the
+    /// first to read several shards. Those then hold back no writer because of keys beyond it.
+    pub(crate) async fn narrowed(
+        &self,
+        request: ScanRequest,
+    ) -> Result<KeyRange, TransactionError> {
+        let owners = self.shards().await?.owners(&request.range);
+        if owners.len() == 1 || self.snapshot.is_some() || self.lowest(&owners).is_some() {
+            return Ok(request.range);
+        }
+        let (consistency, projection) = (Consistency::Stale, Projection::KeysOnly);
+        let request = ScanRequest { consistency, projection, ..request };
+        let page = self.store().scan(request.clone()).await.map_err(TransactionError::of_read)?;
+        Ok(extent(&request, &page))
+    }
+
     /// Begins a read of shards; waits for a running first read that sets their revisions.
     async fn begin_read(&self, owners: &[ShardId]) -> Result<ReadInFlight, TransactionError> {
         self.check_age()?;
         // A read of no keys still returns revisions.
         let all = owners.is_empty().then(|| self.shards_known().owners(&KeyRange::all()));
         let owners = all.as_deref().unwrap_or(owners);
+        if let Some(snapshot) = &self.snapshot {
+            let known = owners.iter().filter_map(|shard| snapshot.revisions.get_key_value(shard));
+            self.progress.lock().revisions.extend(known);
+        }
         // Locked in the order of the shards, so that concurrent reads cannot deadlock.
         let is_unread = |shard: &ShardId| !self.progress.lock().revisions.contains_key(shard);
         let unread: BTreeSet<ShardId> = owners.iter().copied().filter(is_unread).collect();

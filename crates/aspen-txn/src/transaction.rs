@@ -10,6 +10,7 @@ use futures_util::stream::BoxStream;
 
 use crate::inner::{Inner, Isolation, stream_of};
 use crate::range_query::{RangePage, RangeQuery};
+use crate::retry_snapshot::RetrySnapshot;
 use crate::stored_reads::{Prefetched, StoredReads};
 use crate::write_set::{Lifetime, WriteSet};
 use crate::{RunOptions, SnapshotReads, TransactionError};
@@ -18,9 +19,11 @@ use crate::{RunOptions, SnapshotReads, TransactionError};
 /// commits.
 ///
 /// The first read is linearizable and sets the revision for all later reads. With multiple shards,
-/// this applies per shard, and reads from different shards may be inconsistent until the commit has
-/// validated them. All reads are validated at commit, except those served from the transaction's
-/// own writes. Clones refer to the same transaction, and operations may run concurrently.
+/// this applies per shard, and reads may be inconsistent, even within one shard, until the commit
+/// has validated them. Code that must never see two states should read a [`crate::Snapshot`].
+///
+/// All reads are validated at commit, except those served from the transaction's own writes. Clones
+/// refer to the same transaction, and operations may run concurrently.
 #[derive(Clone)]
 pub struct Transaction {
     pub(crate) inner: Arc<Inner>,
@@ -35,6 +38,11 @@ impl Transaction {
     ) -> Self {
         let stored = StoredReads::new(store, Some(options.age_ms_max)).starting_from(prefetched);
         Self { inner: Arc::new(Inner::new(stored)) }
+    }
+
+    /// Begins a transaction that reads a snapshot.
+    pub(crate) fn on(snapshot: RetrySnapshot, options: &RunOptions) -> Self {
+        Self { inner: Arc::new(Inner::new(StoredReads::on(snapshot, options.age_ms_max))) }
     }
 
     /// Reads a key.
@@ -208,7 +216,7 @@ impl Transaction {
     }
 
     /// Checks that all reads so far are consistent, without ending the transaction or writing
-    /// anything. Single-shard reads are always consistent. Cross-shard reads may not be, so
+    /// anything. In a store with one shard they always are. With several they may not be, so
     /// validate them before you report an error that is based on them; [`crate::Database::run`]
     /// does this automatically.
     ///

@@ -97,7 +97,9 @@ async fn get(
 }
 
 async fn scan(store: &dyn KeyValueStore, range: KeyRange) -> Result<Outcome, CliError> {
-    store.scan(ScanRequest { limit: keys::SCAN_KEYS as u32, ..ScanRequest::new(range) }).await?;
+    store
+        .scan_first(ScanRequest { limit: keys::SCAN_KEYS as u32, ..ScanRequest::new(range) })
+        .await?;
     Ok(Outcome::Done)
 }
 

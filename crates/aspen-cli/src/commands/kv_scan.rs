@@ -24,7 +24,7 @@ pub(super) async fn scan(
     if args.all {
         return scan_all(store, request, &args, output).await;
     }
-    let page = store.scan(request).await?;
+    let page = store.scan_first(request).await?;
     match output.is_json() {
         true => output.json(&page_json(&page, &args))?,
         false => print_entries(&page.entries, &args, output)?,
@@ -106,7 +106,7 @@ async fn scan_all(
     let mut left = args.limit.unwrap_or(u64::MAX);
     loop {
         request.limit = page_limit(left).min(request.limit.max(SCAN_RESULTS_DEFAULT));
-        let page = store.scan(request.clone()).await?;
+        let page = next_page(store, &request, left).await?;
         match output.is_json() {
             true => {
                 page.entries.iter().try_for_each(|entry| output.json(&entry_json(entry, args)))?
@@ -123,6 +123,22 @@ async fn scan_all(
             None => return Ok(()),
         }
     }
+}
+
+/// Reads a page of a scan that needs `left` more entries. A scan that ends with its first page
+/// needs no snapshot of the rest of its range.
+pub(super) async fn next_page(
+    store: &dyn KeyValueStore,
+    request: &ScanRequest,
+    left: u64,
+) -> Result<ScanPage, CliError> {
+    if request.cursor.is_none() && left <= u64::from(request.limit) {
+        let page = store.scan_first(request.clone()).await?;
+        if page.cursor.is_none() || page.count >= left {
+            return Ok(page);
+        }
+    }
+    Ok(store.scan(request.clone()).await?)
 }
 
 fn print_entries(

@@ -110,7 +110,7 @@ async fn delete_in_chunks(
     let (mut deleted, mut revision) = (0, Revision::ZERO);
     loop {
         let page = store
-            .scan(ScanRequest {
+            .scan_first(ScanRequest {
                 projection: Projection::KeysOnly,
                 limit: SCAN_RESULTS_MAX,
                 ..ScanRequest::new(range.clone())

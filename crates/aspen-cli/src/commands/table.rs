@@ -7,6 +7,7 @@ use aspen_layers::Namespace;
 use aspen_layers::document::parse;
 use aspen_layers::table::{TableKeys, key_to_json, table_names};
 
+use super::kv_scan::next_page;
 use crate::args::table::{TableCommand, TableScanArgs};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
@@ -49,7 +50,7 @@ async fn scan(
     let mut left = if args.all { u64::MAX } else { args.limit };
     while left > 0 {
         request.limit = request.limit.min(left.try_into().unwrap_or(u32::MAX));
-        let page = store.scan(request.clone()).await?;
+        let page = next_page(store, &request, left).await?;
         if page.entries.is_empty() && request.cursor.is_none() {
             output.remark(format!("table {} has no entries", args.name));
         }

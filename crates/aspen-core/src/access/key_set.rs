@@ -19,6 +19,19 @@ impl KeySet {
         self.last_starting_by(&range.start).is_some_and(|own| !ends_before(own, range))
     }
 
+    /// Returns whether a range has a key in common with the set.
+    pub fn overlaps(&self, range: &KeyRange) -> bool {
+        let starts_in_time = |own: &KeyRange| range.end.as_ref().is_none_or(|end| own.start < *end);
+        self.0[..self.0.partition_point(starts_in_time)]
+            .last()
+            .is_some_and(|own| own.overlaps(range))
+    }
+
+    /// Returns the ranges in key order. They neither overlap nor touch.
+    pub fn ranges(&self) -> &[KeyRange] {
+        &self.0
+    }
+
     fn last_starting_by(&self, key: &[u8]) -> Option<&KeyRange> {
         self.0[..self.0.partition_point(|range| range.start[..] <= *key)].last()
     }
@@ -26,6 +39,12 @@ impl KeySet {
 
 fn ends_before(a: &KeyRange, b: &KeyRange) -> bool {
     a.end.as_ref().is_some_and(|a| b.end.as_ref().is_none_or(|b| a < b))
+}
+
+impl From<KeyRange> for KeySet {
+    fn from(range: KeyRange) -> Self {
+        Self::from_iter([range])
+    }
 }
 
 impl FromIterator<KeyRange> for KeySet {
@@ -59,6 +78,7 @@ mod tests {
             for range in ranges.iter().filter(|range| !range.is_empty()) {
                 let expected = (0..5).filter(|key| range.contains(&[*key])).all(has);
                 assert_eq!(set.covers(range), expected, "{range:?} in {set:?}");
+                assert_eq!(set.overlaps(range), a.overlaps(range) || b.overlaps(range));
             }
         }
     }

@@ -31,6 +31,14 @@ pub enum Span {
 }
 
 impl Span {
+    /// Returns the span as a range.
+    pub fn to_range(&self) -> KeyRange {
+        match self {
+            Self::Key(key) => KeyRange::single(key),
+            Self::Range(range) => range.clone(),
+        }
+    }
+
     /// Returns whether the two spans have a key in common.
     pub fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {

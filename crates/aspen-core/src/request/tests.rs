@@ -70,6 +70,16 @@ fn backup_requests_are_pinned() {
 }
 
 #[test]
+fn snapshot_requests_are_pinned() {
+    use super::snapshot::*;
+    let (shard, ranges) = (crate::ShardId::new(2), vec![crate::KeyRange::all()]);
+    pin(&GetReadableRanges, &[40, 0], &ranges, &[1, 0, 0]);
+    let request = TakeSnapshot { group: GroupId::from_raw(1), shards: vec![shard], ranges };
+    let revisions = Ok(vec![(shard, crate::Revision::new(9))]);
+    pin(&request, &[39, 6, 1, 1, 2, 1, 0, 0], &revisions, &[0, 1, 2, 9]);
+}
+
+#[test]
 fn integrity_requests_are_pinned() {
     use super::integrity::*;
     let (group, node) = (GroupId::from_raw(1), NodeId::new(2));

@@ -132,6 +132,7 @@ impl ComposedNode {
         self.running.tasks.start_disk_guard(&self.core, self.disk_check_every);
         self.running.tasks.start_membership(&self.core, sink);
         self.running.tasks.start_transaction_resolver(&self.core, self.client());
+        self.running.tasks.start(self.core.shared_snapshots.start());
         self.running.tasks.start_integrity(&self.core, self.client());
         self.running.tasks.start_resizes(&self.core, self.client());
     }
@@ -189,6 +190,7 @@ impl ComposedNode {
 
     pub(crate) async fn close_client(&self) {
         self.all_shards_sql.stop();
+        self.core.shared_snapshots.stop();
         self.client.close().await;
     }
 

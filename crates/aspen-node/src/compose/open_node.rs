@@ -158,6 +158,7 @@ impl OpenNode {
             registry_changed: Notify::new(),
             proposals: ProposalCounters::default(),
             waiting_snapshots: Default::default(),
+            shared_snapshots: Default::default(),
             contention: Default::default(),
             watches: Watches::default(),
             requests: RequestMetrics::default(),

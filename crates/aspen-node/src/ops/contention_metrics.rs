@@ -53,7 +53,7 @@ pub(super) fn families(contention: &Contention) -> [Family; 9] {
         ),
         counter(
             "aspen_writes_delayed",
-            "Attempts to write that were held back for a protected transaction.",
+            "Attempts to write that were held back for a protected transaction or a waiting read.",
             &counters.delayed_writes,
         ),
     ]

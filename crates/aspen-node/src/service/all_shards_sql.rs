@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aspen_client::txn::CrossShardStore;
 use aspen_client::{Client, ShardClient};
 use aspen_core::{
-    Consistency, GroupId, KeyRange, KeyValueStore, ReadError, Rejection, Revision, ScanPage,
-    ScanRequest, ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError, WriteFailure,
+    Consistency, GroupId, KeyRange, KeyValueStore, ReadError, Revision, ScanPage, ScanRequest,
+    ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError,
 };
 use aspen_layers::Namespace;
 use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
@@ -188,7 +188,7 @@ impl QueriedShards for ClientShards {
             return Ok(revisions.clone());
         }
         if let Some(shards) = self.whole.shards() {
-            return shards.snapshot(range).await.map_err(read_error);
+            return shards.snapshot(range).await.map_err(WriteError::into_read_error);
         }
         // Any linearizable read returns the revision of the only shard.
         let only = ShardId::new(0);
@@ -201,28 +201,5 @@ impl QueriedShards for ClientShards {
 
     async fn sql(&self, shard: ShardId, request: SqlRequest) -> Result<SqlReply, SqlError> {
         self.shard(shard)?.sql(request).await
-    }
-}
-
-/// The error of a snapshot, which may lock the shards for a moment and so fail as a write does.
-fn read_error(error: WriteError) -> ReadError {
-    let detail = error.to_string();
-    match error.failure {
-        WriteFailure::NotLeader(hint) => hint.into(),
-        WriteFailure::NoSuchGroup(group) => ReadError::NoSuchGroup(group),
-        WriteFailure::Overloaded(detail) => ReadError::Overloaded(detail),
-        WriteFailure::Timeout(detail) => ReadError::Timeout(detail),
-        WriteFailure::Invalid(invalid) => invalid.into(),
-        WriteFailure::Denied(detail) => ReadError::Denied(detail),
-        WriteFailure::Bug(detail) => ReadError::Bug(detail),
-        WriteFailure::ShardUnavailable { shard, detail } => {
-            ReadError::ShardUnavailable { shard, detail }
-        }
-        WriteFailure::Moved(moved) => moved.into(),
-        WriteFailure::Rejected(Rejection::LockHeld(held)) => held.into(),
-        WriteFailure::Rejected(_)
-        | WriteFailure::Unavailable(_)
-        | WriteFailure::DiskFull(_)
-        | WriteFailure::TooManyShards { .. } => ReadError::Unavailable(detail),
     }
 }

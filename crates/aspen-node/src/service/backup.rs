@@ -1,17 +1,16 @@
 //! Handlers of the requests for backups and restores.
 
 use std::collections::BTreeSet;
-use std::sync::Weak;
 
-use aspen_client::txn::CrossShardStore;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{
     BackupJob, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
 };
-use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, ShardMap, Shards};
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, Shards};
 
 use super::damage;
 use super::data::not_here;
+use super::shared_snapshots::store_with;
 use crate::core::Core;
 use crate::peers::remote;
 
@@ -20,13 +19,7 @@ pub(super) async fn consistent_revisions(
     _: Caller,
     request: GetConsistentRevisions,
 ) -> Result<Option<Vec<(ShardId, Revision)>>, RequestError> {
-    let stopping = || RequestError::new(ErrorKind::Unavailable, "the node is starting or stopping");
-    let client = core.client.get().and_then(Weak::upgrade).ok_or_else(stopping)?;
-    let topology = core.topology().ok_or_else(stopping)?;
-    if !topology.shards().iter().any(|placement| placement.group == request.group) {
-        return Ok(None);
-    }
-    let shards = CrossShardStore::over(&client.sharded_at(&ShardMap::from(&*topology))?);
+    let Some(shards) = store_with(core, request.group)? else { return Ok(None) };
     Ok(Some(shards.snapshot(&request.range).await?.into_iter().collect()))
 }
 

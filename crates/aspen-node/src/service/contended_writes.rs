@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use aspen_core::{
-    Caller, ClientResponse, Command, GroupId, LOCK_MS_MAX, LockHeld, Proposal, Rejection, Reply,
-    TransactionId, WriteError, WriteFailure, runtime,
+    Caller, ClientResponse, Command, CommitStep, GroupId, LOCK_MS_MAX, LockHeld, Proposal,
+    Rejection, Reply, TransactionId, WriteError, WriteFailure, runtime,
 };
 use futures_util::future::join;
 
@@ -73,6 +73,19 @@ async fn propose_around(core: &Core, caller: Caller, group: GroupId, all: Propos
     let (mut answers, delayed) = join(propose(core, group, free.0, free.1), delayed).await;
     answers.extend(delayed);
     answers
+}
+
+/// Refuses a prepare that would keep a waiting read from getting a clean revision.
+pub(super) fn refuse_for_reads(
+    core: &Core,
+    group: GroupId,
+    command: &Command,
+) -> Option<ClientResponse> {
+    let Command::Commit(CommitStep::Prepare { transaction, .. }) = command else { return None };
+    core.host.group(group)?.holds_back_prepare(transaction).then(|| {
+        core.contention.counters.delayed_writes.fetch_add(1, Relaxed);
+        refusal(group, command)
+    })
 }
 
 /// Refuses a write without a log entry. This is an error and not a reply, so a client that has

@@ -16,10 +16,11 @@ use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join_all, join3};
 
 use super::closed_shard::RestoreGuard;
-use super::contended_writes::propose_in_turn;
+use super::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::damage;
 use super::waiting_snapshots::SnapshotLock;
 use super::{Service, closed_shard, control, owners};
+use crate::contention::led_shard;
 use crate::core::Core;
 use crate::metrics::foreground::Served;
 use crate::peers::directory::Directory;
@@ -47,7 +48,7 @@ impl Batch {
         requests.push(request);
     }
 
-    /// Adds a write, unless the disk has no room for it or a snapshot goes first.
+    /// Adds a write, unless the disk has no room for it, or a read or snapshot goes first.
     pub(super) fn propose(
         &mut self,
         position: usize,
@@ -62,6 +63,9 @@ impl Batch {
         if let Some(held) = core.waiting_snapshots.overtaken_by(group, &command) {
             return self
                 .answer(position, ClientResponse::Propose(Ok(Reply::Rejected(held.into()))));
+        }
+        if let Some(refusal) = refuse_for_reads(core, group, &command) {
+            return self.answer(position, refusal);
         }
         let (positions, proposals) = self.proposals.entry(group).or_default();
         positions.push(position);
@@ -116,7 +120,8 @@ async fn read(
         }
         None => requests.iter().map(|_| Err(not_here(core, id))).collect(),
     };
-    let located = results.into_iter().map(|result| result.map_err(|e| locate(&core.directory, e)));
+    let located =
+        results.into_iter().map(|result| result.map_err(|error| redirect(core, id, error)));
     positions.into_iter().zip(located.map(ClientResponse::Read)).collect()
 }
 
@@ -201,7 +206,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
     match request {
         ClientRequest::Scan { group, request } => {
             let page = scan(core, caller, group, request).await;
-            ClientResponse::Scan(page.map_err(|error| locate(&core.directory, error)))
+            ClientResponse::Scan(page.map_err(|error| redirect(core, group, error)))
         }
         ClientRequest::Control(request) => {
             ClientResponse::Control(control::run(core, caller, request).await)
@@ -240,7 +245,9 @@ async fn validate(
     reads: Vec<ReadConflict>,
 ) -> Result<Validation, ReadError> {
     let group = core.host.group(id).ok_or(ReadError::NoSuchGroup(id))?;
+    let restore = RestoreGuard::new(&group);
     let answer = group.validate(reads).await;
+    restore.check(Consistency::Linearizable)?;
     if let Ok(Validation::Refused(rejection)) = &answer {
         core.contention.record(id, rejection);
     }
@@ -365,7 +372,7 @@ async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, 
         return Err(refusal.into());
     }
     answer.map_err(|error| match error {
-        SqlError::Read(error) => SqlError::Read(locate(&core.directory, error)),
+        SqlError::Read(error) => SqlError::Read(redirect(core, id, error)),
         other => other,
     })
 }
@@ -390,6 +397,17 @@ fn not_here_to_write(core: &Core, id: GroupId) -> WriteFailure {
         return WriteFailure::Unavailable(damage);
     }
     core.locate_group(id).map_or(WriteFailure::NoSuchGroup(id), WriteFailure::NotLeader)
+}
+
+/// Sends a read that has met a lock on a follower to the leader, which can hold back new locks.
+fn redirect(core: &Core, id: GroupId, mut error: ReadError) -> ReadError {
+    if matches!(error, ReadError::LockHeld(_))
+        && let Err(ReadError::NotLeader(hint)) = led_shard(core, id)
+        && hint.leader.is_some()
+    {
+        error = hint.into();
+    }
+    locate(&core.directory, error)
 }
 
 fn locate(directory: &Directory, error: ReadError) -> ReadError {

@@ -18,13 +18,14 @@ use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
+use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::request::transfers::GetTransfers;
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
 };
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
-use aspen_core::{Caller, ErrorKind, ReadError, Rights, codec, runtime};
+use aspen_core::{Caller, ErrorKind, KeyRange, ReadError, Rights, codec, runtime};
 
 use super::named_ticket::NamedTicket;
 use super::scope::Touches;
@@ -37,7 +38,7 @@ use crate::{contention, integrity, metrics, resize, upgrade, watches};
 macro_rules! handlers {
     ($($request:ty => $handler:path,)+) => {
         #[cfg(test)]
-        const SPECS: &[RequestSpec] = &[$(<$request>::SPEC),+];
+        const SPECS: &[RequestSpec] = &[GetReadableRanges::SPEC, $(<$request>::SPEC),+];
 
         /// Handles one request.
         pub(super) async fn dispatch(
@@ -50,6 +51,11 @@ macro_rules! handlers {
                 let handle = |decoded| $handler(core, caller, decoded);
                 return Box::pin(serve::<$request, _>(core, ticket, caller, &request, handle)).await;
             })+
+            // The only request that is about the caller's ticket.
+            if request.id() == GetReadableRanges::SPEC.id {
+                let handle = |GetReadableRanges| std::future::ready(Ok(readable_ranges(ticket)));
+                return Box::pin(serve(core, ticket, caller, &request, handle)).await;
+            }
             Err(RequestError::unsupported())
         }
     };
@@ -94,6 +100,12 @@ handlers! {
     SetGrowth => resize::auto::set_policy,
     GetGrowth => resize::auto::status,
     DefragmentEtcd => super::data::defragment_etcd,
+    TakeSnapshot => super::shared_snapshots::take,
+}
+
+fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {
+    let scope = ticket.and_then(|ticket| ticket.scope.as_ref());
+    scope.map_or_else(|| vec![KeyRange::all()], |scope| scope.keys.ranges().to_vec())
 }
 
 async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(

@@ -39,7 +39,7 @@ type Verdict = Result<(), String>;
 
 pub(super) struct Scope {
     pub(super) tag: TicketTag,
-    keys: KeySet,
+    pub(super) keys: KeySet,
     owner: LeaseOwner,
     who: String,
     /// The prefixes, for denials.

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use aspen_core::access::TicketTag;
+use aspen_core::access::{KeySet, TicketTag};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
-    Access, Command, CommitStep, GroupId, LockHeld, LockMode, Operation, Rejection, Reply, Span,
+    Access, Command, CommitStep, GroupId, LockHeld, LockMode, Operation, Rejection, Reply,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -32,7 +32,7 @@ pub(crate) struct WaitingSnapshots {
 /// The lock that a snapshot asks for.
 pub(crate) struct SnapshotLock {
     lock: LockHeld,
-    span: Span,
+    keys: KeySet,
 }
 
 struct Waiter {
@@ -51,9 +51,13 @@ impl SnapshotLock {
         else {
             return None;
         };
-        let [Operation::Scan { range, .. }] = &transaction.success[..] else { return None };
+        let ranges = transaction.success.iter().map(|operation| match operation {
+            Operation::Scan { range, .. } => Some(range.clone()),
+            _ => None,
+        });
+        let keys = ranges.collect::<Option<KeySet>>().filter(|keys| !keys.ranges().is_empty())?;
         let lock = LockHeld { holder: *id, coordinator: *coordinator, lock_ms: *lock_ms };
-        Some(Self { lock, span: Span::Range(range.clone()) })
+        Some(Self { lock, keys })
     }
 }
 
@@ -83,8 +87,9 @@ impl WaitingSnapshots {
         let of_group = waiters.range((group, None)..).take_while(|(key, _)| key.0 == group);
         let mut waiting = of_group.filter(|(_, it)| it.attempts > 1 && runtime::now() < it.until);
         waiting.find_map(|(_, Waiter { wanted, .. })| {
-            let blocks =
-                |it: Access| it.mode == LockMode::Exclusive && it.span.overlaps(&wanted.span);
+            let blocks = |access: Access| {
+                access.mode == LockMode::Exclusive && wanted.keys.overlaps(&access.span.to_range())
+            };
             transaction.accesses().any(blocks).then(|| wanted.lock.clone())
         })
     }

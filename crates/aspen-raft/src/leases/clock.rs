@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant, watch};
 use aspen_core::{
-    Access, Consistency, KeyRange, LEASE_LIST_MAX, LEASE_TTL_MS_MIN, LeaseId, LeaseRequest,
-    LeaseResponse, LeaseStatus, READ_KEYS_MAX, ReadError, SCAN_BYTES_MAX,
+    Access, KeyRange, LEASE_LIST_MAX, LEASE_TTL_MS_MIN, LeaseId, LeaseRequest, LeaseResponse,
+    LeaseStatus, READ_KEYS_MAX, ReadError, SCAN_BYTES_MAX,
 };
 use aspen_storage::{LeaseNews, LeaseTerms, LeasedKeys, StateError};
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 use crate::adapter::types::LeaderId;
 use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines};
 use crate::leases::serving_time::ServingTime;
-use crate::reads::lock_wait::wait_for_ranges;
+use crate::reads::lock_wait::wait_for_earlier_locks;
 use crate::reads::read_rounds::ReadRounds;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
@@ -260,7 +260,7 @@ impl LeaseKeeper {
     /// acknowledged, and attach or delete keys of leases.
     async fn wait_for_transactions(&self) -> Result<(), ReadError> {
         let all = [Access::read_range(&KeyRange::all())];
-        wait_for_ranges(&self.replica, Consistency::Linearizable, &all).await
+        Ok(wait_for_earlier_locks(&self.replica, &all).await?)
     }
 
     async fn leased(

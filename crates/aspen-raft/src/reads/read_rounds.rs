@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::trace::{Stage, Timeline};
-use aspen_core::{Key, ReadError, ReadReply, Revision, runtime};
-use futures_util::future::join_all;
+use aspen_core::{Access, Consistency, Key, ReadError, ReadReply, runtime};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::pacer::Pacer;
-use crate::reads::lock_wait::{check_keys, wait_for_keys};
+use crate::reads::key_reads;
 use crate::reads::read_index::read_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
@@ -143,7 +142,7 @@ fn serve(
             (RoundRequest::Read(requests, answer), Ok(())) if has_met_lock(replica, &requests) => {
                 let mut locked = ReadBatch::default();
                 locked.add(requests, answer, waiter.permit);
-                runtime::spawn(locked.carry_out_after_locks(replica.clone()));
+                runtime::spawn(locked.carry_out(replica.clone()));
             }
             (RoundRequest::Read(requests, answer), Ok(())) => {
                 batch.add(requests, answer, waiter.permit);
@@ -160,13 +159,14 @@ fn serve(
 
 /// Whether to wait for locks on these keys. A follower hears late that they are released.
 fn has_met_lock(replica: &Replica, requests: &[Keys]) -> bool {
-    replica.is_leader() && requests.iter().any(|keys| check_keys(replica, keys).is_err())
+    let mut accesses = requests.iter().flatten().map(Access::read);
+    replica.state.lock_on(&mut accesses, u64::MAX).is_some() && replica.is_leader()
 }
 
 /// Reads of several calls that one call of the state machine serves.
 #[derive(Default)]
 struct ReadBatch {
-    requests: Vec<(Keys, Option<Revision>)>,
+    requests: Vec<(Keys, Consistency)>,
     callers: Vec<(usize, oneshot::Sender<ReadResults>, InFlightPermit)>,
 }
 
@@ -178,27 +178,11 @@ impl ReadBatch {
         permit: InFlightPermit,
     ) {
         self.callers.push((requests.len(), answer, permit));
-        self.requests.extend(requests.into_iter().map(|keys| (keys, None)));
-    }
-
-    /// Carries out reads that have met locks, after a wait: most are released in a moment.
-    async fn carry_out_after_locks(self, replica: Arc<Replica>) {
-        // Reads whose locks are still held are refused below.
-        join_all(self.requests.iter().map(|(keys, _)| wait_for_keys(&replica, keys))).await;
-        self.carry_out(replica).await;
+        self.requests.extend(requests.into_iter().map(|keys| (keys, Consistency::Linearizable)));
     }
 
     async fn carry_out(self, replica: Arc<Replica>) {
-        let checked: Vec<Result<(), ReadError>> =
-            self.requests.iter().map(|(keys, _)| check_keys(&replica, keys)).collect();
-        let replies = replica.timed_read(replica.state.read(self.requests)).await;
-        // Every caller gets one result per request, whatever the state machine does.
-        let missing = || Err(ReadError::Bug("a read has no result".into()));
-        let replies = checked
-            .into_iter()
-            .zip(replies)
-            .map(|(checked, reply)| checked.and_then(|()| reply.map_err(ReadError::from)));
-        let mut replies = replies.chain(std::iter::repeat_with(missing));
+        let mut replies = key_reads::read(&replica, self.requests).await.into_iter();
         for (count, answer, _permit) in self.callers {
             drop(answer.send(replies.by_ref().take(count).collect()));
         }

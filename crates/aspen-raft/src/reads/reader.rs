@@ -16,9 +16,13 @@ use aspen_core::{
 use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
-use crate::reads::lock_wait::{check_locks, wait_for_ranges};
-use crate::reads::read_rounds::{Keys, ReadResults, ReadRounds};
+use crate::reads::key_reads::{self, compacted_meanwhile, past};
+use crate::reads::lock_wait::{clean_range, respects_locks, wait_for_earlier_locks};
+use crate::reads::read_rounds::{ReadResults, ReadRounds};
 use crate::replica::Replica;
+
+/// How many clean revisions a scan tries if each is compacted while it runs.
+const SCAN_TRIES: u32 = 8;
 
 /// Entry point for reads of one group.
 pub(crate) struct Reader {
@@ -61,9 +65,8 @@ impl Reader {
             Consistency::AtRevision(_) => {}
         }
         request.validate().ok()?;
-        check_locks(replica, consistency, u64::MAX, || request.keys.iter().map(Access::read))
-            .ok()?;
-        replica.state.read_in_memory(&request.keys, past(consistency))
+        let at = key_reads::revision_now(replica, &request.keys, consistency).ok()?;
+        replica.state.read_in_memory(&request.keys, at)
     }
 
     /// Reads of mixed consistencies: each waits for the round that it needs.
@@ -96,11 +99,28 @@ impl Reader {
         let mut needed = NeededRounds::default();
         needed.add(consistency, self.replica.state.revision());
         self.run_rounds(needed).await.of(consistency)?;
-        let range = [Access::read_range(&request.remaining_range())];
-        wait_for_ranges(&self.replica, consistency, &range).await?;
+        if !respects_locks(consistency) {
+            return self.scan_at(request, past(consistency)).await;
+        }
+        for _ in 0..SCAN_TRIES {
+            // Later pages read the same revision, so it must be clean beyond this page too.
+            let clean = clean_range(&self.replica, &request.range).await?;
+            match self.scan_at(request.clone(), Some(clean)).await {
+                Err(ReadError::Compacted { .. }) => {}
+                page => return page,
+            }
+        }
+        Err(compacted_meanwhile())
+    }
+
+    async fn scan_at(
+        &self,
+        request: ScanRequest,
+        at: Option<Revision>,
+    ) -> Result<ScanPage, ReadError> {
         // A count takes as long as its range is large, so it is not timed.
         let is_count = request.projection == Projection::CountOnly;
-        let page = self.replica.state.scan(request, past(consistency));
+        let page = self.replica.state.scan(request, at);
         Ok(if is_count { page.await } else { self.replica.timed_read(page).await }?)
     }
 
@@ -110,11 +130,23 @@ impl Reader {
         let mut needed = NeededRounds::default();
         needed.add(request.consistency, self.replica.state.revision());
         self.run_rounds(needed).await.of(request.consistency)?;
-        let all = [Access::read_range(&KeyRange::all())];
-        wait_for_ranges(&self.replica, request.consistency, &all).await?;
-        match self.replica.group.shard_id() {
-            Some(shard) => self.sql.run_on_shard(shard, &self.replica.state, request).await,
-            None => self.replica.state.sql(request).await,
+        let state = &self.replica.state;
+        let Some(shard) = self.replica.group.shard_id() else { return state.sql(request).await };
+        if !respects_locks(request.consistency) || ShardedSql::is_subquery(&request) {
+            return self.sql.run_on_shard(shard, state, request).await;
+        }
+        // Installing a snapshot resets the count of prepares.
+        let prepares = || (state.prepares(), state.unconfirmed_copy());
+        let before = prepares();
+        let clean = clean_range(&self.replica, &KeyRange::all()).await.map_err(ReadError::from)?;
+        // The views are faster, but read the revision that is on disk by then.
+        let reply = self.sql.run_on_shard(shard, state, request.clone()).await?;
+        if reply.revision == clean || prepares() == before {
+            return Ok(reply);
+        }
+        match self.sql.run_on_shard_at(shard, state, clean, request).await {
+            Err(SqlError::Read(ReadError::Compacted { .. })) => Err(compacted_meanwhile().into()),
+            reply => reply,
         }
     }
 
@@ -127,7 +159,7 @@ impl Reader {
             _ => reads.iter().map(Access::of_conflict).collect(),
         };
         // Locks that are not released in time make the check below fail.
-        let _ = wait_for_ranges(&self.replica, Consistency::Linearizable, &accesses).await;
+        let _ = wait_for_earlier_locks(&self.replica, &accesses).await;
         Ok(self.replica.timed_read(self.replica.state.validate(reads, prepares)).await?)
     }
 
@@ -190,35 +222,23 @@ impl Reader {
         results: &mut [Option<Result<ReadReply, ReadError>>],
     ) {
         let mut positions = Vec::with_capacity(requests.len());
-        let mut batch: Vec<(Keys, Option<Revision>)> = Vec::with_capacity(requests.len());
+        let mut batch = Vec::with_capacity(requests.len());
         for (position, request) in requests {
-            let allowed = outcomes.of(request.consistency).and_then(|()| {
-                check_locks(&self.replica, request.consistency, u64::MAX, || {
-                    request.keys.iter().map(Access::read)
-                })
-            });
-            match allowed {
+            match outcomes.of(request.consistency) {
                 Err(error) => results[position] = Some(Err(error)),
                 Ok(()) => {
                     positions.push(position);
-                    batch.push((request.keys, past(request.consistency)));
+                    batch.push((request.keys, request.consistency));
                 }
             }
         }
         if batch.is_empty() {
             return;
         }
-        let replies = self.replica.timed_read(self.replica.state.read(batch)).await;
+        let replies = key_reads::read(&self.replica, batch).await;
         for (position, reply) in positions.into_iter().zip(replies) {
-            results[position] = Some(reply.map_err(ReadError::from));
+            results[position] = Some(reply);
         }
-    }
-}
-
-fn past(consistency: Consistency) -> Option<Revision> {
-    match consistency {
-        Consistency::AtRevision(revision) => Some(revision),
-        Consistency::Linearizable | Consistency::Lease | Consistency::Stale => None,
     }
 }
 

@@ -1,9 +1,11 @@
 //! Transaction locks: every replica has them, and refuses reads that must see the transaction.
 
+use std::time::Duration;
+
 use aspen_core::{
     Command, CommitReply, CommitStep, Consistency, KeyRange, LockHeld, Operation, Proposal,
     ReadConflict, ReadError, Rejection, Reply, Revision, ScanRequest, ShardId, Transaction,
-    TransactionId, Validation, Value,
+    TransactionId, Validation, Value, runtime,
 };
 use aspen_raft::Group;
 
@@ -15,10 +17,18 @@ async fn step(group: &Group, step: CommitStep) -> Reply {
     propose(group, Proposal { session: None, command: Command::Commit(step) }).await.unwrap()
 }
 
-fn prepare() -> CommitStep {
-    let write = Operation::put(key("k"), Value::try_from("new").unwrap());
-    let transaction = Transaction { success: vec![write], ..Transaction::default() };
-    CommitStep::Prepare { id: ID, coordinator: ShardId::new(3), lock_ms: 1_000, transaction }
+fn put_of(name: &str) -> Transaction {
+    let write = Operation::put(key(name), Value::try_from("new").unwrap());
+    Transaction { success: vec![write], ..Transaction::default() }
+}
+
+fn prepare_put(id: TransactionId, name: &str) -> CommitStep {
+    CommitStep::Prepare {
+        id,
+        coordinator: ShardId::new(3),
+        lock_ms: 1_000,
+        transaction: put_of(name),
+    }
 }
 
 fn held(result: Result<impl std::fmt::Debug, ReadError>) -> LockHeld {
@@ -44,7 +54,7 @@ async fn every_replica_refuses_reads_of_what_may_be_decided() {
     let before = cluster.put("k", "old").await.revision;
     cluster.put("other", "value").await;
     let leader = cluster.leader().await;
-    let reply = step(&cluster.group(leader), prepare()).await;
+    let reply = step(&cluster.group(leader), prepare_put(ID, "k")).await;
     assert!(matches!(reply, Reply::Commit(CommitReply::Prepared { .. })), "{reply:?}");
     let old = Some(Value::try_from("old").unwrap());
     for id in cluster.ids() {
@@ -72,4 +82,34 @@ async fn every_replica_refuses_reads_of_what_may_be_decided() {
     assert_eq!(found, Some(Value::try_from("new").unwrap()));
     let reads = vec![ReadConflict::Key { key: key("other"), expected: Revision::new(2) }];
     assert_eq!(next.validate(reads).await.unwrap(), Validation::Unchanged);
+}
+
+/// A scan waited only for the locks that it met on arrival. A transaction that was prepared and
+/// decided during that wait was missing from its result, which had a later write.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_scan_respects_later_locks_and_holds_back_further_ones() {
+    let cluster = Cluster::new(1, options()).await;
+    cluster.put("k", "old").await;
+    let group = cluster.group(cluster.leader().await);
+    let id = |begun_ms| TransactionId { begun_ms, ..ID };
+    step(&group, prepare_put(id(0), "k0")).await;
+    // Each transaction is prepared before the last one is finished, so the range is never clean.
+    let writes = async {
+        let mut last = 0;
+        while !group.holds_back_prepare(&put_of("k-next")) {
+            last += 1;
+            step(&group, prepare_put(id(last), &format!("k{last}"))).await;
+            step(&group, CommitStep::Finish { id: id(last - 1), commit: true }).await;
+        }
+        assert!(!group.holds_back_prepare(&put_of("other")));
+        step(&group, CommitStep::Finish { id: id(last), commit: true }).await;
+    };
+    let reads = async {
+        while let Err(error) = group.scan(scan(Consistency::Linearizable)).await {
+            assert!(matches!(error, ReadError::LockHeld(_)), "{error}");
+        }
+        assert_eq!(group.prepared_transactions(), 0, "the scan has missed a transaction");
+    };
+    runtime::timeout(Duration::from_secs(60), async { tokio::join!(reads, writes) }).await.unwrap();
+    assert!(!group.holds_back_prepare(&put_of("k-next")));
 }

@@ -140,8 +140,22 @@ pub trait StateMachine: Send + Sync + 'static {
         prepares: u64,
     ) -> Option<LockHeld>;
 
-    /// How many prepares this replica has seen, from memory: a reader that begins now may ignore
-    /// locks that are taken later.
+    /// Returns the current revision if no lock is in the way of `accesses` at that revision.
+    ///
+    /// # Errors
+    /// Names the holder of such a lock.
+    fn clean_revision(&self, accesses: &[Access]) -> Result<Revision, LockHeld> {
+        loop {
+            let revision = self.revision();
+            self.lock_on(&mut accesses.iter().cloned(), u64::MAX).map_or(Ok(()), Err)?;
+            if self.revision() == revision {
+                return Ok(revision);
+            }
+        }
+    }
+
+    /// How many prepares this replica has seen, from memory: a validation that begins now may
+    /// ignore locks that are taken later.
     fn prepares(&self) -> u64;
 
     /// How many transactions over several shards hold locks, from memory.

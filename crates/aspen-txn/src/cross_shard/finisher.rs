@@ -1,6 +1,7 @@
 //! The finish of transactions whose outcome is decided, in the background.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{Participant, ShardId, TransactionId, WriteError, runtime};
 use aspen_sharding::SHARDS_ASKED_MAX;
@@ -13,6 +14,9 @@ use super::resolver::Resolver;
 /// How many transactions are finished in the background at a time. Beyond that, each caller waits
 /// until its own is finished.
 const BACKGROUND_MAX: usize = 256;
+
+/// How long a simulation holds up a finish.
+const LATE_FINISH: Duration = Duration::from_millis(60);
 
 /// Finishes transactions, in the background unless there are too many.
 pub(super) struct Finisher<S: ?Sized> {
@@ -44,6 +48,9 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
     ) {
         let Self { resolver, forget_queue, .. } = self.clone();
         self.run(async move {
+            if runtime::buggify("finish-late") {
+                runtime::sleep(LATE_FINISH).await;
+            }
             let finished = resolver.finish_each(id, &participants, true).await;
             match finished {
                 Ok(()) => forget_queue.forget(deciding_shard, id).await,

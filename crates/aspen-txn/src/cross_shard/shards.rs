@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::access::KeySet;
 use aspen_core::{
     Conflict, Consistency, Key, KeyRange, KeyValue, KeyValueStore, Participant, Projection, ReadAt,
     ReadConflict, ReadError, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, ShardId,
@@ -31,7 +32,7 @@ const _: () = assert!(VALIDATED_BYTES_MAX / VALIDATED_OVERHEAD_BYTES <= TRANSACT
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     /// Reads one shard's keys at a revision, or linearizably if there is none.
-    async fn read_keys_of_shard(
+    pub(super) async fn read_keys_of_shard(
         &self,
         shard: ShardId,
         part: IndexedKeys,
@@ -232,7 +233,20 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, WriteError> {
-        self.consistent_revisions(range).await
+        self.consistent_revisions(&range.clone().into(), &self.owners(range)).await
+    }
+
+    async fn snapshot_of_keys(
+        &self,
+        keys: &KeySet,
+        optional: &[ShardId],
+    ) -> Result<BTreeMap<ShardId, Revision>, WriteError> {
+        self.consistent_revisions(keys, &self.owners_of(keys, optional).await).await
+    }
+
+    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+        let any = self.resolver.shard(ShardId::default()).map_err(WriteError::into_read_error)?;
+        any.readable_keys().await
     }
 
     async fn commit(

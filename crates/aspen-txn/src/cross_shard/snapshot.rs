@@ -1,154 +1,165 @@
 //! Snapshots of several shards: a revision of each that together are one consistent state.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use aspen_core::access::TicketTag;
+use aspen_core::access::{KeySet, TicketTag};
 use aspen_core::{
-    CommitReply, CommitStep, KeyRange, Operation, Participant, ReadConflict, Rejection, Resolution,
-    ShardId, Shards, Transaction, TransactionId, WriteError, WriteFailure, runtime,
+    KeyRange, Participant, ReadConflict, Rejection, Revision, ShardId, Shards, WriteError,
+    WriteFailure, runtime,
 };
-use aspen_sharding::SHARDS_ASKED_MAX;
+use aspen_sharding::{SHARDS_ASKED_MAX, ShardSet};
+use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::CrossShardStore;
-use super::lock_wait::{LockWait, lock_of};
-use super::resolver::unexpected_reply;
+use super::lock_wait::lock_of;
 use super::shards::to_write_error;
 use crate::shard_access::Revisions;
 
 /// How often to read the revisions and validate them without locks. If writes interfere each time,
 /// the next attempt locks the shards against writes.
-const UNLOCKED_ATTEMPTS: u32 = 3;
+const UNLOCKED_ATTEMPTS: u32 = 2;
+
+/// Shards have room for few range locks. More ranges are locked together with the gaps between them.
+const EXACT_RANGES_MAX: usize = 16;
+
+/// How long a snapshot waits for a shard that it can do without.
+const OPTIONAL_SHARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
-    /// The newest revisions of the shards of a range, which together are one consistent state.
+    /// Returns revisions of `owners` that together are one state of `keys`. Each was read before
+    /// the instant of that state.
     pub(super) async fn consistent_revisions(
         &self,
-        range: &KeyRange,
+        keys: &KeySet,
+        owners: &[ShardId],
     ) -> Result<Revisions, WriteError> {
-        let owners = self.owners(range);
+        if let ([range], [_]) = (keys.ranges(), owners) {
+            // A shard serves a scan at a revision that is a state of its whole range.
+            return self.revisions(range, owners, &Revisions::new()).await.map_err(to_write_error);
+        }
         for _ in 0..UNLOCKED_ATTEMPTS {
-            match self.consistent_revisions_unlocked(range, &owners).await {
-                Err(error) if has_changed(&error) => {}
-                // A scoped ticket's transactions give way to a snapshot's lock.
-                Err(error) if is_locked_by_scope(&error) => break,
-                found => return found,
+            let found = self.newest_revisions(owners).await?;
+            if runtime::planted("snapshot-of-two-moments") {
+                let later = self.newest_revisions(owners).await?;
+                return Ok(later.into_iter().chain(found.into_iter().take(1)).collect());
             }
-        }
-        match self.consistent_revisions_locked(range, &owners).await {
-            Err(denied) if matches!(denied.failure, WriteFailure::Denied(_)) => {
-                let Some(shard) = owners.first() else { return Err(denied) };
-                let found = self.resolver.shard(*shard)?.snapshot_of_store(range).await;
-                found.map_err(to_write_error)?.ok_or(denied)
-            }
-            found => found,
-        }
-    }
-
-    async fn consistent_revisions_unlocked(
-        &self,
-        range: &KeyRange,
-        owners: &[ShardId],
-    ) -> Result<Revisions, WriteError> {
-        let found = self.newest_revisions(range, owners).await?;
-        if owners.len() == 1 {
-            return Ok(found);
-        }
-        if runtime::planted("snapshot-of-two-moments") {
-            let later = self.newest_revisions(range, owners).await?;
-            return Ok(later.into_iter().chain(found.into_iter().take(1)).collect());
-        }
-        let unchanged = found.iter().map(|(shard, read_revision)| {
-            let (range, read_revision) = (range.clone(), *read_revision);
-            (*shard, vec![ReadConflict::Range { range, read_revision }])
-        });
-        self.validate_all(unchanged.collect()).await.map(|()| found)
-    }
-
-    async fn newest_revisions(
-        &self,
-        range: &KeyRange,
-        owners: &[ShardId],
-    ) -> Result<Revisions, WriteError> {
-        self.revisions(range, owners, &BTreeMap::new()).await.map_err(to_write_error)
-    }
-
-    /// [`Self::consistent_revisions`] while all shards are locked against writes, by a transaction
-    /// that is never decided.
-    async fn consistent_revisions_locked(
-        &self,
-        range: &KeyRange,
-        owners: &[ShardId],
-    ) -> Result<Revisions, WriteError> {
-        let mut lock_wait = LockWait::new(self.coordinator.options());
-        loop {
-            let id =
-                TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
-            let found = self.revisions_under_lock(id, range, owners).await;
-            if let Err(error) = self.resolver.finish_each(id, owners, false).await {
-                tracing::debug!(%id, %error, "locks are left for others to release");
-            }
-            if let Some(found) = found? {
+            if self.is_one_state(keys, &found).await? {
                 return Ok(found);
             }
-            if !lock_wait.pause().await {
-                let detail = "the shards were not locked for long enough to read their revisions";
-                return Err(WriteError::not_applied(WriteFailure::Timeout(detail.to_owned())));
-            }
         }
+        // Even if a lock was taken, nothing was written.
+        let locked = Box::pin(self.revisions_of_busy(keys, owners)).await;
+        locked.map_err(|error| WriteError::not_applied(error.failure))
     }
 
-    /// Locks the range in every shard and reads the revisions. `None` when somebody has released
-    /// the locks in the meantime: that begins with an abort record in the deciding shard, which is
-    /// the first one.
-    async fn revisions_under_lock(
+    /// Returns whether `keys` are unchanged since the revisions `at`, which are then one state.
+    ///
+    /// It waits for all shards, so that a snapshot takes no locks while one of them is unavailable
+    /// or blocked by a failed coordinator.
+    pub(super) async fn is_one_state(
         &self,
-        id: TransactionId,
-        range: &KeyRange,
+        keys: &KeySet,
+        at: &Revisions,
+    ) -> Result<bool, WriteError> {
+        let mut checks = Vec::with_capacity(at.len());
+        for (&shard, &read_revision) in at {
+            let reads = self
+                .ranges_in(shard, keys)
+                .map(|range| ReadConflict::Range { range, read_revision });
+            checks.push(self.validate_all([(shard, reads.collect())].into()));
+        }
+        let mut checks = stream::iter(checks).buffer_unordered(SHARDS_ASKED_MAX);
+        let mut is_unchanged = true;
+        while let Some(checked) = checks.next().await {
+            match checked {
+                // A scoped ticket's transactions give way to a snapshot's lock.
+                Err(error) if has_changed(&error) || is_locked_by_scope(&error) => {
+                    is_unchanged = false
+                }
+                checked => checked?,
+            }
+        }
+        Ok(is_unchanged)
+    }
+
+    /// Has a node lock the keys. Falls back to the ways that nodes before version 0.1.4 support.
+    async fn revisions_of_busy(
+        &self,
+        keys: &KeySet,
         owners: &[ShardId],
-    ) -> Result<Option<Revisions>, WriteError> {
-        let Some(deciding_shard) = owners.first().copied() else { return Ok(None) };
-        let locked = owners.iter().map(|shard| self.lock(id, deciding_shard, *shard, range));
-        let locked: Vec<_> = locked.collect();
-        let locking = stream::iter(locked).buffer_unordered(SHARDS_ASKED_MAX).try_collect::<()>();
-        let found = match locking.await {
-            Ok(()) => self.newest_revisions(range, owners).await,
-            // The deciding shard refuses the lock if the abort record was there first.
-            Err(error) if matches!(error.failure, WriteFailure::Rejected(_)) => Err(error),
-            Err(error) => return Err(error),
-        };
-        match self.resolver.outcome(deciding_shard, id, false).await? {
-            Resolution::Undecided => found.map(Some),
-            _ => Ok(None),
+    ) -> Result<Revisions, WriteError> {
+        let first = self.resolver.shard(owners.first().copied().unwrap_or_default())?;
+        let keys = &self.coarsened(keys).await?;
+        if let Some(found) = first.shared_snapshot(keys, owners).await? {
+            return Ok(found);
+        }
+        match (self.locked_snapshot(keys, owners).await, covering(keys.ranges())) {
+            (Err(denied), Some(range)) if matches!(denied.failure, WriteFailure::Denied(_)) => {
+                first.snapshot_of_store(&range).await.map_err(to_write_error)?.ok_or(denied)
+            }
+            (found, _) => found,
         }
     }
 
-    /// Takes a shared lock on the range in one shard. It waits for locks that it meets while it
-    /// holds those of other shards; there is no deadlock, since everybody else gives way.
-    async fn lock(
-        &self,
-        id: TransactionId,
-        deciding_shard: ShardId,
-        shard: ShardId,
-        range: &KeyRange,
-    ) -> Result<(), WriteError> {
-        let lock_ms = self.coordinator.options().lock_ms;
-        let success = vec![Operation::Scan { range: range.clone(), limit: 1 }];
-        let transaction = Transaction { success, ..Transaction::default() };
-        let step = CommitStep::Prepare { id, coordinator: deciding_shard, lock_ms, transaction };
-        let mut lock_wait = LockWait::new(self.coordinator.options());
-        loop {
-            let error = match self.resolver.shard(shard)?.commit_step(step.clone()).await {
-                Ok(CommitReply::Prepared { .. }) => return Ok(()),
-                Ok(other) => return Err(unexpected_reply(&other)),
-                Err(error) => error,
-            };
-            let Some(held) = lock_of(&error) else { return Err(error) };
-            if !lock_wait.wait(&self.resolver, shard, held).await {
-                return Err(error);
-            }
+    /// Reduces many ranges to one for each range that the caller may read.
+    async fn coarsened(&self, keys: &KeySet) -> Result<KeySet, WriteError> {
+        if keys.ranges().len() <= EXACT_RANGES_MAX {
+            return Ok(keys.clone());
         }
+        let readable = self.readable_keys().await.map_err(to_write_error)?.unwrap_or_default();
+        let place =
+            |range: &KeyRange| readable.ranges().partition_point(|own| own.start <= range.start);
+        Ok(keys.ranges().chunk_by(|a, b| place(a) == place(b)).filter_map(covering).collect())
     }
+
+    /// Returns the shards that may own one of the keys, except optional ones that do not respond.
+    pub(super) async fn owners_of(&self, keys: &KeySet, optional: &[ShardId]) -> Vec<ShardId> {
+        let mut owners = ShardSet::default();
+        keys.ranges().iter().for_each(|range| owners.extend(self.router().shards_for_range(range)));
+        let checks = owners.iter().map(|shard| async move {
+            if optional.contains(&shard) {
+                runtime::timeout(OPTIONAL_SHARD_TIMEOUT, self.revision_of(shard))
+                    .await
+                    .ok()?
+                    .ok()?;
+            }
+            Some(shard)
+        });
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the ranges of which a shard may own a key.
+    pub(super) fn ranges_in(
+        &self,
+        shard: ShardId,
+        keys: &KeySet,
+    ) -> impl Iterator<Item = KeyRange> {
+        let router = self.router();
+        let is_owned = move |range: &&KeyRange| {
+            router.shard_for_range(range).is_none_or(|owner| owner == shard)
+        };
+        keys.ranges().iter().filter(is_owned).cloned()
+    }
+
+    /// Returns the newest revisions, without regard to locks.
+    pub(super) async fn newest_revisions(
+        &self,
+        owners: &[ShardId],
+    ) -> Result<Revisions, WriteError> {
+        let requests: Vec<_> = owners.iter().map(|shard| self.revision_of(*shard)).collect();
+        stream::iter(requests).buffer_unordered(SHARDS_ASKED_MAX).try_collect().await
+    }
+
+    async fn revision_of(&self, shard: ShardId) -> Result<(ShardId, Revision), WriteError> {
+        let read = self.read_keys_of_shard(shard, Vec::new(), None).await;
+        read.map(|(shard, revision, _)| (shard, revision)).map_err(to_write_error)
+    }
+}
+
+/// Returns the smallest range that contains these ordered ones.
+fn covering(ranges: &[KeyRange]) -> Option<KeyRange> {
+    Some(KeyRange { start: ranges.first()?.start.clone(), end: ranges.last()?.end.clone() })
 }
 
 fn is_locked_by_scope(error: &WriteError) -> bool {
@@ -162,25 +173,4 @@ fn has_changed(error: &WriteError) -> bool {
         error.failure,
         WriteFailure::Rejected(Rejection::Conflict(_) | Rejection::Compacted { .. })
     )
-}
-
-#[cfg(all(test, not(madsim)))]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::sync::Arc;
-
-    use aspen_core::MemoryStore;
-    use aspen_sharding::ShardedStore;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_snapshot_that_is_aborted_before_its_last_lock_begins_again() {
-        let shards = ShardedStore::new(vec![Arc::new(MemoryStore::new()), Arc::default()]);
-        let (store, all) = (CrossShardStore::over(&shards.unwrap()), KeyRange::all());
-        let id = TransactionId { begun_ms: runtime::unix_time_ms(), nonce: [1; 16] };
-        let owners = store.owners(&all);
-        store.resolver.outcome(owners[0], id, true).await.unwrap();
-        assert_eq!(store.revisions_under_lock(id, &all, &owners).await.unwrap(), None);
-    }
 }

@@ -7,6 +7,7 @@ use aspen_core::access::LeaseOwner;
 use aspen_core::request::EncodedRequest;
 use aspen_core::request::access::IssueTicket;
 use aspen_core::request::backup::GetConsistentRevisions;
+use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, Command, CommitStep, Consistency, ControlResponse,
     ErrorKind, KeyRange, KeyValueStore, LeaseId, LeaseResponse, Leases, Operation, PartsRequest,
@@ -190,9 +191,9 @@ async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
     let world = World::start().await;
     let requests = world.populate(0).await;
     // Zeros of some length encode every request of the open set. Only `QueuePolls` and
-    // `GetLeader` are allowed.
-    for (id, len) in (1..40u8)
-        .filter(|id| ![12, 27].contains(id))
+    // `GetLeader` are allowed, and those of `check_snapshot_requests`.
+    for (id, len) in (1..45u8)
+        .filter(|id| ![12, 27, 39, 40].contains(id))
         .flat_map(|id| (0..6).map(move |len| (id, len)))
     {
         let request: EncodedRequest =
@@ -208,6 +209,7 @@ async fn process_shared_state_is_out_of_a_scoped_tickets_reach() {
     }
     let own = GetConsistentRevisions { group: GROUP, range: KeyRange::prefix("b/") };
     world.holder.request(&own).await.unwrap();
+    check_snapshot_requests(&world.holder).await;
 
     for count in 0..17 {
         world.holder.set(key(b"b/"), Value::default()).await.unwrap();
@@ -244,4 +246,16 @@ async fn watch_positions_name_no_foreign_key(world: &World, requests: &Requests)
         let response = next(WatchPoll { sequence: 1, add: vec![], ..poll }).await;
         assert_eq!(leaks(&response, requests.leases[0]), is_visible);
     }
+}
+
+/// A scoped ticket can have its own ranges locked, and no others.
+async fn check_snapshot_requests(holder: &aspen_client::Client) {
+    let ranges = holder.request(&GetReadableRanges).await.unwrap();
+    assert!(ranges.contains(&KeyRange::prefix("b/")), "{ranges:?}");
+    let mut request = TakeSnapshot { group: GROUP, shards: vec![SHARD], ranges };
+    assert_eq!(holder.request(&request).await.unwrap().unwrap().len(), 1);
+    let repeated = TakeSnapshot { shards: vec![SHARD, SHARD], ..request.clone() };
+    assert_eq!(holder.request(&repeated).await.unwrap_err().kind(), ErrorKind::Invalid);
+    request.ranges.push(KeyRange::prefix("b"));
+    assert_eq!(holder.request(&request).await.unwrap_err().kind(), ErrorKind::Denied);
 }

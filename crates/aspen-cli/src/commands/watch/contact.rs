@@ -83,7 +83,10 @@ impl<'a, S: KeyValueStore + ?Sized> Contact<'a, S> {
             limit: 1,
             ..ScanRequest::new(self.range.clone())
         };
-        match runtime::timeout(self.left().min(SILENCE_MAX), self.store.scan(request)).await.ok()? {
+        match runtime::timeout(self.left().min(SILENCE_MAX), self.store.scan_first(request))
+            .await
+            .ok()?
+        {
             Ok(page) => Some(page.revision),
             Err(error) => is_answer(&error).then_some(Revision::OF_SEVERAL_SHARDS),
         }

@@ -5,7 +5,7 @@ use std::fmt;
 use aspen_core::KeyRange;
 use aspen_core::request::{
     Request, access, backup, contention, credentials, etcd, growth, health, integrity, replication,
-    transfers, upgrade, watch,
+    snapshot, transfers, upgrade, watch,
 };
 use aspen_core::turn::Footprint;
 use aspen_net::Ticket;
@@ -16,6 +16,7 @@ pub(in crate::service) enum Target<'a> {
     /// State of the caller's own connection.
     Caller,
     Keys(&'a KeyRange),
+    Ranges(&'a [KeyRange]),
     Footprint(&'a Footprint),
     /// A named ticket.
     Ticket(&'a str),
@@ -45,6 +46,8 @@ targets! {
         => |request| Target::Footprint(&request.claim.footprint);
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
+    snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
+    snapshot::GetReadableRanges => |_| Target::Caller;
     backup::GetBackupJob, credentials::GetCredentialsRevision, credentials::GetCredentials,
     credentials::RestoreCredentials, transfers::GetTransfers => |_| Target::Cluster;
     access::IssueTicket => |request| Target::NewTicket(request);
@@ -64,6 +67,7 @@ impl Scope {
         match target {
             Target::Caller => Ok(()),
             Target::Keys(range) => self.check_range(range),
+            Target::Ranges(ranges) => ranges.iter().try_for_each(|range| self.check_range(range)),
             Target::Footprint(footprint) => {
                 footprint.keys().try_for_each(|key| self.check_key(key))?;
                 footprint.ranges().try_for_each(|range| self.check_range(range))
@@ -84,7 +88,9 @@ impl fmt::Display for Target<'_> {
             Self::NewTicket(access::IssueTicket { name, id, rights, prefixes, .. }) => {
                 write!(f, " {}", Ticket::redact(&format!("{name} {id} {rights:?} {prefixes:?}")))
             }
-            Self::Caller | Self::Keys(_) | Self::Footprint(_) | Self::Cluster => Ok(()),
+            Self::Caller | Self::Keys(_) | Self::Ranges(_) | Self::Footprint(_) | Self::Cluster => {
+                Ok(())
+            }
         }
     }
 }

@@ -112,6 +112,11 @@ impl StateMachine for SqliteStateMachine {
         }
     }
 
+    fn clean_revision(&self, accesses: &[Access]) -> Result<Revision, LockHeld> {
+        let head = self.core.head.read();
+        head.locks.check(accesses.iter().cloned()).map(|()| head.registers.revision)
+    }
+
     fn is_restoring_whole(&self) -> bool {
         self.core.is_restoring_whole.load(Ordering::Acquire)
     }

@@ -1,4 +1,4 @@
-//! Queries that name the `shard` column in a store with one shard.
+//! Queries of one shard that name the `shard` column, or read a given revision.
 //!
 //! A view cannot hide a column from `SELECT *`, so a shard's own views have no such column. A query
 //! that fails for that reason runs again on the virtual tables, which do.
@@ -29,7 +29,21 @@ impl ShardedSql {
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
         let result = state.sql(request.clone()).await;
-        self.retry(result, shard, Source::State(state.clone()), request).await
+        self.retry(result, shard, Source::State(state.clone(), None), request).await
+    }
+
+    /// Runs a query on one shard as it was at a revision.
+    ///
+    /// # Errors
+    /// See [`SqlError`].
+    pub async fn run_on_shard_at(
+        &self,
+        shard: ShardId,
+        state: &Arc<dyn StateMachine>,
+        revision: Revision,
+        request: SqlRequest,
+    ) -> Result<SqlReply, SqlError> {
+        self.run_on_source(shard, Source::State(state.clone(), Some(revision)), request).await
     }
 
     /// Runs a query of a `MemoryStore` again if its result says that it needs the `shard` column.
@@ -53,6 +67,15 @@ impl ShardedSql {
             (ShardName::AliasOrColumn, Err(SqlError::InvalidSql(_))) | (ShardName::Column, _) => {}
             _ => return result,
         }
+        self.run_on_source(shard, source, request).await
+    }
+
+    async fn run_on_source(
+        &self,
+        shard: ShardId,
+        source: Source,
+        request: SqlRequest,
+    ) -> Result<SqlReply, SqlError> {
         let revision = Mutex::new(source.revision());
         let one = Arc::new(OneShard { shard, source, revision });
         // Makes the query take its revision from `snapshot`, which only reads local state.
@@ -63,14 +86,15 @@ impl ShardedSql {
 }
 
 enum Source {
-    State(Arc<dyn StateMachine>),
+    /// A state machine, and the revision to read if not the newest.
+    State(Arc<dyn StateMachine>, Option<Revision>),
     Memory(MemoryStore),
 }
 
 impl Source {
     fn revision(&self) -> Revision {
         match self {
-            Self::State(state) => state.revision(),
+            Self::State(state, at) => at.unwrap_or_else(|| state.revision()),
             Self::Memory(store) => store.revision(),
         }
     }
@@ -101,14 +125,14 @@ impl QueriedShards for OneShard {
             _ => None,
         };
         match &self.source {
-            Source::State(state) => Ok(state.scan(request, at).await?),
+            Source::State(state, _) => Ok(state.scan(request, at).await?),
             Source::Memory(store) => store.scan(request).await,
         }
     }
 
     async fn sql(&self, _: ShardId, request: SqlRequest) -> Result<SqlReply, SqlError> {
         match &self.source {
-            Source::State(state) => state.sql(request).await,
+            Source::State(state, _) => state.sql(request).await,
             Source::Memory(store) => store.sql(request).await,
         }
     }

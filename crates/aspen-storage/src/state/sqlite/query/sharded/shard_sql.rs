@@ -9,10 +9,21 @@ use aspen_core::{
 };
 use futures_util::future::try_join_all;
 
-use super::QueriedShards;
+use super::{QueriedShards, ShardedSql};
 
 /// The pause before another replica is asked for what the last one did not have in its database.
 const BEHIND_PAUSE: Duration = Duration::from_millis(20);
+
+/// Begins these queries. It is a comment, so that nodes before version 0.1.4 ignore it.
+const SUBQUERY_MARK: &str = "/* aspen subquery */ ";
+
+impl ShardedSql {
+    /// Returns whether a cross-shard query has sent this request. It reads history up to a revision
+    /// that is already fixed, so transaction locks do not concern it.
+    pub fn is_subquery(request: &SqlRequest) -> bool {
+        request.query.starts_with(SUBQUERY_MARK)
+    }
+}
 
 /// Asks a shard until it answers from a state that has the revision. The caller limits the time.
 pub(super) async fn ask(
@@ -36,6 +47,7 @@ pub(super) async fn ask(
 
 /// A request that takes at most the rest of the query's time.
 pub(super) fn request(query: String, consistency: Consistency, limit: Duration) -> SqlRequest {
+    let query = format!("{SUBQUERY_MARK}{query}");
     let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(SQL_TIMEOUT_MS_MAX);
     let timeout_ms = limit_ms.clamp(1, SQL_TIMEOUT_MS_MAX);
     SqlRequest { timeout_ms, consistency, ..SqlRequest::new(query) }
