@@ -30,7 +30,7 @@ pub(crate) struct Snapshot {
     has_expired: AtomicBool,
 }
 
-/// A position is consistent only for the keys that its ticket may read, so it is tied to the ticket.
+/// Ties a position to its ticket: it is consistent only for the keys that the ticket may read.
 fn kind(caller: &Caller) -> String {
     let grant = caller.ticket.grant.as_ref().map(Grant::id).map(|id| id.to_string());
     format!("snapshot {} {}", caller.ticket.cluster, grant.unwrap_or_default())
