@@ -17,6 +17,7 @@ use crate::database::Database;
 use crate::exit::call_python;
 use crate::failure::{Failure, Result};
 use crate::query::QueryArgument;
+use crate::snapshot::Snapshot;
 use crate::transaction::Transaction;
 
 /// An `aspen_db.Index`.
@@ -44,19 +45,19 @@ into_python!(Document, |document, py| {
     call_python(|| CLASS.import(py, "aspen_db._types", "Document")?.call1(arguments))
 });
 
-/// A collection, alone or within a transaction.
+/// A collection, alone or within a transaction or snapshot.
 #[pyclass(frozen, module = "aspen_db._native")]
 pub(crate) struct Collection(Handle<View>);
 
 struct View {
     documents: layer::Collection,
-    tx: Option<txn::Transaction>,
+    reader: Option<Reader>,
 }
 
 impl View {
     async fn reader(&self) -> Result<Reader, DocumentError> {
-        match &self.tx {
-            Some(tx) => Ok(tx.into()),
+        match &self.reader {
+            Some(reader) => Ok(reader.clone()),
             None => Ok(Reader::Snapshot(self.documents.snapshot().await?)),
         }
     }
@@ -66,8 +67,9 @@ impl View {
     where
         F: Future<Output = Result<T, DocumentError>>,
     {
-        match &self.tx {
-            Some(tx) => Ok(body(tx.clone()).await?),
+        match &self.reader {
+            Some(Reader::Transaction(tx)) => Ok(body(tx.clone()).await?),
+            Some(_) => Err(Failure::invalid("a snapshot is read-only")),
             None => Ok(self.documents.database().run(body).await?),
         }
     }
@@ -93,7 +95,7 @@ impl Collection {
                      `aspen doc schema`"
                 )));
             }
-            Ok(Self(db.attach(View { documents, tx: None })))
+            Ok(Self(db.attach(View { documents, reader: None })))
         });
         call?.spawned()
     }
@@ -101,13 +103,25 @@ impl Collection {
     fn within(&self, tx: &Transaction) -> Result<Self> {
         let (view, tx) = (self.0.get()?, tx.0.get()?);
         tx.require_same_database(view)?;
-        Ok(Self(tx.attach(View { documents: view.documents.clone(), tx: Some(tx.raw().clone()) })))
+        let reader = Some(tx.raw().into());
+        Ok(Self(tx.attach(View { documents: view.documents.clone(), reader })))
+    }
+
+    fn at(&self, snapshot: &Snapshot) -> Result<Self> {
+        let (view, snapshot) = (self.0.get()?, snapshot.0.get()?);
+        snapshot.require_same_database(view)?;
+        let reader = Some(snapshot.raw().into());
+        Ok(Self(snapshot.attach(View { documents: view.documents.clone(), reader })))
     }
 
     fn get(&self, id: String) -> Result<Call> {
         let id = DocumentId::new(id)?;
         self.0.call(|view| async move {
-            Ok(view.transact(async |tx| view.documents.get(&tx, &id).await).await?.map(Document))
+            let found = match &view.reader {
+                Some(reader) => view.documents.get(reader, &id).await?,
+                None => view.transact(async |tx| view.documents.get(&tx, &id).await).await?,
+            };
+            Ok(found.map(Document))
         })
     }
 

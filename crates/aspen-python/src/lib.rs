@@ -20,6 +20,7 @@ mod notifier;
 mod process;
 mod query;
 mod queue;
+mod snapshot;
 mod table;
 mod table_key;
 mod time_series;
@@ -36,7 +37,8 @@ mod _native {
         guard::{Election, Guard},
         notifier::Notifier,
         queue::{Message, Queue},
-        table::{Table, TransactionTable},
+        snapshot::Snapshot,
+        table::{SnapshotTable, Table, TransactionTable},
         time_series::TimeSeries,
         transaction::{Attempts, Transaction},
     };

@@ -11,6 +11,7 @@ use crate::convert::{JsonText, Seconds};
 use crate::cursor::{Cursor, ScanOptions, half_open};
 use crate::database::Database;
 use crate::failure::Result;
+use crate::snapshot::Snapshot;
 use crate::table_key::Key;
 use crate::transaction::Transaction;
 
@@ -118,6 +119,36 @@ impl TransactionTable {
             Ok(table.scan().try_fold(0_u64, |count, _| future::ok(count + 1)).await?)
         });
         call?.spawned()
+    }
+
+    fn range(&self, start: Option<Key>, end: Option<Key>, options: ScanOptions) -> Result<Cursor> {
+        let range = half_open(start.map(|key| key.0), end.map(|key| key.0));
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
+    }
+
+    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    }
+}
+
+#[pyclass(frozen, module = "aspen_db._native")]
+pub(crate) struct SnapshotTable(Handle<aspen_db::SnapshotTable<Element, Box<RawValue>>>);
+
+#[pymethods]
+impl SnapshotTable {
+    #[new]
+    fn new(snapshot: &Snapshot, table: &Table) -> Result<Self> {
+        let (snapshot, table) = (snapshot.0.get()?, table.0.get()?);
+        snapshot.require_same_database(table)?;
+        Ok(Self(snapshot.attach(snapshot.table(table))))
+    }
+
+    fn get(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.get(key.0).await?.map(found)) })
+    }
+
+    fn count(&self) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.count().await?) })?.spawned()
     }
 
     fn range(&self, start: Option<Key>, end: Option<Key>, options: ScanOptions) -> Result<Cursor> {

@@ -249,6 +249,41 @@ async def test_queries(db):
         assert "".join(item.id for item in found) == expected
 
 
+async def test_a_snapshot_ignores_later_writes(api, db):
+    app = db.namespace("app/")
+    table, items = app.table("t"), await done(app.collection("items"))
+    await done(db.put("k", "old"))
+    await done(table.put(("a", 1), 1))
+    await done(items.put("a", {"n": 1}))
+
+    async def check(snapshot):
+        assert await done(snapshot.get("k")) == b"old"
+        for pairs in snapshot.prefix("k"), snapshot.range("k", "l"):
+            assert await listed(pairs) == [(b"k", b"old")]
+        rows, documents = snapshot.table(table), snapshot.collection(items)
+        assert await done(rows.get(("a", 1))) == await done(rows.count()) == 1
+        for entries in rows.items(), rows.prefix("a", reverse=True, limit=1):
+            assert await listed(entries) == [(("a", 1), 1)]
+        assert await done(documents.get("a")) == {"n": 1}
+        assert await listed(documents.find(field("n") == 1)) == [{"n": 1}]
+        assert await done(documents.count()) == 1
+        for view in snapshot, rows, documents:
+            assert not {"put", "delete", "insert", "update", "clear"} & set(dir(view))
+
+    plain = await done(db.snapshot())
+    async with AsyncExitStack() as stack:
+        enter = stack.enter_async_context if api is aio else stack.enter_context
+        entered = await done(enter(app.snapshot()))
+        await done(db.delete("k"))
+        await done(table.clear())
+        await done(items.delete("a"))
+        # The snapshots do not have this index.
+        items = await done(app.collection("items", indexes=[Index("by_n", "n")]))
+        assert await listed(items.find(field("n") == 1)) == []
+        await check(entered)
+    await check(plain)
+
+
 async def test_time_series(db):
     metrics = await done(db.time_series("m"))
     start = datetime(2020, 1, 1, tzinfo=timezone(timedelta(hours=2)))

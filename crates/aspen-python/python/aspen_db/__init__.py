@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 
 from aspen_db._blocking.coordination import Election, Guard, Message, Queue
 from aspen_db._blocking.database import Database, connect, memory, open
-from aspen_db._blocking.documents import Collection, TransactionCollection
+from aspen_db._blocking.documents import Collection, SnapshotCollection, TransactionCollection
+from aspen_db._blocking.snapshot import Snapshot
 from aspen_db._blocking.streams import Watch
-from aspen_db._blocking.table import Table, TransactionTable
+from aspen_db._blocking.table import SnapshotTable, Table, TransactionTable
 from aspen_db._blocking.time_series import TimeSeries
 from aspen_db._blocking.transaction import Transaction
 from aspen_db._native import VERSION as _VERSION
@@ -57,6 +58,9 @@ __all__ = [
     "QueueStatus",
     "Rows",
     "Sample",
+    "Snapshot",
+    "SnapshotCollection",
+    "SnapshotTable",
     "Table",
     "TimeSeries",
     "Transaction",

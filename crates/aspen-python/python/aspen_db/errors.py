@@ -26,7 +26,10 @@ class UnavailableError(Error):
 
 
 class ConflictError(Error):
-    """An id or unique value is taken, a lock was lost, or a transaction kept conflicting."""
+    """An id or unique value is taken, a lock was lost, or a transaction kept conflicting.
+
+    Reads from an expired snapshot raise it too.
+    """
 
 
 class InvalidError(Error, ValueError):

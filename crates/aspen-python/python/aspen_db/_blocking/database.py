@@ -11,6 +11,7 @@ from aspen_db._base import in_time, wrap_body
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.coordination import Election, Guard, Queue
 from aspen_db._blocking.documents import Collection
+from aspen_db._blocking.snapshot import Snapshot
 from aspen_db._blocking.streams import Watch, changes, scan
 from aspen_db._blocking.table import Table
 from aspen_db._blocking.time_series import TimeSeries
@@ -117,6 +118,10 @@ class Database:
 
         The body runs again after a conflict, so it must have no other side effects. If it raises
         an exception, nothing is written. An attempt may take 5 seconds, and retries stop after 30.
+
+        On several shards, an attempt that is retried may have seen inconsistent data; see
+        `Transaction`. Unless a request fails or times out, a body that only reads runs at most
+        three times, and no writer waits for it.
         """
         return transact(self._handle, lambda tx: body(Transaction(tx), *args, **kwargs))
 
@@ -128,12 +133,20 @@ class Database:
 
         return wrap_body(run, body)
 
+    def snapshot(self) -> Snapshot:
+        """Take a snapshot of everything that this handle may read, in any namespace.
+
+        It includes every write that was acknowledged before the call. On several shards, taking it
+        may briefly delay writers. Reading from it never does.
+        """
+        return Snapshot(_native.Snapshot.take(self._handle).wait())
+
     def table(self, name: str) -> Table[Any, Any]:
         """Return the table with this name. Tables need not be created."""
         return Table(self._handle, name)
 
     def table_names(self) -> list[str]:
-        """Return the names of the tables that have entries, in order."""
+        """Return the names of the tables that have entries, in order. This is not a snapshot."""
         return self._handle.table_names().wait()
 
     def watch(self, prefix: Data) -> Watch[Change[bytes, bytes]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
+from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
 from typing import Any, overload
 
 from aspen_db import _native
@@ -12,8 +12,8 @@ from aspen_db._blocking.streams import Watch, changes, scan
 from aspen_db._types import MISSING, Change, Duration, K, T, V
 
 
-class _TableReads(MutableMapping[K, V]):
-    _handle: _native.Table | _native.TransactionTable
+class _TableReads(Mapping[K, V]):
+    _handle: _native.Table | _native.TransactionTable | _native.SnapshotTable
 
     @overload
     def get(self, key: K, /) -> V | None: ...
@@ -25,7 +25,7 @@ class _TableReads(MutableMapping[K, V]):
         return found[0] if found else default
 
     def count(self) -> int:
-        """Count the entries. Outside a transaction, each shard is counted at its own time."""
+        """Count the entries. This visits every key."""
         return self._handle.count().wait()
 
     def range(
@@ -36,7 +36,10 @@ class _TableReads(MutableMapping[K, V]):
         reverse: bool = False,
         limit: int | None = None,
     ) -> Iterator[tuple[K, V]]:
-        """Iterate over the entries with `start <= key < end`, from one consistent state."""
+        """Iterate over the entries with `start <= key < end`.
+
+        They come from one consistent state, except as described for `Transaction`.
+        """
         return scan(self._handle.range(start, end, (reverse, limit)))
 
     def prefix(
@@ -90,7 +93,14 @@ class _Values(ValuesView[V]):
         return any(value == stored for stored in self)
 
 
-class TransactionTable(TransactionTableBase[K, V], _TableReads[K, V]):
+class SnapshotTable(_TableReads[K, V]):
+    """A read-only table within a snapshot; see `Snapshot.table`."""
+
+    def __init__(self, native: _native.SnapshotTable) -> None:
+        self._handle = native
+
+
+class TransactionTable(TransactionTableBase[K, V], _TableReads[K, V], MutableMapping[K, V]):
     """A table within a transaction; see `Transaction.table`."""
 
     _handle: _native.TransactionTable
@@ -114,7 +124,7 @@ class TransactionTable(TransactionTableBase[K, V], _TableReads[K, V]):
         self.pop(key)
 
 
-class Table(_TableReads[K, V]):
+class Table(_TableReads[K, V], MutableMapping[K, V]):
     """An ordered map; see `Database.table`. Each write is atomic.
 
     Keys are str, bytes, int, float, bool, UUID, None or tuples of them. Values are stored as JSON,

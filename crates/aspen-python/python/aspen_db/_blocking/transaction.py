@@ -2,42 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
+from aspen_db import _native
 from aspen_db._base import TransactionBase, expect
 from aspen_db._blocking.documents import Collection, TransactionCollection
-from aspen_db._blocking.streams import scan
+from aspen_db._blocking.key_reads import KeyReads
 from aspen_db._blocking.table import Table, TransactionTable
-from aspen_db._types import Data, K, V
+from aspen_db._types import K, V
 
 
-class Transaction(TransactionBase):
+class Transaction(TransactionBase, KeyReads):
     """One attempt of a transaction; see `Database.transact`.
 
-    Reads see one consistent state, and the transaction's own writes. Writes are buffered until the
-    commit.
+    Reads see the transaction's own writes. Writes are buffered until the commit.
+
+    The attempt whose result or exception reaches the caller has read one consistent state. On
+    several shards, an earlier attempt can see each shard at a different time before it is retried.
+    Reads from `Database.snapshot` always see one state.
     """
 
-    def get(self, key: Data) -> bytes | None:
-        """Return the value of a key, or None if it does not exist."""
-        return self._handle.get(key).wait()
-
-    def range(
-        self,
-        start: Data | None = None,
-        end: Data | None = None,
-        *,
-        reverse: bool = False,
-        limit: int | None = None,
-    ) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over the keys with `start <= key < end`, and their values."""
-        return scan(self._handle.range(start, end, (reverse, limit)))
-
-    def prefix(
-        self, prefix: Data, *, reverse: bool = False, limit: int | None = None
-    ) -> Iterator[tuple[bytes, bytes]]:
-        """Iterate over the keys that start with a prefix, and their values."""
-        return scan(self._handle.prefix(prefix, (reverse, limit)))
+    _handle: _native.Transaction
 
     def table(self, table: Table[K, V]) -> TransactionTable[K, V]:
         """Return a view of a table whose reads and writes are part of this transaction."""

@@ -9,9 +9,10 @@ import inspect
 import aspen_db
 from aspen_db.aio._coordination import Election, Guard, Message, Queue
 from aspen_db.aio._database import Database, connect, memory, open
-from aspen_db.aio._documents import Collection, TransactionCollection
+from aspen_db.aio._documents import Collection, SnapshotCollection, TransactionCollection
+from aspen_db.aio._snapshot import Snapshot
 from aspen_db.aio._streams import Watch
-from aspen_db.aio._table import Table, TransactionTable
+from aspen_db.aio._table import SnapshotTable, Table, TransactionTable
 from aspen_db.aio._time_series import TimeSeries
 from aspen_db.aio._transaction import Transaction
 
@@ -22,6 +23,9 @@ __all__ = [
     "Guard",
     "Message",
     "Queue",
+    "Snapshot",
+    "SnapshotCollection",
+    "SnapshotTable",
     "Table",
     "TimeSeries",
     "Transaction",

@@ -15,6 +15,7 @@ from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._coordination import Election, Guard, Queue
 from aspen_db.aio._documents import Collection
+from aspen_db.aio._snapshot import Snapshot
 from aspen_db.aio._streams import Scan, Watch, changes
 from aspen_db.aio._table import Table
 from aspen_db.aio._time_series import TimeSeries
@@ -101,6 +102,10 @@ class Database:
             return await self.transact(body, *args, **kwargs)
 
         return wrap_body(run, body)
+
+    @acquiring
+    async def snapshot(self) -> Snapshot:
+        return Snapshot(await wait(_native.Snapshot.take(self._handle)))
 
     def table(self, name: str) -> Table[Any, Any]:
         return Table(self._handle, name)

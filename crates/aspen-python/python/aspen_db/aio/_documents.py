@@ -14,21 +14,12 @@ from aspen_db.aio._calls import wait
 from aspen_db.aio._streams import Scan
 
 
-class _Documents:
+class _DocumentReads:
     def __init__(self, native: _native.Collection) -> None:
         self._handle = native
 
     async def get(self, id: str) -> Document | None:
         return await wait(self._handle.get(id))
-
-    async def insert(self, document: Mapping[str, Any], *, id: str | None = None) -> str:
-        return await wait(self._handle.insert(id, document))
-
-    async def put(self, id: str, document: Mapping[str, Any]) -> None:
-        await wait(self._handle.put(id, document))
-
-    async def delete(self, id: str) -> bool:
-        return await wait(self._handle.delete(id))
 
     def find(
         self, where: Where = None, *, order_by: str | Iterable[str] = (), limit: int | None = None
@@ -42,6 +33,21 @@ class _Documents:
         self, where: Where = None, *, order_by: str | Iterable[str] = (), limit: int | None = None
     ) -> str:
         return await wait(self._handle.explain((where, as_list(order_by), limit)))
+
+
+class SnapshotCollection(_DocumentReads):
+    pass
+
+
+class _Documents(_DocumentReads):
+    async def insert(self, document: Mapping[str, Any], *, id: str | None = None) -> str:
+        return await wait(self._handle.insert(id, document))
+
+    async def put(self, id: str, document: Mapping[str, Any]) -> None:
+        await wait(self._handle.put(id, document))
+
+    async def delete(self, id: str) -> bool:
+        return await wait(self._handle.delete(id))
 
 
 class TransactionCollection(_Documents):

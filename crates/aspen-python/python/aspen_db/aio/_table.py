@@ -16,7 +16,7 @@ from aspen_db.aio._streams import Column, Scan, Watch, changes
 
 
 class _TableReads(Generic[K, V]):
-    _handle: _native.Table | _native.TransactionTable
+    _handle: _native.Table | _native.TransactionTable | _native.SnapshotTable
 
     @overload
     async def get(self, key: K, /) -> V | None: ...
@@ -58,6 +58,11 @@ class _TableReads(Generic[K, V]):
 
     def __aiter__(self) -> AsyncIterator[K]:
         return self.keys()
+
+
+class SnapshotTable(_TableReads[K, V]):
+    def __init__(self, native: _native.SnapshotTable) -> None:
+        self._handle = native
 
 
 class TransactionTable(TransactionTableBase[K, V], _TableReads[K, V]):

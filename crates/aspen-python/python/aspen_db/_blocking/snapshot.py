@@ -1,0 +1,37 @@
+"""Snapshots."""
+
+from __future__ import annotations
+
+from aspen_db import _native
+from aspen_db._base import expect
+from aspen_db._blocking.documents import Collection, SnapshotCollection
+from aspen_db._blocking.key_reads import KeyReads
+from aspen_db._blocking.table import SnapshotTable, Table
+from aspen_db._types import K, V
+
+
+class Snapshot(KeyReads):
+    """A read-only view of one state, on any number of shards; see `Database.snapshot`.
+
+    It holds no locks and needs no closing, so `with` is optional. It stays readable for as long as
+    history is kept, five minutes by default. Once it has expired, reads raise ConflictError.
+    """
+
+    _handle: _native.Snapshot
+
+    def __init__(self, native: _native.Snapshot) -> None:
+        self._handle = native
+
+    def table(self, table: Table[K, V]) -> SnapshotTable[K, V]:
+        """Return a view of a table in this snapshot."""
+        return SnapshotTable(_native.SnapshotTable(self._handle, expect(Table, table)._handle))
+
+    def collection(self, collection: Collection) -> SnapshotCollection:
+        """Return a view of a collection in this snapshot. Queries fail if it did not exist yet."""
+        return SnapshotCollection(expect(Collection, collection)._handle.at(self._handle))
+
+    def __enter__(self) -> Snapshot:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
