@@ -19,7 +19,7 @@ pub(crate) async fn list_names(
             limit: NAME_PAGE_KEYS,
             ..ScanRequest::new(range.clone())
         };
-        let page = store.scan(request).await?;
+        let page = store.scan_first(request).await?;
         for entry in &page.entries {
             let rest = &entry.key.as_bytes()[prefix.len()..];
             let Some(end) = rest.iter().position(|byte| *byte == terminator) else {

@@ -10,7 +10,7 @@ mod options;
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{Key, Projection, ScanRequest, Value, WatchFilter};
+use aspen_core::{Consistency, Key, Projection, ReadError, ScanRequest, Value, WatchFilter};
 use aspen_txn::{RangeQuery, Transaction, TransactionError};
 
 use self::claim::{ClaimOutcome, MessageClaims};
@@ -149,22 +149,36 @@ impl Queue {
         with_timeout(timeout, self.dequeue()).await
     }
 
-    /// Returns the number of messages in each state.
+    /// Returns the number of messages in each state, all at one revision.
     ///
     /// # Errors
     /// If the read fails.
     pub async fn status(&self) -> Result<QueueStatus, CoordinationError> {
-        Ok(QueueStatus {
-            ready: self.count(keys::READY).await?,
-            in_flight: self.count(keys::IN_FLIGHT).await?,
-            dead: self.count(keys::DEAD).await?,
-        })
+        let attempt = || async {
+            self.count_messages().await.map_err(|error| match error {
+                // After a resize or on a lagging replica, start again at a new revision.
+                ReadError::Compacted { .. } | ReadError::FutureRevision { .. } => {
+                    ReadError::Unavailable(error.to_string())
+                }
+                error => error,
+            })
+        };
+        self.keyspace.retry(attempt).await
     }
 
-    async fn count(&self, kind: u8) -> Result<u64, CoordinationError> {
-        let range = self.keyspace.range(&[kind]);
-        let request = ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range) };
-        Ok(self.keyspace.scan(request).await?.count)
+    async fn count_messages(&self) -> Result<QueueStatus, ReadError> {
+        let count = |kind, consistency| {
+            let all = ScanRequest::new(self.keyspace.range(&[kind]));
+            let request = ScanRequest { projection: Projection::CountOnly, consistency, ..all };
+            self.keyspace.store().scan(request)
+        };
+        let ready = count(keys::READY, Consistency::Linearizable).await?;
+        let same_revision = Consistency::AtRevision(ready.revision);
+        Ok(QueueStatus {
+            ready: ready.count,
+            in_flight: count(keys::IN_FLIGHT, same_revision).await?.count,
+            dead: count(keys::DEAD, same_revision).await?.count,
+        })
     }
 
     /// Returns up to `limit` dead letters, oldest first.

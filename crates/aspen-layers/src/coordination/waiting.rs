@@ -39,7 +39,7 @@ impl Keyspace {
     }
 
     /// Tries a read until it succeeds, fails for good, or has failed for too long.
-    async fn retry<T, Fut>(&self, read: impl Fn() -> Fut) -> Result<T, CoordinationError>
+    pub(super) async fn retry<T, Fut>(&self, read: impl Fn() -> Fut) -> Result<T, CoordinationError>
     where
         Fut: Future<Output = Result<T, ReadError>>,
     {

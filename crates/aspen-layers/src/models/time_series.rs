@@ -27,6 +27,7 @@ mod read;
 mod registry;
 mod removal;
 mod rollup;
+mod selection;
 mod selector;
 mod series;
 mod sketch;

@@ -7,6 +7,7 @@ mod conditions;
 mod failed_writes;
 mod guide;
 mod hooked_store;
+mod late_finishes;
 mod pages;
 mod people;
 mod plans;

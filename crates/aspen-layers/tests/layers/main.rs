@@ -11,12 +11,14 @@ mod golden;
 mod guide;
 mod hostile;
 mod order;
+mod shards;
 mod stored;
 mod stores;
 mod support;
 mod typed;
 
 mod coordination;
+mod coordination_beside_writers;
 mod coordination_over_shards;
 mod documents;
 mod index;

@@ -5,6 +5,7 @@ mod concurrency;
 mod guide;
 mod lifecycle;
 mod model;
+mod one_state;
 mod scenarios;
 mod stored;
 mod support;

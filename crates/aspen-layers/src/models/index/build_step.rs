@@ -64,7 +64,12 @@ impl<C: Codec> BuildStep<'_, C> {
             IndexState::Dropping => return Err(missing()),
             IndexState::Disabled => {
                 match clear(self.tx, self.keys, index.number, self.cleared, size).await? {
-                    None => (0, IndexState::Building),
+                    None => {
+                        // An unchecked read can miss an entry whose commit is not finished yet.
+                        let entries = self.keys.entries(index.number)?.range();
+                        self.tx.add_read_conflict_range(entries).await?;
+                        (0, IndexState::Building)
+                    }
                     Some((count, last)) => return Ok(StepOutcome::Cleared(count, last)),
                 }
             }

@@ -11,9 +11,10 @@ use crate::boxed::boxed;
 pub enum Reader {
     /// Reads of a transaction, checked for conflicts at its commit.
     Transaction(Transaction),
-    /// Reads of a transaction that are not checked.
+    /// Reads of a transaction that are not checked. With several shards, they can mix states, so
+    /// that an index disagrees with the records.
     SnapshotReads(SnapshotReads),
-    /// Reads at one revision.
+    /// Reads of one state. The snapshot's range must include the collection.
     Snapshot(Snapshot),
 }
 

@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use aspen_core::Value;
-use aspen_txn::{RangeQuery, Transaction};
+use aspen_txn::{RangeQuery, Snapshot, Transaction, TransactionError};
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 
 use super::keys::SeriesKeys;
 use super::point::floor;
@@ -13,9 +14,26 @@ use super::{Point, TimeSeriesError, block};
 /// How many blocks one page of a read holds.
 const BLOCKS_PER_PAGE: u32 = 500;
 
+/// A transaction or snapshot from which blocks are read.
+pub(crate) trait BlockSource: Sync {
+    fn values(&self, query: RangeQuery) -> BoxStream<'static, Result<Value, TransactionError>>;
+}
+
+impl BlockSource for Transaction {
+    fn values(&self, query: RangeQuery) -> BoxStream<'static, Result<Value, TransactionError>> {
+        self.stream(query).map_ok(|(_, value)| value).boxed()
+    }
+}
+
+impl BlockSource for Snapshot {
+    fn values(&self, query: RangeQuery) -> BoxStream<'static, Result<Value, TransactionError>> {
+        self.stream(query).map_ok(|entry| entry.value).boxed()
+    }
+}
+
 /// Calls `take` for the points of a time range in order, block by block, until it returns false.
 pub(crate) async fn for_each_block(
-    tx: &Transaction,
+    source: &impl BlockSource,
     keys: &SeriesKeys,
     bucket: i64,
     times: Range<i64>,
@@ -24,22 +42,17 @@ pub(crate) async fn for_each_block(
     if times.is_empty() {
         return Ok(());
     }
-    let [first, rest] = block_queries(keys, bucket, &times)?;
-    let mut page = tx.get_range(first).await?;
-    page.next = Some(rest);
-    loop {
-        for (_, value) in &page.entries {
-            let mut points = decoded(value)?;
+    for query in block_queries(keys, bucket, &times)? {
+        let mut blocks = source.values(query);
+        while let Some(block) = blocks.try_next().await? {
+            let mut points = decoded(&block)?;
             points.retain(|point| times.contains(&point.at_ns));
             if !take(points)? {
                 return Ok(());
             }
         }
-        match page.next {
-            Some(query) => page = tx.get_range(query).await?,
-            None => return Ok(()),
-        }
     }
+    Ok(())
 }
 
 /// Returns the queries for the block that a time range starts in, and for the later ones.

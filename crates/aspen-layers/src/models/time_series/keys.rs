@@ -80,6 +80,11 @@ impl RegistryKeys {
         KeyRange::prefix(self.collection.clone())
     }
 
+    /// The keys of the registry alone.
+    pub(crate) fn all(&self) -> KeyRange {
+        KeyRange::prefix(self.prefix.clone())
+    }
+
     /// The keys of one series.
     pub(crate) fn series(&self, id: SeriesId) -> SeriesKeys {
         let prefix = [&self.collection[..], format!("/{:016x}\0", id.0).as_bytes()].concat();
@@ -170,6 +175,10 @@ pub(crate) enum ChunkKind {
 }
 
 impl SeriesKeys {
+    pub(crate) fn all(&self) -> KeyRange {
+        KeyRange::prefix(self.prefix.clone())
+    }
+
     /// The key of the series' state.
     pub(crate) fn state(&self) -> Result<Key, TimeSeriesError> {
         key(&self.prefix, b'h', &[])

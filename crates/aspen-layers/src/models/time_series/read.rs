@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use aspen_core::InvalidRequest;
-use aspen_txn::Transaction;
+use aspen_txn::Snapshot;
 
 use super::blocks::for_each_block;
 use super::point::validate_time;
+use super::selection::Selection;
 use super::series::SeriesId;
-use super::state::SeriesState;
 use super::{Point, Selector, Series, TimeSeries, TimeSeriesError};
 use crate::boxed::boxed;
 
@@ -18,7 +18,7 @@ pub const READ_POINTS_MAX: usize = 1_000_000;
 impl TimeSeries {
     /// Returns the first `limit` points of each matching series, in order, from the start time
     /// (inclusive) to the end time (exclusive). Series with no points in that range are omitted.
-    /// Each series is read at a single revision.
+    /// All series are read from one snapshot, as in [`TimeSeries::query`].
     ///
     /// # Errors
     /// If the total number of points exceeds [`READ_POINTS_MAX`].
@@ -31,8 +31,9 @@ impl TimeSeries {
         validate_time(times.start)?;
         validate_time(times.end)?;
         let (mut all, mut count) = (Vec::new(), 0);
-        for (series, id) in self.registry.select(selector).await? {
-            let points = self.points_of(id, times.clone(), limit).await?;
+        let Selection { series, snapshot } = self.registry.select_to_read(selector).await?;
+        for (series, id) in series {
+            let points = self.points_of(snapshot.as_ref(), id, times.clone(), limit).await?;
             count += points.len();
             within_limit(count)?;
             if !points.is_empty() {
@@ -45,28 +46,26 @@ impl TimeSeries {
     #[boxed]
     async fn points_of(
         &self,
+        snapshot: Option<&Snapshot>,
         id: SeriesId,
         times: Range<i64>,
         limit: usize,
     ) -> Result<Vec<Point>, TimeSeriesError> {
         let keys = self.registry.series_keys(id);
-        let body = async |tx: Transaction| {
-            let state = SeriesState::of(tx.get(&keys.state()?).await?.as_ref())?;
-            let mut found = Vec::new();
-            if state.dropped {
-                return Ok(found);
-            }
-            let times = times.start.max(state.floor())..times.end;
-            for_each_block(&tx, &keys, self.options.bucket_ns, times, |points| {
-                found.extend(points);
-                found.truncate(limit);
-                within_limit(found.len())?;
-                Ok(found.len() < limit)
-            })
-            .await?;
-            Ok::<_, TimeSeriesError>(found)
-        };
-        self.registry.database.run(body).await
+        let (snapshot, state) = self.registry.begin_read(snapshot, &keys).await?;
+        let mut found = Vec::new();
+        if state.dropped {
+            return Ok(found);
+        }
+        let times = times.start.max(state.floor())..times.end;
+        for_each_block(&snapshot, &keys, self.options.bucket_ns, times, |points| {
+            found.extend(points);
+            found.truncate(limit);
+            within_limit(found.len())?;
+            Ok(found.len() < limit)
+        })
+        .await?;
+        Ok(found)
     }
 }
 

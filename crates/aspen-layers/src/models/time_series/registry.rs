@@ -1,16 +1,13 @@
 //! The series of a collection: their ids by name and tags, and their names by id.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use aspen_core::{InvalidRequest, Key, KeyRange, Value, codec, runtime};
+use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, Transaction};
-use futures_util::TryStreamExt;
 
 use super::keys::{RegistryKeys, SeriesKeys, id_in};
 use super::layer::{encoded, missing};
 use super::rollup::corrupt;
 use super::series::SeriesId;
-use super::{Matcher, Selector, Series, TimeSeriesError};
+use super::{Series, TimeSeriesError};
 use crate::RemovalProgress;
 use crate::boxed::boxed;
 use crate::models::removal_mark::set_removal_mark;
@@ -116,98 +113,6 @@ impl SeriesRegistry {
             tx.set(key, Value::default())?;
         }
         Ok(id)
-    }
-
-    /// The series that a selector matches, in their order.
-    #[boxed]
-    pub(crate) async fn select(
-        &self,
-        selector: &Selector,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let body = async |tx: Transaction| self.select_in(&tx, selector).await;
-        self.database.run(body).await
-    }
-
-    async fn select_in(
-        &self,
-        tx: &Transaction,
-        selector: &Selector,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let mut candidates: Option<BTreeSet<SeriesId>> = None;
-        for matcher in &selector.matchers {
-            let Some(ids) = self.indexed(tx, &selector.metric, matcher).await? else { continue };
-            candidates = Some(match candidates {
-                Some(candidates) => candidates.intersection(&ids).copied().collect(),
-                None => ids,
-            });
-        }
-        let mut series = match candidates {
-            Some(ids) => self.named(tx, ids.into_iter().collect()).await?,
-            None => self.all_of_metric(tx, &selector.metric).await?,
-        };
-        series.retain(|series, _| selector.matches(series));
-        Ok(series)
-    }
-
-    /// The ids of the series for which a matcher holds, from the tag index; `None` for a matcher
-    /// that the index cannot answer.
-    async fn indexed(
-        &self,
-        tx: &Transaction,
-        metric: &str,
-        matcher: &Matcher,
-    ) -> Result<Option<BTreeSet<SeriesId>>, TimeSeriesError> {
-        let ranges = match matcher {
-            Matcher::In { tag, values } => {
-                let ranges =
-                    values.iter().map(|value| self.keys.all_tagged(metric, tag, Some(value)));
-                ranges.collect::<Result<Vec<KeyRange>, _>>()?
-            }
-            Matcher::Exists { tag } => vec![self.keys.all_tagged(metric, tag, None)?],
-            Matcher::Not(_) => return Ok(None),
-        };
-        let mut ids = BTreeSet::new();
-        for range in ranges {
-            let mut entries = tx.snapshot().stream(RangeQuery::new(range).page(10_000));
-            while let Some((key, _)) = entries.try_next().await? {
-                let id = id_in(&key).ok_or_else(|| corrupt("the tag index", "truncated key"))?;
-                ids.insert(SeriesId(id));
-                within_selection(ids.len())?;
-            }
-        }
-        Ok(Some(ids))
-    }
-
-    async fn named(
-        &self,
-        tx: &Transaction,
-        ids: Vec<SeriesId>,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let mut named = BTreeMap::new();
-        for ids in ids.chunks(LOOKED_UP_AT_ONCE) {
-            let keys = ids.iter().map(|id| self.keys.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
-            let found = tx.snapshot().get_many(&keys).await?;
-            for (id, value) in ids.iter().zip(found) {
-                let value = value.ok_or_else(|| corrupt("the tag index", "unknown series id"))?;
-                named.insert(series_of(&value)?, *id);
-            }
-        }
-        Ok(named)
-    }
-
-    async fn all_of_metric(
-        &self,
-        tx: &Transaction,
-        metric: &str,
-    ) -> Result<BTreeMap<Series, SeriesId>, TimeSeriesError> {
-        let range = RangeQuery::new(self.keys.of_metric(metric)?).page(10_000);
-        let mut entries = tx.snapshot().stream(range);
-        let mut ids = Vec::new();
-        while let Some((_, value)) = entries.try_next().await? {
-            ids.push(id_of(&value)?);
-            within_selection(ids.len())?;
-        }
-        self.named(tx, ids).await
     }
 
     /// A page of all series in the order of their ids, after one of them.
@@ -350,6 +255,6 @@ pub(crate) fn series_of(value: &Value) -> Result<Series, TimeSeriesError> {
     codec::decode(value.as_bytes()).map_err(|error| corrupt("the registry", error))
 }
 
-fn within_selection(count: usize) -> Result<(), InvalidRequest> {
+pub(crate) fn within_selection(count: usize) -> Result<(), InvalidRequest> {
     InvalidRequest::check_limit("SELECTED_SERIES_MAX", SELECTED_SERIES_MAX, count)
 }

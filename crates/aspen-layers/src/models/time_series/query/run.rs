@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use aspen_core::InvalidRequest;
-use aspen_txn::{RangeQuery, Transaction};
+use aspen_core::{InvalidRequest, KeyValue};
+use aspen_txn::{RangeQuery, Snapshot};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::calendar::window_start;
@@ -15,9 +15,9 @@ use crate::time_series::blocks::for_each_block;
 use crate::time_series::keys::{ChunkKind, SeriesKeys, time_in};
 use crate::time_series::point::floor;
 use crate::time_series::rollup::{RollupValue, chunk_of, corrupt, decode_chunk};
+use crate::time_series::selection::Selection;
 use crate::time_series::series::SeriesId;
 use crate::time_series::sketch::Sketch;
-use crate::time_series::state::SeriesState;
 use crate::time_series::summary::{self, Summary};
 use crate::time_series::{Series, TimeSeries, TimeSeriesError};
 
@@ -34,17 +34,19 @@ impl TimeSeries {
     /// Runs a query. Returns one group per combination of values of the grouping tags, in sorted
     /// order, or no groups if no series match.
     ///
-    /// Each series is read at a single revision, which includes all earlier batches. Different
-    /// series are read at different revisions.
+    /// All series are read from one snapshot, which includes all earlier batches. The query must
+    /// finish while that history is retained. A plain `ShardedStore` has no cross-shard snapshots,
+    /// so there each series is read at its own revision.
     ///
     /// # Errors
     /// If the result exceeds [`QUERY_WINDOWS_MAX`] or [`crate::time_series::SELECTED_SERIES_MAX`];
     /// otherwise transaction errors.
     pub async fn query(&self, query: &Query) -> Result<Vec<Group>, TimeSeriesError> {
         query.validate()?;
-        let series = self.registry.select(&query.selector).await?;
+        let Selection { series, snapshot } = self.registry.select_to_read(&query.selector).await?;
+        let snapshot = snapshot.as_ref();
         let read = stream::iter(series)
-            .map(async |(series, id)| Ok((series, self.windows_of(id, query).await?)))
+            .map(async |(series, id)| Ok((series, self.windows_of(snapshot, id, query).await?)))
             .buffered(SERIES_IN_FLIGHT);
         let groups = read
             .try_fold(GroupBuilder::default(), async |mut groups, (series, windows)| {
@@ -58,27 +60,25 @@ impl TimeSeries {
     #[boxed]
     async fn windows_of(
         &self,
+        snapshot: Option<&Snapshot>,
         id: SeriesId,
         query: &Query,
     ) -> Result<SeriesWindows, TimeSeriesError> {
         let keys = self.registry.series_keys(id);
-        let body = async |tx: Transaction| {
-            let state = SeriesState::of(tx.get(&keys.state()?).await?.as_ref())?;
-            let mut reader = SeriesReader { tx, keys: &keys, query, windows: BTreeMap::new() };
-            let segments = plan(query, &self.options, &state).into_iter();
-            // The points of a dropped series that are not deleted yet do not count.
-            for segment in segments.filter(|_| !state.dropped) {
-                reader.read(segment, self.options.bucket_ns).await?;
-            }
-            Ok::<_, TimeSeriesError>(reader.windows)
-        };
-        self.registry.database.run(body).await
+        let (snapshot, state) = self.registry.begin_read(snapshot, &keys).await?;
+        let mut reader = SeriesReader { snapshot, keys: &keys, query, windows: BTreeMap::new() };
+        let segments = plan(query, &self.options, &state).into_iter();
+        // The points of a dropped series that are not deleted yet do not count.
+        for segment in segments.filter(|_| !state.dropped) {
+            reader.read(segment, self.options.bucket_ns).await?;
+        }
+        Ok(reader.windows)
     }
 }
 
 /// Reads one series into the windows of a query.
 struct SeriesReader<'a> {
-    tx: Transaction,
+    snapshot: Snapshot,
     keys: &'a SeriesKeys,
     query: &'a Query,
     windows: SeriesWindows,
@@ -88,19 +88,33 @@ impl SeriesReader<'_> {
     async fn read(&mut self, segment: TimeSegment, bucket: i64) -> Result<(), TimeSeriesError> {
         let TimeSegment { from, to, rollup } = segment;
         let Some(width) = rollup else { return self.read_points(from, to, bucket).await };
-        let (tx, keys) = (self.tx.clone(), self.keys);
-        for_each_window(&tx, keys, ChunkKind::Summaries, width, from..to, |at, part: Summary| {
-            summary::append(&mut self.window(at)?.summary, &part);
-            Ok(())
-        })
+        let (snapshot, keys) = (self.snapshot.clone(), self.keys);
+        for_each_window(
+            &snapshot,
+            keys,
+            ChunkKind::Summaries,
+            width,
+            from..to,
+            |at, part: Summary| {
+                summary::append(&mut self.window(at)?.summary, &part);
+                Ok(())
+            },
+        )
         .await?;
         if !self.query.needs_sketch() {
             return Ok(());
         }
-        for_each_window(&tx, keys, ChunkKind::Sketches, width, from..to, |at, part: Sketch| {
-            self.window(at)?.sketch.get_or_insert_default().merge(&part);
-            Ok(())
-        })
+        for_each_window(
+            &snapshot,
+            keys,
+            ChunkKind::Sketches,
+            width,
+            from..to,
+            |at, part: Sketch| {
+                self.window(at)?.sketch.get_or_insert_default().merge(&part);
+                Ok(())
+            },
+        )
         .await
     }
 
@@ -110,8 +124,9 @@ impl SeriesReader<'_> {
         to: i64,
         bucket: i64,
     ) -> Result<(), TimeSeriesError> {
-        let (tx, keys, sketches) = (self.tx.clone(), self.keys, self.query.needs_sketch());
-        for_each_block(&tx, keys, bucket, from..to, |points| {
+        let (snapshot, keys, sketches) =
+            (self.snapshot.clone(), self.keys, self.query.needs_sketch());
+        for_each_block(&snapshot, keys, bucket, from..to, |points| {
             for point in points {
                 let window = self.window(point.at_ns)?;
                 summary::push(&mut window.summary, point);
@@ -147,7 +162,7 @@ fn too_many_windows(len: usize) -> InvalidRequest {
 
 /// Calls `take` for the windows of a roll-up in order.
 async fn for_each_window<T: RollupValue>(
-    tx: &Transaction,
+    snapshot: &Snapshot,
     keys: &SeriesKeys,
     kind: ChunkKind,
     width: i64,
@@ -157,8 +172,8 @@ async fn for_each_window<T: RollupValue>(
     let range = keys.chunks(kind, width, chunk_of::<T>(times.start, width), times.end)?;
     let mut next = Some(RangeQuery::new(range));
     while let Some(query) = next {
-        let page = tx.get_range(query).await?;
-        for (key, value) in &page.entries {
+        let page = snapshot.get_range(query).await?;
+        for KeyValue { key, value, .. } in &page.entries {
             let chunk = time_in(key).ok_or_else(|| corrupt("a roll-up", "truncated key"))?;
             let mut windows = BTreeMap::new();
             decode_chunk(value.as_bytes(), chunk, width, &mut windows)?;
