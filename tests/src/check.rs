@@ -9,7 +9,9 @@ pub mod linearizability;
 pub mod revisions;
 pub mod serializability;
 
+mod counts;
 mod violation;
 
+pub use counts::{Counts, count, take_counts};
 pub use linearizability::check_linearizable;
 pub use violation::Violation;

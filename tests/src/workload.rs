@@ -98,7 +98,7 @@ use write_during_read::WriteDuringRead;
 pub struct Context {
     /// Which client this is.
     pub client: ClientId,
-    /// How many clients run the workload; their ids are below this number.
+    /// How many clients with write rights run the workload; their ids are below this number.
     pub clients: u64,
     /// The store as this client reaches it.
     pub store: Arc<dyn KeyValueStore>,
@@ -120,6 +120,15 @@ pub struct Context {
     pub random: SeededRandom,
     /// Set when the clients are to stop.
     pub stop: Stop,
+}
+
+/// The number of the client to which the simulator gives only read rights.
+pub(crate) const READ_ONLY_CLIENT: u64 = 800;
+
+impl Context {
+    fn may_write(&self) -> bool {
+        self.client.0 != READ_ONLY_CLIENT
+    }
 }
 
 /// Creates a new client with the given number.
@@ -177,6 +186,11 @@ pub fn mixed(before: &str) -> Arc<dyn Workload> {
     Arc::new(Mixed::new("mixed", parts(before)))
 }
 
+/// A new instance of the workload `sharded_lists` that also runs SQL through a real client.
+pub fn lists_with_sql(client: aspen_client::Client) -> Arc<dyn Workload> {
+    Arc::new(ShardedLists::new("", Some(client)))
+}
+
 /// A new instance of the workload of this name; `None` when there is none.
 pub fn named(name: &str) -> Option<Arc<dyn Workload>> {
     let others = [etcd(), background("liveness"), background("overload")];
@@ -219,7 +233,7 @@ fn parts(before: &str) -> Vec<Arc<dyn Workload>> {
         Arc::new(Transactions::new(before)),
         Arc::new(Serializability::new(before)),
         Arc::new(ShardedBank::new(before)),
-        Arc::new(ShardedLists::new(before)),
+        Arc::new(ShardedLists::new(before, None)),
         Arc::new(ShardedPhantom::new(before)),
         Arc::new(ShardedRing::new(before)),
         Arc::new(ShardedWatch::new(before)),

@@ -23,6 +23,7 @@ mod simulating {
     use std::process::ExitCode;
     use std::time::Duration;
 
+    use aspen_tests::check::Counts;
     use aspen_tests::sim::{Artifact, Batch, Failure, Plan, Report, Summary, minimize, run};
     use aspen_tests::workload;
     use clap::Parser;
@@ -187,14 +188,20 @@ mod simulating {
 
     fn print_verdict(report: &Report) {
         let (digest, events) = report.digest;
-        let operations = report.history.operations.len();
-        println!(
-            "digest {digest:016x}, {events} events, {operations} operations, {} ms simulated",
-            report.simulated_ms
-        );
+        println!("digest {digest:016x}, {events} events, {} ms simulated", report.simulated_ms);
+        print_counts(&report.checked);
         match &report.verdict {
             Ok(()) => println!("every promise was kept"),
             Err(violation) => println!("broken: {violation}"),
+        }
+    }
+
+    fn print_counts(checked: &Counts) {
+        println!("checked:");
+        for (checker, kinds) in checked {
+            let kinds: Vec<String> =
+                kinds.iter().map(|(kind, number)| format!("{number} {kind}")).collect();
+            println!("  {checker}: {}", kinds.join(", "));
         }
     }
 
@@ -211,7 +218,8 @@ mod simulating {
             summary.seeds_per_second(),
             summary.simulated_ms as f64 / 1_000.0,
         );
-        println!("{} operations; faults: {:?}", summary.operations, summary.faults);
+        println!("faults: {:?}", summary.faults);
+        print_counts(&summary.checked);
         for (promise, seeds) in &summary.broken {
             println!("broken in {} seeds: {promise}: {seeds:?}", seeds.len());
         }

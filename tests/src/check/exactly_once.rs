@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Violation;
+use super::{Violation, count};
 use crate::history::{ListOp, TransactionHistory, TransactionRecord, precedes};
 
 const INVARIANT: &str = "exactly once";
@@ -32,6 +32,7 @@ pub fn check_lists(
             }
         }
     }
+    count(INVARIANT, "appends", appends.values().map(BTreeMap::len).sum());
     let keys: BTreeSet<&str> =
         appends.keys().copied().chain(found.keys().map(String::as_str)).collect();
     let nothing = BTreeMap::new();

@@ -20,7 +20,7 @@ mod writers;
 #[cfg(test)]
 mod tests;
 
-use super::Violation;
+use super::{Violation, count};
 use crate::history::RevisionHistory;
 
 /// Whether the transactions of one group happened in the order of their revisions.
@@ -28,6 +28,7 @@ use crate::history::RevisionHistory;
 /// # Errors
 /// The violation names the transactions that contradict each other.
 pub fn check_revisions(history: &RevisionHistory) -> Result<(), Violation> {
+    count("revision order", "transactions", history.transactions.len());
     let writers = writers::Writers::of(history)?;
     clock::check(history, &writers)?;
     snapshots::check(history, &writers)

@@ -23,7 +23,7 @@ mod lists;
 #[cfg(test)]
 mod tests;
 
-use super::Violation;
+use super::{Violation, count};
 use crate::history::TransactionHistory;
 use graph::Graph;
 use lists::ObservedLists;
@@ -54,6 +54,8 @@ pub fn check_serializable(
     real_time: RealTime,
 ) -> Result<(), Violation> {
     let lists = ObservedLists::of(history)?;
+    let effective = lists.effective.iter().filter(|is_effective| **is_effective);
+    count("serializability", "transactions and reads", effective.count());
     let graph = Graph::of(history, &lists, real_time);
     match cycle::find(&graph) {
         Some(cycle) => Err(cycle.violation(history)),

@@ -22,7 +22,7 @@ use super::setup::Setup;
 use super::store::ThinkingStore;
 use super::trace;
 use super::world::{DiskTimes, World};
-use crate::check::{Violation, check_linearizable};
+use crate::check::{Counts, Violation, check_linearizable, count, take_counts};
 use crate::history::{ClientId, History, Recorder};
 use crate::workload::{self, Context, SeededRandom, Stop, Workload};
 
@@ -88,6 +88,8 @@ pub struct Report {
     pub tail: Vec<String>,
     /// What clients did to single keys.
     pub history: History,
+    /// The observations that each checker judged.
+    pub checked: Counts,
     /// The first broken promise.
     pub verdict: Result<(), Violation>,
     /// Simulated time in milliseconds.
@@ -135,7 +137,7 @@ fn run_here(plan: Plan, keep_trace: bool, directory: &Path) -> Report {
     }));
     let (verdict, simulated_ms) = caught.unwrap_or_else(|panic| (Err(panicked(&*panic)), 0));
     let (digest, tail, history) = (trace::digest(), trace::tail(), recorder.history());
-    Report { digest, tail, history, verdict, simulated_ms }
+    Report { digest, tail, history, checked: take_counts(), verdict, simulated_ms }
 }
 
 fn panicked(panic: &(dyn std::any::Any + Send)) -> Violation {
@@ -219,7 +221,9 @@ pub(super) async fn play(
     }
     compare(cluster).await?;
     verify(cluster, &world.operator()).await?;
-    check_linearizable(&recorder.history())
+    let history = recorder.history();
+    count("linearizability", "single-key operations", history.operations.len());
+    check_linearizable(&history)
 }
 
 type Clients = Vec<JoinHandle<Result<(), Violation>>>;
@@ -242,7 +246,8 @@ fn start_clients(
             result
         })
     };
-    (0..cluster.setup.clients).map(start).collect()
+    let reader = cluster.setup.checks_read_paths().then_some(workload::READ_ONLY_CLIENT);
+    (0..cluster.setup.clients).chain(reader).map(start).collect()
 }
 
 async fn end_clients(clients: Clients) -> Result<(), Violation> {

@@ -105,6 +105,8 @@ impl Setup {
             "contention" => setup.without_random_delays(),
             "liveness" => setup.for_liveness(),
             "overload" => setup.for_overload(),
+            // Longer pauses would outlast the locks that its reads are meant to meet.
+            "sharded_lists" => Self { think_ms_max: setup.think_ms_max / 10, ..setup },
             _ => setup,
         }
     }
@@ -122,7 +124,15 @@ impl Setup {
     pub(crate) fn buggify(&self) {
         let (taken_up, happens) = self.buggify_per_mille;
         buggify_everywhere(f64::from(taken_up) / 1_000.0, f64::from(happens) / 1_000.0);
+        if self.checks_read_paths() {
+            buggify_at("finish-late", 0.5);
+        }
         self.buggify_always.iter().for_each(|point| buggify_at(point, 1.0));
+    }
+
+    /// Returns whether the run has a read-only client, and many transactions that finish late.
+    pub(crate) fn checks_read_paths(&self) -> bool {
+        self.workload == "sharded_lists"
     }
 
     /// Whether the number of shards may change during the run.
@@ -147,7 +157,7 @@ impl Setup {
 
     /// Whether clients read by the leader's lease, and so rely on clocks that run alike.
     pub(crate) fn trusts_leases(&self) -> bool {
-        matches!(self.workload.as_str(), "lease_register" | "mixed")
+        matches!(self.workload.as_str(), "lease_register" | "sharded_lists" | "mixed")
     }
 }
 

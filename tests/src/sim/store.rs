@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::access::KeySet;
 use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::turn::Turns;
@@ -58,6 +59,13 @@ impl KeyValueStore for ThinkingStore {
         self.think().await;
         let result = self.store.scan(request).await;
         self.record("scan", &result, result.as_ref().map_or(0, |page| page.revision.get()));
+        result
+    }
+
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        self.think().await;
+        let result = self.store.scan_first(request).await;
+        self.record("first page", &result, result.as_ref().map_or(0, |page| page.revision.get()));
         result
     }
 
@@ -138,6 +146,23 @@ impl Shards for ThinkingStore {
         let result = self.store.shards().ok_or_else(bug)?.snapshot(range).await;
         self.record("snapshot of shards", &result, 0);
         result
+    }
+
+    async fn snapshot_of_keys(
+        &self,
+        keys: &KeySet,
+        optional: &[ShardId],
+    ) -> Result<BTreeMap<ShardId, Revision>, WriteError> {
+        self.think().await;
+        let bug = || WriteError::not_applied(WriteFailure::Bug(ONE_SHARD.to_owned()));
+        let result = self.store.shards().ok_or_else(bug)?.snapshot_of_keys(keys, optional).await;
+        self.record("snapshot of keys", &result, 0);
+        result
+    }
+
+    async fn readable_keys(&self) -> Result<Option<KeySet>, ReadError> {
+        let shards = self.store.shards().ok_or_else(|| ReadError::Bug(ONE_SHARD.to_owned()))?;
+        shards.readable_keys().await
     }
 
     async fn commit(

@@ -5,10 +5,12 @@
 //! transaction audits all accounts, while plain writes and atomic adds keep changing the keys that
 //! it reads. Some transactions are dropped or stall midway, as if their client had died.
 //!
-//! Faults may delay anything, so starvation is judged in a separate phase ([`fairness`]).
+//! Faults may delay anything, so starvation is judged in separate phases: among writers
+//! ([`fairness`]), and between readers and writers ([`progress`]).
 
 mod accounts;
 mod fairness;
+mod progress;
 mod task;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -105,7 +107,8 @@ impl Workload for Contention {
     }
 
     async fn check_fairness(&self, connect: &Connect<'_>) -> Result<(), Violation> {
-        fairness::check(&self.accounts, self.short_role(), connect).await
+        fairness::check(&self.accounts, self.short_role(), connect).await?;
+        progress::check(connect).await
     }
 
     async fn check(&self, context: &Context) -> Result<(), Violation> {

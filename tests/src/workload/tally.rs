@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::write_outcome::WriteOutcome;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// Counts attempts. An attempt counts as possible from before it is sent, so that it stays counted
 /// as possible when its client is stopped before the answer.
@@ -41,6 +41,7 @@ impl Tally {
 
     /// Checks how often it happened, given how many were acknowledged before that was read.
     pub(super) fn check(&self, what: &str, sure: u64, found: u64) -> Result<(), Violation> {
+        count("exactly once", "counters", 1);
         let possible = self.possible();
         if (sure..=possible).contains(&found) {
             return Ok(());

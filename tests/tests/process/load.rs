@@ -129,6 +129,10 @@ impl KeyValueStore for CountingStore {
         self.store.scan(request).await
     }
 
+    async fn scan_first(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        self.store.scan_first(request).await
+    }
+
     async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
         let outcome = self.store.write(command).await?;
         self.acknowledged.fetch_add(1, Ordering::SeqCst);

@@ -39,6 +39,7 @@ mod operations_page;
 mod outage;
 mod paused_leader;
 mod rate_limits;
+mod reads;
 mod recovery;
 mod relays;
 mod released;

@@ -100,6 +100,21 @@ fn slow_a_read_that_ignores_locks_is_found() {
 }
 
 #[test]
+fn slow_a_scan_that_ignores_later_locks_is_found() {
+    is_found("scan-ignores-later-locks", "sharded_lists", 10);
+}
+
+#[test]
+fn slow_a_read_of_two_moments_is_found() {
+    is_found("read-of-two-moments", "sharded_lists", 10);
+}
+
+#[test]
+fn slow_a_reader_that_retries_without_a_snapshot_is_found() {
+    is_found("reader-without-snapshot", "contention", 10);
+}
+
+#[test]
 fn slow_a_recovery_that_commits_what_is_undecided_is_found() {
     is_found("recovery-commits", "sharded_bank", 40);
 }

@@ -14,6 +14,7 @@ use super::letter::Delivery;
 use super::peers::PeerAnswer;
 use super::{Kind, Party, Server, SimNetwork};
 use crate::sim::oracle::{Oracle, Replica};
+use crate::workload::READ_ONLY_CLIENT;
 
 /// How many requests of clients share a batch, at most, as a real connection gathers them.
 const BATCH_MAX: usize = 32;
@@ -151,7 +152,8 @@ async fn answer_encoded(handlers: Handlers, delivery: Delivery) {
 }
 
 fn caller(from: Party) -> Caller {
-    Caller { endpoint: from.endpoint(), rights: Rights::Admin, expires_ms: None }
+    let rights = if from == Party::Client(READ_ONLY_CLIENT) { Rights::Read } else { Rights::Admin };
+    Caller { endpoint: from.endpoint(), rights, expires_ms: None }
 }
 
 async fn answer_clients(handlers: Handlers, from: Party, batch: Vec<Delivery>) {

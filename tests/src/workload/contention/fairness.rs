@@ -13,7 +13,7 @@ use futures_util::future::try_join_all;
 
 use super::accounts::Accounts;
 use super::task::{Attempts, Role, Task};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 use crate::workload::{Connect, Context};
 
 const CLIENTS: usize = 4;
@@ -74,6 +74,7 @@ async fn repeat(task: Task<'_>, role: Role, finished: &AtomicU64) -> Result<(), 
 }
 
 fn judge(role: Role, attempts: &Attempts, overtaken: u64) -> Result<(), Violation> {
+    count("fairness", "transactions and writes", 1);
     let tried_too_often = match attempts {
         Ok(attempts) => *attempts > ATTEMPTS_MAX,
         // Other errors can occur without faults, for example when a leader is moved.
