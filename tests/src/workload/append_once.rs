@@ -22,7 +22,7 @@ use super::runs::Runs;
 use super::tally::Tally;
 use super::write_outcome::WriteAnswer;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 use crate::history::ClientId;
 
 /// Entries that were appended, and how often each client has set its key.
@@ -136,6 +136,7 @@ impl Workload for AppendOnce {
                 _ => {}
             }
         }
+        count("append_once", "entries", entries.len());
         self.entries.check(&entries)?;
         for (client, tally, sure) in sure {
             let key = self.set_key(client);

@@ -24,7 +24,7 @@ use super::runs::Runs;
 use super::snapshot::RangeSnapshot;
 use super::write_outcome::WriteAnswer;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many accounts there are: few, so that transfers conflict.
 const ACCOUNTS: u64 = 4;
@@ -135,6 +135,7 @@ impl Bank {
 
     /// The balances of a snapshot, if their sum is the money that was paid in.
     fn balances(&self, snapshot: &RangeSnapshot) -> Result<BTreeMap<u64, u64>, Violation> {
+        count("bank", "audits", 1);
         let opened = self.keys.key(OPENED);
         let mut balances = BTreeMap::new();
         for entry in snapshot.entries.iter().filter(|entry| entry.key != opened) {

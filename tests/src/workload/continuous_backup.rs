@@ -6,7 +6,10 @@
 //! One client follows the store; now and then it dies and starts again. When it has recorded a
 //! moment, it reads the keys at the revisions of that moment. The others set and delete keys of
 //! several shards, one by one and together. In the end some of the moments are restored, each into
-//! an empty store with another number of shards, and so is the last state.
+//! an empty store with another number of shards, and so is the last state. Each moment must also
+//! be a consistent state of the [`orders`].
+
+mod orders;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,10 +30,11 @@ use aspen_sharding::ShardedStore;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
+use self::orders::Orders;
 use super::key_space::{KeySpace, text};
 use super::retry::ServeDeadline;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many keys there are, each in a partition of its own.
 const KEYS: u64 = 12;
@@ -54,6 +58,7 @@ pub(super) struct BackupWorkload {
     before: String,
     is_of_cluster: bool,
     directory: BackupPlace,
+    orders: Orders,
     moments: Mutex<Vec<(Revisions, Contents)>>,
 }
 
@@ -78,7 +83,8 @@ impl Drop for BackupPlace {
 impl BackupWorkload {
     pub(super) fn new(before: &str) -> Self {
         let (directory, moments) = (BackupPlace::new(), Mutex::default());
-        Self { before: before.to_owned(), is_of_cluster: false, directory, moments }
+        let orders = Orders::new(format!("{before}backup-"));
+        Self { before: before.to_owned(), is_of_cluster: false, directory, orders, moments }
     }
 
     /// Also records the etcd keyspace and the credentials.
@@ -100,6 +106,9 @@ impl BackupWorkload {
 
     async fn write(&self, context: &Context) -> Result<(), Violation> {
         let random = &context.random;
+        if random.one_in(4) {
+            return self.orders.place(context).await;
+        }
         let operation = || {
             let (key, value) = (self.key(random.below(KEYS)), text(random.below(1_000)));
             match random.below(6) {
@@ -181,6 +190,7 @@ impl BackupWorkload {
         revisions: &Revisions,
         expected: &Contents,
     ) -> Result<(), Violation> {
+        count("backup", "restores", 1);
         let broken = |detail: String| Violation::new("a recorded moment can be restored", detail);
         let moment = PastMoment::Position(revisions.clone());
         let state = PastState::find(&self.directory.0, &moment);
@@ -246,6 +256,7 @@ impl Workload for BackupWorkload {
             runtime::sleep(LOOK_EVERY).await;
         }
         let moments = std::mem::take(&mut *self.moments.lock());
+        moments.iter().try_for_each(|(_, contents)| self.orders.check(contents))?;
         for number in 0..RESTORED.min(moments.len()) {
             let chosen = match number {
                 0 => moments.len() - 1,

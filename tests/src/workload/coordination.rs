@@ -6,6 +6,8 @@
 //! and none whose sending failed; a message is delivered to one receiver at a time within its
 //! visibility timeout, and never again after its receiver acknowledged it. After the faults
 //! everything can be acquired, and the queue empties.
+//!
+//! Message ids are in commit order, and a consumer that finds nothing has skipped no message.
 
 mod holder_tracker;
 mod message_tracker;
@@ -13,7 +15,7 @@ mod message_tracker;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use aspen_layers::coordination::{CoordinationError, Coordinator, Queue, QueueOptions};
+use aspen_layers::coordination::{CoordinationError, Coordinator, MessageId, Queue, QueueOptions};
 use async_trait::async_trait;
 
 use self::holder_tracker::{Held, HolderTracker};
@@ -21,7 +23,7 @@ use self::message_tracker::MessageTracker;
 use super::key_space::text;
 use super::locks::{served, with_timeout};
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// The TTL of leases, in milliseconds; near the minimum, so that many expire.
 const TTL_MS: std::ops::Range<u64> = 1_000..3_000;
@@ -160,15 +162,26 @@ impl Coordination {
 
     async fn send(&self, context: &Context) -> Result<(), Violation> {
         let name = self.messages.begin(context.client.0);
+        let newest = self.messages.newest();
         let sent = with_timeout(context, self.queue(context).enqueue(text(&name))).await;
         self.messages.sent(&name, &sent);
-        served(sent).map(drop)
+        let Some(id) = served(sent)? else { return Ok(()) };
+        count("coordination", "message ids", 1);
+        if Some(id) <= newest {
+            return Err(Violation::new(
+                "message ids are in commit order",
+                format!("{id} after {newest:?}"),
+            ));
+        }
+        Ok(())
     }
 
-    async fn receive(&self, context: &Context) -> Result<(), Violation> {
+    async fn receive(&self, context: &Context, queue: &Queue) -> Result<(), Violation> {
+        let newest = self.messages.newest();
         let since = self.messages.before_delivery();
-        let taken = with_timeout(context, self.queue(context).try_dequeue()).await;
-        let Some(message) = served(taken)?.flatten() else { return Ok(()) };
+        let taken = with_timeout(context, queue.try_dequeue()).await;
+        let Some(taken) = served(taken)? else { return Ok(()) };
+        let Some(message) = taken else { return check_none_ready(context, queue, newest).await };
         let name = self.messages.delivered(&since, &message)?;
         context.think().await;
         match context.random.below(4) {
@@ -235,6 +248,22 @@ impl Coordination {
     }
 }
 
+/// Checks that a consumer that found the queue empty has left no message up to `newest` behind.
+async fn check_none_ready(
+    context: &Context,
+    queue: &Queue,
+    newest: Option<MessageId>,
+) -> Result<(), Violation> {
+    let Some(ready) = served(with_timeout(context, Box::pin(queue.peek(1))).await)? else {
+        return Ok(());
+    };
+    count("coordination", "empty polls", 1);
+    let Some(skipped) = ready.first().filter(|message| Some(message.id) <= newest) else {
+        return Ok(());
+    };
+    Err(Violation::new("a consumer finds every acknowledged message", format!("{skipped:?}")))
+}
+
 #[async_trait]
 impl Workload for Coordination {
     fn name(&self) -> &'static str {
@@ -246,6 +275,8 @@ impl Workload for Coordination {
     }
 
     async fn run(&self, context: Context) -> Result<(), Violation> {
+        // One handle, so that it remembers the head of the queue.
+        let queue = self.queue(&context);
         while !context.stop.is_set() {
             context.think().await;
             match context.random.below(8) {
@@ -257,7 +288,7 @@ impl Workload for Coordination {
                 }
                 3 => self.hold(&context, Wanted::Leading).await?,
                 4 | 5 => self.send(&context).await?,
-                _ => self.receive(&context).await?,
+                _ => self.receive(&context, &queue).await?,
             }
         }
         Ok(())

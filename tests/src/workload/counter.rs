@@ -13,7 +13,7 @@ use super::guard::Guard;
 use super::key_space::{KeySpace, number, text};
 use super::tally::Tally;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many counters there are: few, so that increments conflict.
 const COUNTERS: usize = 2;
@@ -50,6 +50,7 @@ impl Counter {
 
     /// Checks a counter's value, given how many increments were acknowledged before it was read.
     fn judge(&self, counter: usize, sure: u64, entry: Option<&KeyValue>) -> Result<(), Violation> {
+        count("counter", "reads", 1);
         let value = entry.map_or(Ok(0), value_of)?;
         self.increments[counter].check(&format!("counter {counter}"), sure, value)?;
         match entry {

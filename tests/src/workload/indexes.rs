@@ -3,9 +3,9 @@
 //! Invariant: indexes hold what the records have, no more and no less. Clients write records of a
 //! collection with unique, multi-valued and partial indexes. Meanwhile some add further indexes and
 //! build them, abandon a build midway, continue builds that others began, or drop indexes again. A
-//! query by index finds the same as a scan of all records in the same transaction. In the end all
-//! builds are finished, the collection's own check finds no difference, and each record has a state
-//! that its writer's writes explain.
+//! query by index finds the same as a scan of all records in the same transaction or snapshot, and
+//! sees the client's acknowledged writes. In the end all builds are finished, the collection's own
+//! check finds no difference, and each record has a state that its writer's writes explain.
 
 mod item;
 mod possible;
@@ -13,10 +13,10 @@ mod possible;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use aspen_layers::index::{Change, Collection, IndexError, IndexState, Placement};
+use aspen_layers::index::{Change, Collection, IndexError, IndexState, Placement, Reader};
 use aspen_layers::query::{Query, QueryError};
 use aspen_layers::subspace::Subspace;
-use aspen_txn::{Committed, Transaction};
+use aspen_txn::Committed;
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
 
@@ -25,7 +25,7 @@ use self::possible::Possible;
 use super::retry::ServeDeadline;
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many records each client writes: few, so that a scan of all of them is quick.
 const RECORDS: u64 = 5;
@@ -122,15 +122,27 @@ impl Indexes {
         Ok(is_outdated)
     }
 
-    /// Compares a query by index with a scan of all records, in one transaction.
+    /// Compares a query by index with a scan of all records, in one transaction or snapshot.
     async fn look(&self, context: &Context, items: &Collection<Items>) -> Result<(), Violation> {
         let query = ItemQuery::draw(&context.random);
-        let run = items.database().run(async |tx| query_and_scan(items, &tx, query).await);
-        match context.run_or_abandon(run).await {
-            Some(Ok((found, all))) => judge(query, &found, &all),
-            Some(Err(error)) => outcome_of(error).map(drop),
-            None => Ok(()),
-        }
+        // On one shard, both read at a single revision.
+        let in_snapshot = context.store.shards().is_some() && context.random.one_in(2);
+        let run = async {
+            if in_snapshot {
+                return query_and_scan(items, (&items.snapshot().await?).into(), query).await;
+            }
+            items.database().run(async |tx| query_and_scan(items, (&tx).into(), query).await).await
+        };
+        let (found, all) = match context.run_or_abandon(Box::pin(run)).await {
+            Some(Ok(read)) => read,
+            Some(Err(error)) => return outcome_of(error).map(drop),
+            None => return Ok(()),
+        };
+        count("indexes", if in_snapshot { "snapshot queries" } else { "transaction queries" }, 1);
+        judge(query, &found, &all)?;
+        let mut own = (0..RECORDS).map(|place| context.client.0 * RECORDS + place);
+        own.try_for_each(|id| self.possible.judge(id, all.get(&id)))
+            .map_err(|stale| Violation::new("a query sees acknowledged writes", stale.detail))
     }
 
     /// Builds one of the optional indexes, or part of it, or drops it.
@@ -170,6 +182,7 @@ impl Indexes {
         }
         for (name, _) in states {
             let report = retry(context, "check", || items.check(&name)).await?;
+            count("indexes", "index entries", report.entries as usize);
             if report.differences > 0 {
                 return Err(differs(format!("{name}: {report:?}")));
             }
@@ -181,12 +194,12 @@ impl Indexes {
 /// The records that a query finds by index, and all records.
 async fn query_and_scan(
     items: &Collection<Items>,
-    tx: &Transaction,
+    reader: Reader,
     query: ItemQuery,
 ) -> Result<(Records, Records), QueryError> {
-    let found = items.find(tx, query.filter()).await?;
+    let found = items.find(&reader, query.filter()).await?;
     let found = found.map_ok(|((id,), item)| (id, item)).try_collect().await?;
-    let all = items.find(tx, Query::all()).await?;
+    let all = items.find(&reader, Query::all()).await?;
     Ok((found, all.map_ok(|((id,), item)| (id, item)).try_collect().await?))
 }
 
@@ -287,7 +300,7 @@ impl Workload for Indexes {
         self.check_indexes(context, &items).await?;
         for _ in 0..LAST_QUERIES {
             let query = ItemQuery::draw(&context.random);
-            let run = || database.run(async |tx| query_and_scan(&items, &tx, query).await);
+            let run = || database.run(async |tx| query_and_scan(&items, (&tx).into(), query).await);
             let (found, all) = retry(context, "query", run).await?;
             judge(query, &found, &all)?;
             self.possible.check(&all)?;

@@ -37,12 +37,6 @@ impl Lists {
         self.transactions.load(Ordering::Relaxed) / GENERATION_TRANSACTIONS
     }
 
-    /// The names of all lists that were ever in use.
-    pub(super) fn all(&self) -> impl Iterator<Item = String> {
-        (0..=self.generation())
-            .flat_map(|generation| (0..LISTS).map(move |it| name(generation, it)))
-    }
-
     /// Draws the plan of the next transaction.
     pub(super) fn intend(&self, random: &SeededRandom) -> Intent {
         self.transactions.fetch_add(1, Ordering::Relaxed);
@@ -99,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_change_after_a_while_and_all_of_them_are_known() {
+    fn lists_change_after_a_while() {
         let (lists, random) = (Lists::default(), SeededRandom::new(1));
         let mut seen = BTreeSet::new();
         for _ in 0..GENERATION_TRANSACTIONS * 2 {
@@ -107,8 +101,7 @@ mod tests {
             assert!(intent.appends.keys().all(|name| intent.names.contains(name)));
             seen.extend(intent.names);
         }
-        let all: BTreeSet<String> = lists.all().collect();
-        assert!(seen.is_subset(&all) && seen.len() as u64 >= 2 * LISTS, "{seen:?}");
+        assert!(seen.len() as u64 >= 2 * LISTS, "{seen:?}");
     }
 
     #[test]

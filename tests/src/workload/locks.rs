@@ -28,7 +28,7 @@ use super::key_space::{KeySpace, number, text};
 use super::write_outcome::BEING_RESTORED;
 use super::write_outcome::{WriteAnswer, WriteOutcome};
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// The TTL of leases, in milliseconds; near the minimum, so that many expire.
 const TTL_MS: std::ops::Range<u64> = 1_000..3_000;
@@ -78,6 +78,7 @@ impl LockHolder {
 impl LockHistory {
     /// Notes that a client was given the lock.
     fn grant(&mut self, holder: &LockHolder) -> Result<(), Violation> {
+        count("locks", "grants", 1);
         let token = holder.guard.token();
         let highest = self.granted.last().copied();
         if !self.granted.insert(token) {
@@ -108,6 +109,7 @@ impl LockHistory {
 
     /// Checks the writes that the register accepted: in their order, tokens never decrease.
     fn check_writes(&mut self, last: Option<FencingToken>) -> Result<(), Violation> {
+        count("locks", "fenced writes", self.accepted.len());
         self.accepted.sort_unstable();
         let mut tokens: Vec<_> = self.accepted.iter().map(|(_, token)| *token).collect();
         // The last value may be that of a write of unknown outcome.

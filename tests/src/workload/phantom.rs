@@ -14,7 +14,7 @@ use super::ledger::Ledger;
 use super::runs::Runs;
 use super::snapshot::RangeSnapshot;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many slots there are: few, so that claims conflict.
 const SLOTS: u64 = 2;
@@ -79,6 +79,7 @@ impl Phantom {
     }
 
     fn judge(&self, slot: &RangeSnapshot) -> Result<(), Violation> {
+        count("phantom", "slots", 1);
         match slot.entries.len() {
             0 | 1 => Ok(()),
             _ => {

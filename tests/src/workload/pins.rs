@@ -17,7 +17,7 @@ use futures_util::TryStreamExt;
 
 use super::key_space::{KeySpace, text};
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many keys there are: few, so that all change under a pin.
 const KEYS: u64 = 8;
@@ -135,6 +135,7 @@ fn served<T>(
 }
 
 fn same(snapshot: &Snapshot, found: &Contents, first: &Contents) -> Result<(), Violation> {
+    count("pins", "scans", 1);
     match found == first {
         true => Ok(()),
         false => Err(changed(snapshot, format!("{found:?} was {first:?}"))),

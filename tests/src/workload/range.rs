@@ -22,7 +22,7 @@ use super::key_space::{KeySpace, text};
 use super::runs::Runs;
 use super::snapshot::{RangeSnapshot, check_page};
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many members may exist, each with its twin.
 const MEMBERS: u64 = 20;
@@ -161,6 +161,7 @@ impl Range {
     }
 
     fn judge(&self, snapshot: &RangeSnapshot) -> Result<(), Violation> {
+        count("range", "scans", 1);
         let found: BTreeMap<_, _> =
             snapshot.entries.iter().map(|entry| (&entry.key, entry)).collect();
         for member in 0..MEMBERS {

@@ -19,7 +19,7 @@ use super::key_space::{KeySpace, number, text};
 use super::snapshot::RangeSnapshot;
 use super::tally::Tally;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many nodes the ring has: few, so that transactions conflict, but more than one of them
 /// touches.
@@ -130,6 +130,7 @@ impl Ring {
 
     /// The successor of each node, if they form one ring of all nodes.
     fn ring(&self, snapshot: &RangeSnapshot) -> Result<BTreeMap<u64, u64>, Violation> {
+        count("ring", "audits", 1);
         let mut ring = BTreeMap::new();
         for entry in &snapshot.entries {
             let node = self.keys.name(&entry.key).trim_start_matches("node/").parse();

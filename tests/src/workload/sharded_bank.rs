@@ -19,7 +19,7 @@ use super::ledger::Ledger;
 use super::runs::Runs;
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many accounts there are: few, so that transfers conflict.
 const ACCOUNTS: u64 = 5;
@@ -178,6 +178,7 @@ fn balance(value: &Value) -> u64 {
 }
 
 fn check_sum(balances: impl Iterator<Item = u64>) -> Result<(), Violation> {
+    count("sharded_bank", "audits", 1);
     let balances: Vec<u64> = balances.collect();
     let sum = balances.iter().fold(0, |sum: u64, balance| sum.saturating_add(*balance));
     match sum == ACCOUNTS * OPENING_BALANCE {

@@ -15,7 +15,7 @@ use super::retry::ServeDeadline;
 use super::runs::Runs;
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many slots there are: few, so that claims conflict.
 const SLOTS: u64 = 2;
@@ -75,6 +75,7 @@ impl ShardedPhantom {
 }
 
 fn judge(holders: &[Key]) -> Result<(), Violation> {
+    count("sharded_phantom", "slots", 1);
     match holders.len() {
         0 | 1 => Ok(()),
         _ => {

@@ -16,7 +16,7 @@ use super::retry::ServeDeadline;
 use super::ring::{NODES, is_whole};
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// Stands for a value that is not the number of a node.
 const NOBODY: u64 = u64::MAX;
@@ -96,6 +96,7 @@ fn successor(value: &Value) -> u64 {
 }
 
 fn judge(ring: &BTreeMap<u64, u64>) -> Result<(), Violation> {
+    count("sharded_ring", "audits", 1);
     match is_whole(ring) {
         true => Ok(()),
         false => Err(Violation::new("nodes of several shards form one ring", format!("{ring:?}"))),

@@ -5,22 +5,26 @@
 //! same holds for snapshots, from which the watches begin.
 //!
 //! Some clients transfer money, others follow. A reader may leave at any moment and continue later
-//! from the text of its position.
+//! from the text of its position. Reading at that position gives the state that it has reached.
+//! The writers also append to a [`stamped_log`] and read its tail.
+
+mod stamped_log;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aspen_core::{
-    Key, KeyRange, KeyValue, Operation, Position, Value, WatchChange, WatchError, WatchRequest,
-    WatchStream, WatchUpdate, WriteCommand, runtime,
+    Key, KeyRange, KeyValue, Operation, Position, Revision, Value, WatchChange, WatchError,
+    WatchRequest, WatchStream, WatchUpdate, WriteCommand, runtime,
 };
 use aspen_txn::TransactionError;
 use async_trait::async_trait;
 
+use self::stamped_log::{StampedLog, Tail};
 use super::key_space::{KeySpace, number, text};
 use super::write_outcome::WriteOutcome;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many accounts there are, each in its own partition.
 const ACCOUNTS: u64 = 5;
@@ -37,6 +41,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Accounts whose changes are watched.
 pub(super) struct ShardedWatch {
     before: String,
+    log: StampedLog,
 }
 
 /// The balance and version of each account.
@@ -44,7 +49,7 @@ type Accounts = BTreeMap<Key, (u64, u64)>;
 
 impl ShardedWatch {
     pub(super) fn new(before: &str) -> Self {
-        Self { before: before.to_owned() }
+        Self { before: before.to_owned(), log: StampedLog::new(before) }
     }
 
     fn account(&self, account: u64) -> Key {
@@ -91,6 +96,7 @@ impl ShardedWatch {
         };
         match context.with_timeout(read).await {
             Some(Ok((accounts, position))) => {
+                count("sharded_watch", "snapshots", 1);
                 check_sum(&accounts, "a snapshot")?;
                 Ok(Some((accounts, position)))
             }
@@ -119,10 +125,31 @@ impl ShardedWatch {
                     break;
                 }
                 position = stream.position().unwrap_or(position);
+                self.check_position(context, &position, &accounts).await?;
                 context.think().await;
             }
         }
         Ok(())
+    }
+
+    /// Checks that the accounts at a watch's position are those that its events led to.
+    async fn check_position(
+        &self,
+        context: &Context,
+        position: &Position,
+        accounts: &Accounts,
+    ) -> Result<(), Violation> {
+        let snapshot = context.database().snapshot_at(position.clone());
+        let Some(Ok(page)) = context.with_timeout(snapshot.get_range(self.range())).await else {
+            return Ok(());
+        };
+        count("sharded_watch", "positions", 1);
+        let found: Accounts = page.entries.into_iter().map(account_of).collect();
+        if found == *accounts {
+            return Ok(());
+        }
+        let detail = format!("{position} has {found:?}, but the events gave {accounts:?}");
+        Err(Violation::new("a watch's position matches its events", detail))
     }
 
     /// Takes updates until the reader leaves; `false` when the watch has ended.
@@ -164,6 +191,12 @@ fn balance(value: &Value) -> u64 {
 /// Applies an update, and checks that it follows the state and leaves a consistent one.
 fn apply(accounts: &mut Accounts, update: WatchUpdate) -> Result<(), Violation> {
     let WatchUpdate::Events { revision, events } = update else { return Ok(()) };
+    count("sharded_watch", "events", events.len());
+    count(
+        "sharded_watch",
+        "cross-shard updates",
+        usize::from(revision == Revision::OF_SEVERAL_SHARDS),
+    );
     for event in events {
         let WatchChange::Put(entry) = event.change else {
             return Err(broken("an account was deleted".to_owned()));
@@ -248,11 +281,13 @@ impl Workload for ShardedWatch {
         if context.client.0 % 2 == 1 {
             return self.follow(&context).await;
         }
+        let mut tail = Tail::default();
         while !context.stop.is_set() {
             context.think().await;
-            match context.random.one_in(3) {
-                true => drop(self.snapshot(&context).await?),
-                false => self.transfer(&context).await?,
+            match context.random.below(7) {
+                0 => self.log.step(&context, &mut tail).await?,
+                1 | 2 => drop(self.snapshot(&context).await?),
+                _ => self.transfer(&context).await?,
             }
         }
         Ok(())
@@ -260,6 +295,7 @@ impl Workload for ShardedWatch {
 
     async fn check(&self, context: &Context) -> Result<(), Violation> {
         let followed = runtime::timeout(DELIVERY_TIMEOUT, async {
+            while !self.log.read(context, &mut Tail::default()).await? {}
             while !self.follows_transfers(context).await? {}
             Ok(())
         });

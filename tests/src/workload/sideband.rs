@@ -24,7 +24,7 @@ use super::runs::Runs;
 use super::snapshot::RangeSnapshot;
 use super::write_outcome::WriteAnswer;
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many keys each client writes.
 const OWN_KEYS: u64 = 2;
@@ -176,6 +176,7 @@ impl Sideband {
 
     /// Checks that a snapshot shows every write that its entries name.
     fn check_causes(&self, snapshot: &RangeSnapshot) -> Result<(), Violation> {
+        count("sideband", "states", 1);
         let mut numbers = BTreeMap::new();
         let mut causes = Vec::new();
         for entry in &snapshot.entries {
@@ -203,6 +204,7 @@ fn check_told(
     read_at: Revision,
     found: Option<&KeyValue>,
 ) -> Result<(), Violation> {
+    count("sideband", "announcements", 1);
     let message = found.map(|entry| Message::decode(entry).ok_or_else(|| garbled(entry)));
     let shown = message.transpose()?.map_or(0, |message| message.number);
     if shown >= number && read_at >= revision {

@@ -71,7 +71,7 @@ workload_tests! {
     sideband: StaleReads, LostWrites, FalseRevisions, Rollbacks;
     transactions: LostWrites, RepeatedWrites, TornWrites, ForgottenConditions,
         FalseFailures, Rollbacks;
-    leases: EarlyEnds, EndlessLeases, OutlivingKeys;
+    leases: EarlyEnds, EndlessLeases, OutlivingKeys, UnlistedKeys;
     pins: ForgottenPins;
     locks: EarlyEnds, EndlessLeases, OutlivingKeys, LostWrites, ForgottenConditions, Rollbacks;
     coordination: FalseFailures, LostWrites, EarlyEnds, EndlessLeases;
@@ -87,6 +87,46 @@ workload_tests! {
         FalseFailures, Rollbacks;
     mixed: LostWrites;
     contention: LostWrites, RepeatedWrites, TornWrites, ForgottenConditions, FalseFailures;
+}
+
+/// Asserts that one rule finds a bug. The workload's other rules could hide that it never fails.
+fn rule_finds(name: &str, bug: StoreBug, rule: &str) {
+    let failure = |seed| simulate_named(name, seed, Some(bug)).result.err();
+    let mut violations = (0..4 * BUGGY_SEEDS).filter_map(failure);
+    assert!(violations.any(|violation| violation.invariant == rule), "{name}: {rule}");
+}
+
+#[test]
+fn slow_a_stale_log_tail_is_found() {
+    rule_finds(
+        "sharded_watch",
+        StoreBug::StaleReads,
+        "the tail of a log has every acknowledged entry",
+    );
+}
+
+#[test]
+fn slow_a_wrong_watch_position_is_found() {
+    rule_finds(
+        "sharded_watch",
+        StoreBug::IgnoredRevisions,
+        "a watch's position matches its events",
+    );
+}
+
+#[test]
+fn slow_a_stale_query_is_found() {
+    rule_finds("indexes", StoreBug::StaleReads, "a query sees acknowledged writes");
+}
+
+#[test]
+fn slow_a_skipped_message_is_found() {
+    rule_finds("coordination", StoreBug::StaleReads, "a consumer finds every acknowledged message");
+}
+
+#[test]
+fn slow_a_reused_message_id_is_found() {
+    rule_finds("coordination", StoreBug::LostWrites, "message ids are in commit order");
 }
 
 /// The model grants no turns, so its transactions back off.

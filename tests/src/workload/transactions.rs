@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::key_space::{KeySpace, number, text};
 use super::{Context, Workload};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many accounts there are, and the initial balance of each.
 const ACCOUNTS: u64 = 6;
@@ -184,6 +184,7 @@ impl Transactions {
 }
 
 fn check_sum(values: &[Value]) -> Result<(), Violation> {
+    count("transactions", "audits", 1);
     let sum: u64 = values.iter().filter_map(number).sum();
     if sum == ACCOUNTS * BALANCE {
         return Ok(());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aspen_layers::coordination::{CoordinationError, FencingToken, Guard, Leadership};
 use parking_lot::Mutex;
 
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// A held lock, permits or leadership.
 pub(super) enum Held {
@@ -80,6 +80,7 @@ impl HolderTracker {
         ttl: Duration,
         weight: u32,
     ) -> Result<u64, Violation> {
+        count("coordination", "grants", 1);
         let mut state = self.state.lock();
         let (token, holder) = (held.token(), ResourceHolder { held, ttl, weight });
         // The token of an exclusive holder is above those of all earlier holders.

@@ -8,7 +8,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_layers::coordination::{CoordinationError, Message, MessageId};
 use parking_lot::Mutex;
 
-use crate::check::Violation;
+use crate::check::{Violation, count};
 use crate::workload::ledger::Ledger;
 use crate::workload::write_outcome::WriteOutcome;
 
@@ -22,6 +22,7 @@ pub(super) struct MessageTracker {
 #[derive(Default)]
 struct Deliveries {
     next: u64,
+    newest: Option<MessageId>,
     delivered: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
     /// Each message's deliveries, by attempt.
@@ -59,12 +60,21 @@ impl MessageTracker {
     /// Records the outcome of sending it.
     pub(super) fn sent(&self, name: &str, result: &Result<MessageId, CoordinationError>) {
         match result {
-            Ok(id) => self.ledger.complete(name, WriteOutcome::Applied(id.revision())),
+            Ok(id) => {
+                self.ledger.complete(name, WriteOutcome::Applied(id.revision()));
+                let mut deliveries = self.deliveries.lock();
+                deliveries.newest = deliveries.newest.max(Some(*id));
+            }
             // The call timed out: the message may have been sent.
             Err(CoordinationError::DeadlinePassed) => {}
             Err(error) if error.may_have_applied() => {}
             Err(_) => self.ledger.complete(name, WriteOutcome::NotApplied),
         }
+    }
+
+    /// Returns the highest id that was acknowledged to a sender.
+    pub(super) fn newest(&self) -> Option<MessageId> {
+        self.deliveries.lock().newest
     }
 
     /// Returns what is known before a message is requested.
@@ -79,6 +89,7 @@ impl MessageTracker {
         before: &KnownBefore,
         message: &Message,
     ) -> Result<String, Violation> {
+        count("coordination", "deliveries", 1);
         let name = String::from_utf8_lossy(message.body().as_bytes()).into_owned();
         if before.acknowledged.contains(&name) {
             let rule = "an acknowledged message is not delivered again";

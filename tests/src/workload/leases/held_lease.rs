@@ -8,7 +8,7 @@ use aspen_core::{Consistency, Key, KeyRange, LeaseId, Operation, ReadRequest, Wr
 use super::super::Context;
 use super::super::key_space::text;
 use super::super::write_outcome::{WriteAnswer, WriteOutcome};
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// A lease, or a key with a TTL of its own.
 pub(super) struct HeldLease {
@@ -145,8 +145,26 @@ impl HeldLease {
             if self.ended && !self.ends_later(context) {
                 return Err(violation("nothing is attached to a lease that has ended", self));
             }
+            count("leases", "cross-shard attachments", usize::from(is_spread(context, &self.keys)));
+            if context.random.one_in(3) {
+                self.check_key_list(context).await?;
+            }
         }
         Ok(())
+    }
+
+    /// Checks that the lease lists the keys that were just attached.
+    async fn check_key_list(&self, context: &Context) -> Result<(), Violation> {
+        let Some(lease) = self.lease else { return Ok(()) };
+        let status = context.with_timeout(context.leases.time_to_live(lease, true)).await;
+        let Some(Ok(Some(status))) = status.filter(|_| runtime::now() < self.held_until) else {
+            return Ok(());
+        };
+        count("leases", "key lists", 1);
+        if self.keys.iter().all(|key| status.keys.contains(key)) {
+            return Ok(());
+        }
+        Err(violation("a lease lists every acknowledged key", self))
     }
 
     pub(super) async fn keep_alive(&mut self, context: &Context) -> Result<(), Violation> {
@@ -156,6 +174,7 @@ impl HeldLease {
         let Some(kept) = context.served(kept.ok_or(runtime::Elapsed)).await? else {
             return Ok(());
         };
+        count("leases", "keep-alives", 1);
         match kept.first() {
             Some(Some(_)) if self.ended => Err(violation("a lease that has ended stays so", self)),
             Some(Some(_)) => {
@@ -176,6 +195,7 @@ impl HeldLease {
         let request =
             ReadRequest { keys: self.keys.clone(), consistency: Consistency::Linearizable };
         let Some(reply) = context.read(request).await? else { return Ok(()) };
+        count("leases", "reads of keys", 1);
         let present = reply.values.iter().flatten().count();
         // A resize may have separated the keys since the grant.
         let is_spread = self.is_spread || is_spread(context, &self.keys);

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::BEFORE;
 use super::backups::Contents;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 use crate::workload::Context;
 use crate::workload::key_space::{KeySpace, text};
 use crate::workload::mixed::part_of;
@@ -104,6 +104,7 @@ impl Model {
         contents: &Contents,
         revisions: &BTreeMap<ShardId, Revision>,
     ) -> Result<(), Violation> {
+        count("lifecycle", "backups", 1);
         let shards = revisions.range(..ETCD_SHARD).count();
         let router = Router::new(ShardCount::new(shards as u16).expect("a shard count"));
         self.judge("a backup holds what the store held", contents, |key| {
@@ -119,6 +120,7 @@ impl Model {
     /// Checks that no key of a recovered node is older than its newest complete copy, or newer
     /// than the fork.
     pub(super) fn judge_recovery(&self, contents: &Contents, fork: &Fork) -> Result<(), Violation> {
+        count("lifecycle", "recoveries", 1);
         let mut forked = self.0.lock().clone();
         for (key, writes) in &mut forked {
             writes.truncate(fork.sent.get(key).copied().unwrap_or_default());

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use super::backups::{self, Contents, cluster_contents, is_explained, unreadable};
 use super::credentials;
 use super::model::LONG_TTL_MS;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 use crate::workload::Context;
 use crate::workload::key_space::{KeySpace, text};
 use crate::workload::retry::ServeDeadline;
@@ -173,6 +173,7 @@ pub(super) fn compare(
     found: &Contents,
     range: &KeyRange,
 ) -> Result<(), Violation> {
+    count("lifecycle", "restores", 1);
     let keys = expected.keys().chain(found.keys()).filter(|key| range.contains(key.as_bytes()));
     for key in keys {
         match (expected.get(key), found.get(key)) {

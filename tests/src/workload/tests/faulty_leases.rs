@@ -78,7 +78,13 @@ impl Leases for FaultyLeases {
         lease: LeaseId,
         with_keys: bool,
     ) -> Result<Option<LeaseStatus>, ReadError> {
-        self.0.store().time_to_live(lease, with_keys).await
+        let mut status = self.0.store().time_to_live(lease, with_keys).await?;
+        if let Some(status) = &mut status
+            && self.0.misbehaves(StoreBug::UnlistedKeys)
+        {
+            status.keys.pop();
+        }
+        Ok(status)
     }
 
     async fn list(&self) -> Result<Vec<LeaseId>, ReadError> {

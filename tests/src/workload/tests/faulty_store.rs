@@ -228,6 +228,7 @@ impl FaultyStore {
         let back =
             |revisions| Consistency::AtRevision(Revision::new(newest.saturating_sub(revisions)));
         match consistency {
+            Consistency::AtRevision(_) if self.misbehaves(StoreBug::IgnoredRevisions) => back(0),
             Consistency::AtRevision(_) => consistency,
             Consistency::Stale => back(self.random.below(HISTORY_REVISIONS / 2)),
             _ if self.misbehaves(StoreBug::StaleReads)

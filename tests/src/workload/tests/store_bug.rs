@@ -7,6 +7,8 @@ pub(super) enum StoreBug {
     StaleReads,
     /// Reads show an older state under the current revision's name.
     FalseRevisions,
+    /// Reads at a past revision show the newest state.
+    IgnoredRevisions,
     /// Pages after the first show the newest state under the first page's revision.
     DriftingPages,
     /// Pages after the first leave out their first result.
@@ -43,6 +45,8 @@ pub(super) enum StoreBug {
     EndlessLeases,
     /// A lease's last key stays when it is revoked.
     OutlivingKeys,
+    /// A lease's last key is missing from its status.
+    UnlistedKeys,
     /// Revisions are said to be pinned, and are not.
     ForgottenPins,
 }

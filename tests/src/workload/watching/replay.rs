@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aspen_core::{Key, KeyValue, Revision, WatchChange, WatchEvent, WatchEvents};
 
 use super::super::snapshot::RangeSnapshot;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// The state of a range, kept up to date by the events of a watch.
 pub(super) struct Replay {
@@ -27,6 +27,7 @@ impl Replay {
         revision: Revision,
         events: WatchEvents,
     ) -> Result<(), Violation> {
+        count("watch", "events", events.len());
         events.into_iter().try_for_each(|event| self.apply_one(revision, event))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aspen_core::{Revision, WatchEvent, WatchFilter};
 
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// The events that a watch delivered for the revisions above `after`, up to `through`.
 #[derive(Clone, Debug)]
@@ -81,6 +81,7 @@ impl Segment {
 
 /// Checks that watches which cover the same revisions delivered the same, apart from their filters.
 pub(super) fn must_agree(segments: &[Segment]) -> Result<(), Violation> {
+    count("watch", "streams", segments.len());
     let mut truth: BTreeMap<Revision, BTreeMap<&[u8], bool>> = BTreeMap::new();
     for (revision, keys) in segments.iter().flat_map(|segment| &segment.told) {
         let known = truth.entry(*revision).or_default();

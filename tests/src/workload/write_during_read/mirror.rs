@@ -10,7 +10,7 @@ use aspen_core::{
 
 use super::super::snapshot::RangeSnapshot;
 use super::super::write_outcome::WriteAnswer;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// The expected contents of a prefix. The model's revisions count only the owner's changes, the
 /// store's count those of all clients: each model revision corresponds to the store's revision of
@@ -85,6 +85,7 @@ impl Mirror {
         command: WriteCommand,
         written: WriteAnswer,
     ) -> Result<(), Violation> {
+        count("write_during_read", "writes", 1);
         match written {
             WriteAnswer::Done(outcome) => self.absorb_outcome(command, &outcome),
             WriteAnswer::Conflict(conflict) => self.absorb_conflict(command, &conflict),

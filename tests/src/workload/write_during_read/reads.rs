@@ -8,7 +8,7 @@ use aspen_core::{
 use super::super::snapshot::check_page;
 use super::super::{Context, SeededRandom};
 use super::mirror::Mirror;
-use crate::check::Violation;
+use crate::check::{Violation, count};
 
 /// How many keys a batch read names at most.
 const READ_KEYS: u64 = 5;
@@ -61,6 +61,7 @@ async fn scan(context: &Context, mirror: &Mirror) -> Result<(), Violation> {
 }
 
 async fn judge(mirror: &Mirror, request: &ScanRequest, page: &ScanPage) -> Result<(), Violation> {
+    count("write_during_read", "pages", 1);
     let revision = mirror.model_revision(page.revision);
     let cursor = request.cursor.clone().map(|cursor| Cursor { revision, ..cursor });
     let consistency = Consistency::AtRevision(revision);
