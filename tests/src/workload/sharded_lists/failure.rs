@@ -57,6 +57,8 @@ impl From<SqlError> for Failure {
         match error {
             SqlError::Read(error) => error.into(),
             SqlError::TimedOut { .. } => Self::NotApplied,
+            // A query that a prepare overtakes runs again on a thread, which a simulation lacks.
+            SqlError::Unsupported(_) if cfg!(madsim) => Self::NotApplied,
             other => Self::unexpected(other),
         }
     }
