@@ -57,7 +57,9 @@ impl Participant for ShardClient {
         let request = GetConsistentRevisions { group: self.group.id, range: range.clone() };
         let failure = match self.shared.request(&request).await {
             Ok(Some(revisions)) => return Ok(Some(revisions.into_iter().collect())),
-            Err(error) if error.is_unsupported() => return Ok(None),
+            Err(error) if error.is_unsupported() || error.kind() == ErrorKind::Denied => {
+                return Ok(None);
+            }
             Ok(None) => "the number of shards is changing".to_owned(),
             Err(error) => error.to_string(),
         };

@@ -372,7 +372,11 @@ async fn sql(core: &Core, id: GroupId, request: SqlRequest) -> Result<SqlReply, 
         return Err(refusal.into());
     }
     answer.map_err(|error| match error {
-        SqlError::Read(error) => SqlError::Read(redirect(core, id, error)),
+        SqlError::Read(error) => SqlError::Read(match redirect(core, id, error) {
+            // Clients do not retry a query that has met a lock, but they do retry this.
+            ReadError::LockHeld(held) => ReadError::Overloaded(held.to_string()),
+            other => other,
+        }),
         other => other,
     })
 }

@@ -15,8 +15,9 @@ use aspen_core::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// How long a snapshot keeps its place without another attempt.
-const PLACE_KEPT_FOR: Duration = Duration::from_secs(1);
+/// How long a snapshot keeps its place without another attempt. Resolving a lock and trying again
+/// takes three log entries.
+const PLACE_KEPT_FOR: Duration = Duration::from_secs(2);
 
 /// How long a scoped ticket may hold up an unscoped snapshot before its transactions are resolved.
 const SCOPED_GRACE: Duration = Duration::from_millis(50);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{Access, Consistency, Key, LockHeld, ReadError, Revision};
+use aspen_core::{Access, Consistency, Key, ReadError, Revision};
 use aspen_storage::StateError;
 use futures_util::future::join_all;
 
@@ -15,7 +15,7 @@ use crate::replica::Replica;
 const KEYS_PATIENCE: Duration = Duration::from_millis(10);
 
 /// The revision to read, or `None` for the newest.
-type ReadRevision = Result<Option<Revision>, LockHeld>;
+type ReadRevision = Result<Option<Revision>, ReadError>;
 
 /// Returns the revision that a read names.
 pub(super) fn past(consistency: Consistency) -> Option<Revision> {
@@ -43,7 +43,8 @@ pub(super) fn revision_now(
     if is_unlocked() && revision() == before {
         return Ok(before);
     }
-    clean_now(replica, &accesses(keys)).map(|clean| (!is_single).then_some(clean))
+    let clean = clean_now(replica, &accesses(keys))?;
+    Ok((!is_single).then_some(clean))
 }
 
 fn accesses(keys: &[Key]) -> Vec<Access> {

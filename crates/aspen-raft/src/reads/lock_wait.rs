@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{Access, Consistency, KeyRange, LockHeld, Revision};
+use aspen_core::{Access, Consistency, KeyRange, LockHeld, ReadError, Revision};
 
 use crate::replica::Replica;
 
@@ -42,10 +42,14 @@ pub(super) fn clean_now(replica: &Replica, accesses: &[Access]) -> Result<Revisi
 }
 
 /// Waits for a revision that is clean for a range.
-pub(super) async fn clean_range(replica: &Replica, range: &KeyRange) -> Result<Revision, LockHeld> {
+pub(super) async fn clean_range(
+    replica: &Replica,
+    range: &KeyRange,
+) -> Result<Revision, ReadError> {
     let accesses = [Access::read_range(range)];
     if runtime::planted("scan-ignores-later-locks") {
-        return wait_for_earlier_locks(replica, &accesses).await.map(|()| replica.state.revision());
+        wait_for_earlier_locks(replica, &accesses).await?;
+        return Ok(replica.state.revision());
     }
     if let Ok(revision) = clean_now(replica, &accesses) {
         return Ok(revision);
@@ -59,7 +63,7 @@ pub(super) async fn wait_until_clean(
     replica: &Replica,
     accesses: &[Access],
     patience: Duration,
-) -> Result<Revision, LockHeld> {
+) -> Result<Revision, ReadError> {
     let (state, gate, began) = (&replica.state, &replica.prepare_gate, runtime::now());
     let is_locked_by = |prepares| state.lock_on(&mut accesses.iter().cloned(), prepares).is_some();
     loop {
@@ -72,7 +76,12 @@ pub(super) async fn wait_until_clean(
             && gate.blocked(accesses, state.prepares(), is_locked_by, runtime::now());
         let deadline = began + if is_overtaken { PATIENCE } else { patience };
         if !wait_for_entry(replica, applied, deadline).await {
-            return Err(held);
+            // An overtaken read has nothing to resolve, and every client retries this error.
+            return Err(if is_overtaken {
+                ReadError::Overloaded(held.to_string())
+            } else {
+                held.into()
+            });
         }
     }
 }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 const BLOCKED_READS_MAX: usize = 256;
 
 /// How long a refused read keeps its place until its client sends it again.
-const RETRY_WITHIN: Duration = Duration::from_secs(1);
+const RETRY_WITHIN: Duration = Duration::from_secs(2);
 
 /// The gate closes for at most twice as long as a read has waited, within these bounds.
 const CLOSING_SHORTEST: Duration = Duration::from_millis(250);
@@ -215,6 +215,6 @@ mod tests {
     #[test]
     fn a_read_that_is_not_retried_is_forgotten() {
         let fixture = Fixture::closed();
-        assert!(!fixture.refuses("a1", 1_010) && !fixture.gate.is_in_use());
+        assert!(!fixture.refuses("a1", 2_010) && !fixture.gate.is_in_use());
     }
 }

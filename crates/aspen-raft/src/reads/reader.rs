@@ -138,7 +138,7 @@ impl Reader {
         // Installing a snapshot resets the count of prepares.
         let prepares = || (state.prepares(), state.unconfirmed_copy());
         let before = prepares();
-        let clean = clean_range(&self.replica, &KeyRange::all()).await.map_err(ReadError::from)?;
+        let clean = clean_range(&self.replica, &KeyRange::all()).await?;
         // The views are faster, but read the revision that is on disk by then.
         let reply = self.sql.run_on_shard(shard, state, request.clone()).await?;
         if reply.revision == clean || prepares() == before {
@@ -158,9 +158,19 @@ impl Reader {
             0 => Vec::new(),
             _ => reads.iter().map(Access::of_conflict).collect(),
         };
-        // Locks that are not released in time make the check below fail.
-        let _ = wait_for_earlier_locks(&self.replica, &accesses).await;
-        Ok(self.replica.timed_read(self.replica.state.validate(reads, prepares)).await?)
+        let (replica, state) = (&self.replica, &self.replica.state);
+        let first = state.lock_on(&mut accesses.iter().cloned(), prepares);
+        let remaining = wait_for_earlier_locks(replica, &accesses).await.err();
+        // While slow transactions come and go, a retry would meet new locks, and never learn that
+        // the keys have changed.
+        if remaining.is_some() && remaining != first {
+            let without_locks = replica.timed_read(state.validate(reads.clone(), 0)).await?;
+            if without_locks != Validation::Unchanged {
+                return Ok(without_locks);
+            }
+        }
+        // Locks that were not released in time make this check fail.
+        Ok(replica.timed_read(state.validate(reads, prepares)).await?)
     }
 
     /// Lists what was applied of transactions over several shards.

@@ -106,10 +106,37 @@ async fn a_waiting_scan_respects_later_locks_and_holds_back_further_ones() {
     };
     let reads = async {
         while let Err(error) = group.scan(scan(Consistency::Linearizable)).await {
-            assert!(matches!(error, ReadError::LockHeld(_)), "{error}");
+            assert!(matches!(error, ReadError::LockHeld(_) | ReadError::Overloaded(_)), "{error}");
         }
         assert_eq!(group.prepared_transactions(), 0, "the scan has missed a transaction");
     };
     runtime::timeout(Duration::from_secs(60), async { tokio::join!(reads, writes) }).await.unwrap();
     assert!(!group.holds_back_prepare(&put_of("k-next")));
+}
+
+/// With locks that outlasted its wait, every validation reported a lock instead of the changes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_validation_reports_changes_while_slow_transactions_overlap() {
+    let cluster = Cluster::new(1, options()).await;
+    let read_revision = cluster.put("k", "old").await.revision;
+    let group = cluster.group(cluster.leader().await);
+    let id = |begun_ms| TransactionId { begun_ms, ..ID };
+    for number in 0..10 {
+        step(&group, prepare_put(id(number), &format!("k{number}"))).await;
+    }
+    // The last one keeps its lock.
+    for number in 0..9 {
+        let reads = vec![ReadConflict::Range { range: KeyRange::prefix("k"), read_revision }];
+        let finish = async {
+            runtime::sleep(Duration::from_millis(50)).await;
+            step(&group, CommitStep::Finish { id: id(number), commit: true }).await
+        };
+        match tokio::join!(group.validate(reads), finish).0.unwrap() {
+            Validation::Refused(Rejection::Conflict(_)) => return,
+            other => {
+                assert!(matches!(other, Validation::Refused(Rejection::LockHeld(_))), "{other:?}")
+            }
+        }
+    }
+    panic!("no validation has reported a change");
 }
