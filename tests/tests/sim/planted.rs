@@ -140,6 +140,11 @@ fn slow_a_backup_that_misses_changes_before_it_follows_is_found() {
 }
 
 #[test]
+fn slow_a_restore_point_of_two_moments_is_found() {
+    is_found("snapshot-of-two-moments", "backup", 20);
+}
+
+#[test]
 fn slow_a_backup_that_forgets_the_ttls_of_rewritten_keys_is_found() {
     is_found("backup-forgets-ttls", "lifecycle", 10);
 }
