@@ -50,6 +50,8 @@ pub struct Summary {
     pub wall_ms: u64,
     /// Simulated time in milliseconds.
     pub simulated_ms: u64,
+    /// Operations of clients on single keys that were recorded.
+    pub operations: u64,
     /// The observations that each checker judged.
     pub checked: Counts,
     /// Faults that struck, by name.
@@ -123,6 +125,7 @@ impl Summary {
     fn add(&mut self, plan: &Plan, report: &Report) {
         self.seeds += 1;
         self.simulated_ms += report.simulated_ms;
+        self.operations += report.history.operations.len() as u64;
         for (checker, kinds) in &report.checked {
             for (kind, number) in kinds {
                 *self.checked.entry(checker).or_default().entry(kind).or_default() += number;
