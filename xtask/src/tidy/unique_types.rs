@@ -8,8 +8,16 @@ use syn::visit::{self, Visit};
 use syn::{Ident, Item};
 
 /// Public types that their users tell apart by module.
-const TOLD_APART: [&str; 6] =
-    ["Aspen", "Collection", "Query", "Table", "Transaction", "TransactionTable"];
+const TOLD_APART: [&str; 8] = [
+    "Aspen",
+    "Collection",
+    "Query",
+    "Snapshot",
+    "SnapshotTable",
+    "Table",
+    "Transaction",
+    "TransactionTable",
+];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut places: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();

@@ -20,7 +20,7 @@ use crate::shard_access::Revisions;
 /// the next attempt locks the shards against writes.
 const UNLOCKED_ATTEMPTS: u32 = 2;
 
-/// Shards have room for few range locks. More ranges are locked together with the gaps between them.
+/// Shards have room for few range locks. More ranges are locked along with their gaps.
 const EXACT_RANGES_MAX: usize = 16;
 
 /// How long a snapshot waits for a shard that it can do without.
