@@ -75,7 +75,9 @@ impl Participant for ShardClient {
     ) -> Result<Option<BTreeMap<ShardId, Revision>>, WriteError> {
         let (shards, ranges) = (shards.to_vec(), keys.ranges().to_vec());
         let request = TakeSnapshot { group: self.group.id, shards, ranges };
-        let taken = if_supported(self.shared.request(&request).await).map_err(write_unsent)?;
+        // It may have to wait for a running snapshot before its own.
+        let taken = self.shared.request_patiently(&request, 2).await;
+        let taken = if_supported(taken).map_err(write_unsent)?;
         if let Some(Err(WriteError { failure: WriteFailure::Moved(moved), .. })) = &taken {
             self.shared.moved(*moved);
         }

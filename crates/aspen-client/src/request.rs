@@ -46,15 +46,24 @@ impl Shared {
         self: &Arc<Self>,
         request: &R,
     ) -> Result<R::Response, RequestError> {
+        self.request_patiently(request, 1).await
+    }
+
+    /// Sends a request whose timeouts are `patience` times the usual ones.
+    pub(crate) async fn request_patiently<R: Request>(
+        self: &Arc<Self>,
+        request: &R,
+        patience: u32,
+    ) -> Result<R::Response, RequestError> {
         let (group, affinity) = match request.leader_of() {
             Some(group) => (group, Affinity::Leader),
             None => (GroupId::META, Affinity::Any),
         };
         let encoded = EncodedRequest::new(request)?;
-        let deadline = Deadline::after(self.options.request_timeout());
+        let deadline = Deadline::after(self.options.request_timeout() * patience);
         let attempts = Attempts::new(self, group, affinity, deadline);
         let mut retries = Retries { attempts, unsupported: None, may_have_happened: false };
-        let response = self.send_encoded(&mut retries, encoded).await;
+        let response = self.send_encoded(&mut retries, encoded, patience).await;
         let is_uncertain = retries.may_have_happened && R::SPEC.rights > Rights::Read;
         decode_response::<R>(response)
             .map_err(|error| if is_uncertain { error.maybe_applied() } else { error })
@@ -75,10 +84,11 @@ impl Shared {
         &self,
         retries: &mut Retries<'_>,
         request: EncodedRequest,
+        patience: u32,
     ) -> EncodedResponse {
         let timeouts = if request.batch_class() == BatchClass::Alone { ALONE_TIMEOUTS } else { 1 };
         while let Some(peer) = retries.attempts.next().await {
-            let timeout = retries.attempts.timeout(request.len_bytes()) * timeouts;
+            let timeout = retries.attempts.timeout(request.len_bytes()) * timeouts * patience;
             let timeout = timeout.min(retries.attempts.remaining());
             match self.channel.request(&peer, request.clone(), timeout).await {
                 Ok(Ok(response)) => return Ok(response),

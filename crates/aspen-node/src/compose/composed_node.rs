@@ -190,7 +190,7 @@ impl ComposedNode {
 
     pub(crate) async fn close_client(&self) {
         self.all_shards_sql.stop();
-        self.core.shared_snapshots.stop();
+        self.core.shared_snapshots.stop().await;
         self.client.close().await;
     }
 

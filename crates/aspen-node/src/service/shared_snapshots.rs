@@ -9,10 +9,11 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use aspen_client::ShardClient;
-use aspen_client::txn::CrossShardStore;
+use aspen_client::txn::{CommitOptions, CrossShardStore};
 use aspen_core::access::KeySet;
 use aspen_core::request::snapshot::TakeSnapshot;
 use aspen_core::request::{Request, RequestError};
+use aspen_core::runtime::JoinHandle;
 use aspen_core::{
     Caller, ErrorKind, GroupId, RANGE_LOCKS_MAX, ShardId, ShardMap, WriteError, WriteFailure,
     runtime,
@@ -20,7 +21,7 @@ use aspen_core::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{RwLock, mpsc, oneshot};
 
 use crate::core::Core;
 
@@ -32,14 +33,21 @@ const ROUND_RANGES: usize = RANGE_LOCKS_MAX / 4;
 /// The pause after a round is this many times as long as the round.
 const PAUSE_PER_ROUND: u32 = 3;
 
-/// Limits a pause, and the wait for a round that a failed shard holds up.
+/// Limits a pause, and the wait for a round that a slow or failed shard holds up.
 const ROUND_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How often to start a round while callers wait for a snapshot that has outlasted its own.
+const LATE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 type Taken = <TakeSnapshot as Request>::Response;
 
 /// The queue of callers, while the node is running.
 #[derive(Default)]
-pub(crate) struct SharedSnapshots(Mutex<Option<mpsc::Sender<SnapshotCaller>>>);
+pub(crate) struct SharedSnapshots {
+    queue: Mutex<Option<mpsc::Sender<SnapshotCaller>>>,
+    /// Shared by all callers until they have their response.
+    serving: RwLock<()>,
+}
 
 struct SnapshotCaller {
     request: TakeSnapshot,
@@ -58,17 +66,18 @@ impl SharedSnapshots {
     /// Opens the queue, and returns the task that serves it.
     pub(crate) fn start(&self) -> impl Future<Output = ()> + use<> {
         let (sender, queue) = mpsc::channel(SNAPSHOTS_WAITING_MAX);
-        *self.0.lock() = Some(sender);
+        *self.queue.lock() = Some(sender);
         run_rounds(queue)
     }
 
-    /// Must be called before the node closes its client.
-    pub(crate) fn stop(&self) {
-        *self.0.lock() = None;
+    /// Lets running snapshots release their locks. Call it before the node closes its client.
+    pub(crate) async fn stop(&self) {
+        *self.queue.lock() = None;
+        let _ = runtime::timeout(ROUND_WAIT_MAX, self.serving.write()).await;
     }
 
     fn queue(&self) -> Result<mpsc::Sender<SnapshotCaller>, RequestError> {
-        self.0.lock().clone().ok_or_else(not_running)
+        self.queue.lock().clone().ok_or_else(not_running)
     }
 }
 
@@ -104,6 +113,12 @@ pub(super) async fn take(
     if !request.shards.is_sorted_by(|a, b| a < b) || !request.shards.last().is_some_and(exists) {
         return Err(RequestError::invalid("shards: expected existing shards in ascending order"));
     }
+    // A snapshot waits for other commits while it holds locks, and must not be aborted meanwhile.
+    let mut options = CommitOptions::default();
+    let allowance_ms = 2 * core.slow_disk_allowance().as_millis() as u64;
+    options.lock_ms = (options.lock_ms + allowance_ms).min(options.wait_ms);
+    let store = store.with_options(options).map_err(WriteError::from)?;
+    let _serving = core.shared_snapshots.serving.try_read().map_err(|_| not_running())?;
     let (response, taken) = oneshot::channel();
     let sent = core.shared_snapshots.queue()?.try_send(SnapshotCaller { request, store, response });
     sent.map_err(|error| match error {
@@ -119,14 +134,28 @@ pub(super) async fn take(
 }
 
 async fn run_rounds(mut queue: mpsc::Receiver<SnapshotCaller>) {
-    while let Some(first) = queue.recv().await {
+    let (mut waiting, mut late) = (Vec::new(), BTreeMap::<Vec<ShardId>, JoinHandle<()>>::new());
+    loop {
+        if waiting.is_empty() {
+            let Some(first) = queue.recv().await else { return };
+            waiting.push(first);
+        } else {
+            runtime::sleep(LATE_CHECK_INTERVAL).await;
+        }
+        let room = SNAPSHOTS_WAITING_MAX - waiting.len();
+        waiting.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+        late.retain(|_, task| !task.is_finished());
+        let round =
+            plan_round(waiting.extract_if(.., |caller| !late.contains_key(&caller.request.shards)));
         let began = runtime::now();
-        let waiting = std::iter::from_fn(|| queue.try_recv().ok()).take(SNAPSHOTS_WAITING_MAX);
-        let round = plan_round(std::iter::once(first).chain(waiting));
-        // Spawned, so that a snapshot that outlasts its round still releases its locks.
-        let running =
-            round.into_iter().map(|((_, shards), shared)| runtime::spawn(shared.take(shards)));
-        let _ = runtime::timeout(ROUND_WAIT_MAX, join_all(running)).await;
+        let mut running = Vec::with_capacity(round.len());
+        for ((_, shards), shared) in round {
+            running.push((shards.clone(), runtime::spawn(shared.take(shards))));
+        }
+        let all = join_all(running.iter_mut().map(|(_, task)| task));
+        if runtime::timeout(ROUND_WAIT_MAX, all).await.is_err() {
+            late.extend(running);
+        }
         let took = runtime::now().saturating_duration_since(began);
         runtime::sleep((took * PAUSE_PER_ROUND).min(ROUND_WAIT_MAX)).await;
     }
@@ -154,9 +183,14 @@ fn plan_round(
 
 impl SharedSnapshot {
     async fn take(self, shards: Vec<ShardId>) {
+        let round_end = runtime::now() + ROUND_WAIT_MAX;
         let taken = self.store.locked_snapshot(&self.keys, &shards).await.map(Vec::from_iter);
         for response in self.responses {
             let _ = response.send(taken.clone());
+        }
+        // The round has paused without it, so the writers of these shards still need their turn.
+        if runtime::now() >= round_end {
+            runtime::sleep(ROUND_WAIT_MAX).await;
         }
     }
 }

@@ -34,6 +34,8 @@ pub(crate) struct WaitingSnapshots {
 pub(crate) struct SnapshotLock {
     lock: LockHeld,
     keys: KeySet,
+    /// Whether it asks for no results, as only a snapshot does.
+    is_certain: bool,
 }
 
 struct Waiter {
@@ -58,7 +60,8 @@ impl SnapshotLock {
         });
         let keys = ranges.collect::<Option<KeySet>>().filter(|keys| !keys.ranges().is_empty())?;
         let lock = LockHeld { holder: *id, coordinator: *coordinator, lock_ms: *lock_ms };
-        Some(Self { lock, keys })
+        let is_certain = matches!(transaction.success[..], [Operation::Scan { limit: 0, .. }, ..]);
+        Some(Self { lock, keys, is_certain })
     }
 }
 
@@ -86,7 +89,9 @@ impl WaitingSnapshots {
         let Command::Commit(CommitStep::Prepare { transaction, .. }) = command else { return None };
         let waiters = self.waiters.lock();
         let of_group = waiters.range((group, None)..).take_while(|(key, _)| key.0 == group);
-        let mut waiting = of_group.filter(|(_, it)| it.attempts > 1 && runtime::now() < it.until);
+        let mut waiting = of_group.filter(|(_, waiter)| {
+            (waiter.wanted.is_certain || waiter.attempts > 1) && runtime::now() < waiter.until
+        });
         waiting.find_map(|(_, Waiter { wanted, .. })| {
             let blocks = |access: Access| {
                 access.mode == LockMode::Exclusive && wanted.keys.overlaps(&access.span.to_range())
