@@ -45,6 +45,17 @@ impl Standing {
     }
 }
 
+/// Returns whether a node can take over. A transfer cannot be cancelled, so a leader that is about
+/// to be the only voter would leave its group without one.
+pub(crate) fn can_take_over(replica: &Replica, node: NodeId) -> bool {
+    replica.with_metrics(|metrics| {
+        let configs = metrics.membership_config.membership().get_joint_config();
+        let others_stay =
+            configs.last().is_some_and(|next| next.iter().any(|id| *id != metrics.id));
+        others_stay && configs.iter().any(|voters| voters.contains(&node.get()))
+    })
+}
+
 /// Hands the leadership over. If the successor fails to take it, the followers hold an election.
 pub(crate) fn resign(replica: &Arc<Replica>, term: u64, successor: NodeId) {
     replica.standing.successor.store(successor.get(), SeqCst);

@@ -12,7 +12,7 @@ use aspen_core::{NodeId, runtime};
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::standing::{resign, silent_members};
+use super::standing::{can_take_over, resign, silent_members};
 use super::successor::Comparison;
 use super::survey::{self, Condition, Conditions, Survey};
 use super::vitals::SLOW;
@@ -230,7 +230,9 @@ impl LedGroup {
             |node: &NodeId| metrics.replication.get(node).and_then(|progress| progress.matched);
         let skipped = runtime::random_u64() as usize % successors.len().max(1);
         let shuffled = successors.iter().cycle().skip(skipped).take(successors.len());
-        if let Some(to) = shuffled.copied().max_by_key(matched)
+        // The voters may have changed during the survey.
+        let eligible = shuffled.copied().filter(|node| can_take_over(&self.replica, *node));
+        if let Some(to) = eligible.max_by_key(matched)
             && metrics.term.get() == self.term
             && self.replica.is_leader()
         {

@@ -10,6 +10,7 @@ use openraft::errors::{Fatal, InitializeError, RaftError};
 
 use crate::adapter::types::{Member, TypeConfig};
 use crate::group::Group;
+use crate::health::standing::can_take_over;
 use crate::host::RaftHost;
 use crate::membership::change::{change, change_in_time};
 use crate::upkeep::purge::shorten_log;
@@ -104,6 +105,12 @@ impl ClusterController for RaftHost {
         }
         if to == self.node() {
             return Ok(());
+        }
+        if !can_take_over(&group.replica, to) {
+            return Err(ControlError::Invalid(format!(
+                "{to} is leaving the voters of {}",
+                group.id()
+            )));
         }
         let triggered = group.replica.raft.trigger().transfer_leader(to.get()).await;
         triggered.map_err(|fatal| stopped(&fatal))?;

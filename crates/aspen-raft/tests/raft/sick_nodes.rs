@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use aspen_core::request::health::Ailment;
-use aspen_core::{Consistency, GroupRole, NodeId, ReadError, runtime};
+use aspen_core::{ClusterController, Consistency, GroupRole, NodeId, ReadError, runtime};
 use aspen_raft::RaftOptions;
 
 use crate::cluster::*;
@@ -157,4 +157,27 @@ async fn a_majority_confirms_a_read_without_a_leader_only_if_the_reader_has_ever
     cluster.network.isolate(NodeId::new(leader));
     let confirmed = cluster.group(behind).read_revision_without_leader().await;
     assert!(confirmed.as_ref().ok().is_none_or(|revision| *revision >= written), "{confirmed:?}");
+}
+
+/// A leader handed over to a follower that was removed during its survey. It was then the only
+/// voter, so nobody could take over, and the group had no leader until the node restarted.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_becomes_the_only_voter_does_not_hand_over() {
+    const SURVEY: u8 = 15;
+    let cluster = Cluster::new(2, RaftOptions::default()).await;
+    cluster.put("k", "before").await;
+    let (id, follower) = (cluster.leader().await, NodeId::new(cluster.follower().await));
+    let (host, group, surveys) =
+        (cluster.host(id), cluster.group(id), cluster.network.sent(SURVEY));
+    cluster.network.set_delay_of(SURVEY, Duration::from_millis(100));
+    host.set_disk_full(true);
+    let surveyed = async {
+        while cluster.network.sent(SURVEY) == surveys {
+            runtime::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    runtime::timeout(FAILOVER_MAX, surveyed).await.unwrap();
+    host.remove_node(group.id(), follower).await.unwrap();
+    runtime::sleep(FAILOVER_MAX).await;
+    assert_eq!(group.leader(), Some(NodeId::new(id)));
 }
