@@ -142,6 +142,10 @@ async fn run_rounds(mut queue: mpsc::Receiver<SnapshotCaller>) {
         } else {
             runtime::sleep(LATE_CHECK_INTERVAL).await;
         }
+        // A stopping node might not release the locks. Its callers go to another one.
+        if queue.is_closed() {
+            return;
+        }
         let room = SNAPSHOTS_WAITING_MAX - waiting.len();
         waiting.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         late.retain(|_, task| !task.is_finished());
