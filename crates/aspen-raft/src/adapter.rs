@@ -1,6 +1,7 @@
 //! Adapters between openraft and the rest of the crate.
 
 pub(crate) mod append_queue;
+pub(crate) mod apply_backlog;
 #[cfg(test)]
 pub(crate) mod conformance;
 pub(crate) mod durability;

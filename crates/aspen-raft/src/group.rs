@@ -396,12 +396,8 @@ impl Group {
             tracing::warn!(group = %self.id(), "stopping with writes still in flight");
         }
         self.replica.durability.stop();
-        // On a task of its own: if the caller gave up half-way, openraft would be left between
-        // running and stopped, and every later call to it would panic.
-        let raft = self.replica.raft.clone();
-        let stopped = runtime::spawn(async move { raft.shutdown().await }).await;
-        if !matches!(stopped, Ok(Ok(()))) {
-            tracing::warn!(group = %self.id(), ?stopped, "consensus did not stop cleanly");
+        if let Err(error) = self.replica.raft.try_shutdown().await {
+            tracing::warn!(group = %self.id(), %error, "consensus did not stop cleanly");
         }
         // The log may be reopened next. A failed append has been reported already.
         let _ = self.replica.durability.wait_durable().await;

@@ -30,7 +30,7 @@ pub(crate) fn group_metrics(
         purged: index(metrics.purged.as_ref()),
         revision,
         voters: membership.voter_ids().map(NodeId::new).collect(),
-        learners: membership.learner_ids().map(NodeId::new).collect(),
+        learners: membership.non_write_voter_ids().map(NodeId::new).collect(),
         replication: replication(metrics),
     }
 }

@@ -22,11 +22,9 @@ use crate::integrity::snapshot_files::SnapshotFiles;
 use crate::leases::homes::SharedLeaseHomes;
 use crate::options::RaftOptions;
 use crate::peers::election_clock::LastHeard;
-use crate::peers::follower_acks::AcksByFollower;
 use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::shared_timer::SharedTimer;
 use crate::peers::snapshot_pacing::SnapshotPacing;
-use crate::peers::vote_holdoff::{self, VoteHoldoff};
 use crate::peers::watch_interest::WatchInterest;
 use crate::reads::sole_member::SharedIndex;
 use crate::replica::Replica;
@@ -56,7 +54,6 @@ impl ReplicaBuilder {
     /// Opens the replica and starts its tasks.
     pub(crate) async fn open(self) -> Result<Arc<Group>, OpenError> {
         self.check_vote()?;
-        let vote_holdoff = VoteHoldoff::at_start(&*self.log);
         let applied = Arc::new(AppliedIndex::default());
         let durability = Arc::new(Durability::default());
         let log_end = Arc::new(LogEnd::new(self.group));
@@ -73,7 +70,7 @@ impl ReplicaBuilder {
             pacing: self.pacing.clone(),
             log_conflicts: log_conflicts.clone(),
             log_end: log_end.clone(),
-            acks_by_follower: AcksByFollower::default(),
+            acks_by_follower: Arc::default(),
             counters: self.counters.clone(),
             standing: Arc::default(),
         };
@@ -103,7 +100,6 @@ impl ReplicaBuilder {
             vitals: self.vitals,
             standing,
             led_term: AtomicU64::new(0),
-            vote_holdoff,
             heard: LastHeard::default(),
             watch_interest,
             retained_log,
@@ -145,13 +141,16 @@ impl ReplicaBuilder {
         let log = log.with_durability(durability).with_shared_index(shared_index);
         let log =
             log.with_end(peers.log_end.clone()).of_node(self.node, self.options.overlap_syncs);
+        let log = log.with_acks(peers.acks_by_follower.clone()).with_backlog(state.backlog());
+        let holds_off = self.options.silent_start && !runtime::planted("no-silence");
+        let log = if holds_off { log } else { log.without_vote_holdoff() };
         let node = self.node.get();
         let raft = Raft::build(node, Arc::new(config), peers, log, state).await;
         raft.map_err(|error| storage_error(self.group, error))
     }
 }
 
-/// Starts consensus. A replica that may have followed a leader before begins with a vote hold-off.
+/// Starts consensus.
 async fn start(replica: &Arc<Replica>) -> Result<(), OpenError> {
     let raft = &replica.raft;
     raft.runtime_config().elect(false);
@@ -161,19 +160,12 @@ async fn start(replica: &Arc<Replica>) -> Result<(), OpenError> {
         state.membership_state.effective().voter_ids().collect::<Vec<u64>>()
     });
     let voters = voters.await.map_err(|error| storage_error(replica.group, error))?;
-    let alone = voters == [node];
-    let holds_off = replica.options.silent_start && !runtime::planted("no-silence");
-    if !holds_off || alone || !replica.vote_holdoff.is_active() {
-        replica.vote_holdoff.end();
-        raft.runtime_config().elect(true);
-    } else {
-        runtime::spawn(vote_holdoff::end_in_time(replica.clone()));
-    }
-    if alone {
+    if voters == [node] {
         // Nobody else could lead: waiting for an election timeout would only delay the start.
         let elected = raft.trigger().elect(false).await;
         elected.map_err(|error| storage_error(replica.group, error))?;
     }
+    raft.runtime_config().elect(true);
     Ok(())
 }
 

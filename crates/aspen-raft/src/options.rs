@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{BATCH_PROPOSALS_MAX, runtime};
+use aspen_core::BATCH_PROPOSALS_MAX;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
@@ -68,8 +68,8 @@ pub struct RaftOptions {
     /// a write waits for the slower of two syncs that run at the same time; without it for one
     /// after the other, and a leader whose disk hangs stops sending at once.
     pub overlap_syncs: bool,
-    /// Whether a restarted node holds off votes for one lease: it neither votes nor campaigns.
-    /// Without it a restart forgets what it promised a leader and lease reads may be stale; with
+    /// Whether a restarted follower holds off votes for one lease: it elects no other leader.
+    /// Without it a restart forgets the leader and its lease, and lease reads may be stale; with
     /// it a wholly restarted cluster elects later by that much.
     pub silent_start: bool,
 }
@@ -190,10 +190,9 @@ impl RaftOptions {
             // Snapshots and purges are decided by the maintenance task, by bytes, not by counts.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
-            replication_lag_threshold: LEARNER_LAG_ENTRIES_MAX,
             enable_pre_vote: Some(true),
-            // A restored leader would reuse log ids of entries that it sent but lost.
-            enable_leader_restore: Some(runtime::planted("leader-restore")),
+            // A restarted leader would campaign without a pre-vote, and disturb its successor.
+            enable_leader_restore: Some(false),
             // A write waits for both the leader's and a follower's sync; followers begin as soon as
             // they can.
             broadcast_submitted_on_append: Some(true),
@@ -265,8 +264,8 @@ impl RaftOptions {
         self.election_ms_max / 5 * 2
     }
 
-    /// The shortest time that a follower waits after the lease. It must pass a heartbeat and the
-    /// tick of the clock that counts it.
+    /// The shortest time that a follower waits after the lease. It must be well over a heartbeat,
+    /// for which its election clock may stay paused.
     fn campaign_ms_min(&self) -> u64 {
         let after_lease = self.election_ms_min.saturating_sub(self.lease_ms());
         after_lease.max(self.heartbeat_ms.saturating_add(self.heartbeat_ms / 4 + 1))

@@ -14,5 +14,4 @@ pub(crate) mod shared_timer;
 pub(crate) mod snapshot_pacing;
 pub(crate) mod snapshot_receiver;
 pub(crate) mod snapshot_sender;
-pub(crate) mod vote_holdoff;
 pub(crate) mod watch_interest;

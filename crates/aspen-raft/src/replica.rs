@@ -27,7 +27,6 @@ use crate::options::RaftOptions;
 use crate::peers::election_clock::LastHeard;
 use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::message_checks::KnownCommit;
-use crate::peers::vote_holdoff::VoteHoldoff;
 use crate::peers::watch_interest::WatchInterest;
 use crate::reads::leadership::FastestFollowers;
 use crate::reads::prepare_gate::PrepareGate;
@@ -57,7 +56,6 @@ pub(crate) struct Replica {
     pub(crate) standing: Arc<Standing>,
     /// The last term in which [`Replica::observe_leader`] has seen a leader; 0 for none.
     pub(crate) led_term: AtomicU64,
-    pub(crate) vote_holdoff: VoteHoldoff,
     pub(crate) heard: LastHeard,
     pub(crate) watch_interest: Arc<WatchInterest>,
     pub(crate) retained_log: Arc<RetainedLog>,

@@ -26,7 +26,7 @@ pub enum Scenario {
     /// log after a restart.
     ApplyAheadOfLog,
     /// A replica whose answer covers entries that its own log has not synced takes them back when
-    /// it restarts; openraft answers a snapshot that it does not need in this way.
+    /// it restarts.
     AnswerAheadOfLog,
     /// Followers that forget in a restart what they promised a leader elect another one while the
     /// first still answers by its lease.
@@ -62,10 +62,10 @@ impl Scenario {
         Self::DeposedLeader,
     ];
 
-    /// The planted bug that it finds: the protection is switched off.
-    pub fn bug(self) -> &'static str {
-        match self {
-            Self::LeaderRestore => "leader-restore",
+    /// The planted bug that it finds: the protection is switched off. `None` if it has no switch.
+    pub fn bug(self) -> Option<&'static str> {
+        Some(match self {
+            Self::LeaderRestore => return None,
             Self::ApplyAheadOfLog => "apply-ahead-of-log",
             Self::AnswerAheadOfLog => "answer-ahead-of-log",
             Self::ForgottenLease => "no-silence",
@@ -75,12 +75,12 @@ impl Scenario {
             Self::StaleRegistry => "stale-registry-opens-replica",
             Self::LateClose => "closed-replica-stays-closed",
             Self::DeposedLeader => "leader-reads-alone",
-        }
+        })
     }
 
     /// The plan of a seed, with or without the bug.
     pub fn plan(self, seed: u64, planted: bool) -> Plan {
-        let plant = planted.then(|| self.bug().to_owned());
+        let plant = self.bug().filter(|_| planted).map(str::to_owned);
         let setup = Setup { plant, ..self.setup(seed) };
         let rounds = (setup.run_ms / self.round_ms()).saturating_sub(1);
         let at_ms = |round| 500 + round * self.round_ms();

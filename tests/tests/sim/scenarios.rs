@@ -10,7 +10,7 @@ fn judge(scenario: Scenario) {
         let verdict = run(scenario.plan(seed, false), false).verdict;
         assert!(verdict.is_ok(), "{scenario:?}, seed {seed}: {verdict:?}");
     }
-    let bug = scenario.bug();
+    let Some(bug) = scenario.bug() else { return };
     let found = (0..SEEDS).any(|seed| run(scenario.plan(seed, true), false).verdict.is_err());
     assert!(found, "{scenario:?}: {bug} was not found in {SEEDS} seeds");
 }

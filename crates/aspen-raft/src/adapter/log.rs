@@ -15,11 +15,13 @@ use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 
 use crate::adapter::append_queue::{AppendQueue, QueuedAppends};
+use crate::adapter::apply_backlog::ApplyBacklog;
 use crate::adapter::durability::Durability;
 use crate::adapter::entry_cache::{EntryCache, fitting};
 use crate::adapter::log_end::{LogEnd, end_of};
 use crate::adapter::types::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireVote};
+use crate::peers::follower_acks::AcksByFollower;
 use crate::reads::sole_member::SharedIndex;
 use crate::writes::entry_timelines::EntryTimelines;
 
@@ -38,6 +40,10 @@ pub(crate) struct LogAdapter {
     shared_index: Arc<SharedIndex>,
     end: Arc<LogEnd>,
     queue: Arc<AppendQueue>,
+    acks: Arc<AcksByFollower>,
+    /// `None` unless openraft applies the entries.
+    backlog: Option<Arc<ApplyBacklog>>,
+    holds_off_votes: bool,
     /// This node; `None` waits for every append.
     node: Option<NodeId>,
     /// Whether this node's own entries are appended without waiting for them.
@@ -54,6 +60,9 @@ impl LogAdapter {
             shared_index: Arc::default(),
             end: Arc::default(),
             queue: Arc::default(),
+            acks: Arc::default(),
+            backlog: None,
+            holds_off_votes: true,
             node: None,
             overlaps: false,
         }
@@ -67,6 +76,22 @@ impl LogAdapter {
     /// Reports changes of the members to `shared_index`.
     pub(crate) fn with_shared_index(self, shared_index: Arc<SharedIndex>) -> Self {
         Self { shared_index, ..self }
+    }
+
+    /// Removes former members from `acks`.
+    pub(crate) fn with_acks(self, acks: Arc<AcksByFollower>) -> Self {
+        Self { acks, ..self }
+    }
+
+    /// Passes the entries for `apply` through `backlog`.
+    pub(crate) fn with_backlog(self, backlog: Arc<ApplyBacklog>) -> Self {
+        Self { backlog: Some(backlog), ..self }
+    }
+
+    /// Hides that the stored vote has elected a leader, whose lease openraft would renew at the
+    /// start.
+    pub(crate) fn without_vote_holdoff(self) -> Self {
+        Self { holds_off_votes: false, ..self }
     }
 
     /// Reports the log's end to `end`.
@@ -270,8 +295,8 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
         Ok(entries)
     }
 
-    /// Entries for `apply`, read piece by piece: a node that replays much of its log holds one
-    /// piece in memory, not all of it.
+    /// Entries for `apply`, read piece by piece: a node that replays much of its log does not hold
+    /// all of it in memory.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -285,9 +310,12 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
             if !range.is_empty() && !runtime::planted("apply-ahead-of-log") {
                 log.wait_durable(range.end).await?;
             }
-            let piece = log.read(range.clone(), LOG_READ_BYTES_MAX).await?;
+            let mut piece = log.read(range.clone(), LOG_READ_BYTES_MAX).await?;
             let Some(last) = piece.last() else { return Ok::<_, io::Error>(None) };
             range.start = last.log_id.index + 1;
+            if let Some(backlog) = &log.backlog {
+                piece.iter_mut().for_each(|entry| backlog.admit(entry));
+            }
             Ok(Some((stream::iter(piece.into_iter().map(Ok)), (log, range))))
         });
         Box::pin(futures_util::TryStreamExt::try_flatten(pieces))
@@ -296,7 +324,8 @@ impl RaftLogReader<TypeConfig> for LogAdapter {
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
         let Some(bytes) = self.log.vote() else { return Ok(None) };
         let vote: WireVote = codec::decode(&bytes).map_err(Malformed::from)?;
-        Ok(Some(vote.into()))
+        let vote = Vote::from(vote);
+        Ok(Some(Vote { committed: vote.committed && self.holds_off_votes, ..vote }))
     }
 }
 
@@ -347,9 +376,12 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<RaftEntry> = entries.into_iter().collect();
-        let changes =
-            entries.iter().filter(|it| matches!(it.payload, openraft::EntryPayload::Membership(_)));
-        changes.for_each(|change| self.shared_index.raise(change.log_id.index));
+        for entry in &entries {
+            if let openraft::EntryPayload::Membership(members) = &entry.payload {
+                self.shared_index.raise(entry.log_id.index);
+                self.acks.retain(members);
+            }
+        }
         let last = entries.last().map(|entry| entry.log_id);
         self.end.inspect(&entries);
         if self.are_received(&entries) || self.queue.is_busy() {

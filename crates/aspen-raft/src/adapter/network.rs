@@ -12,8 +12,8 @@ use futures_util::stream::{BoxStream, Stream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    SnapshotResponse, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
@@ -22,7 +22,7 @@ use crate::adapter::log_end::LogEnd;
 use crate::adapter::peer_link::{PeerLink, RpcResult, malformed};
 use crate::adapter::snapshot_data::SnapshotData;
 use crate::adapter::types::{
-    AppendRequest, AppendResponse, LogId, Member, Snapshot, TypeConfig, Vote,
+    AppendRequest, AppendResult, LogId, Member, Snapshot, TypeConfig, Vote,
 };
 use crate::adapter::wire::Malformed;
 use crate::health::standing::Standing;
@@ -33,8 +33,8 @@ use crate::peers::commit_notices::CommitNotices;
 use crate::peers::follower_acks::{AcksByFollower, FollowerAcks};
 use crate::peers::log_conflicts::LogConflicts;
 use crate::peers::message::{
-    self, AppendMessage, FollowerReply, MessageKind, TransferMessage, TransferReply, VoteMessage,
-    VoteReply,
+    self, AppendMessage, AppendReply, FollowerReply, MessageKind, TransferMessage, TransferReply,
+    VoteMessage, VoteReply,
 };
 use crate::peers::message_checks::{check_answer, check_answered_vote};
 use crate::peers::snapshot_pacing::SnapshotPacing;
@@ -79,18 +79,13 @@ pub(crate) struct PeerFactory {
     pub(crate) retained_log: Arc<RetainedLog>,
     pub(crate) log_conflicts: Arc<LogConflicts>,
     pub(crate) log_end: Arc<LogEnd>,
-    pub(crate) acks_by_follower: AcksByFollower,
+    pub(crate) acks_by_follower: Arc<AcksByFollower>,
     pub(crate) counters: Arc<HostCounters>,
     pub(crate) standing: Arc<Standing>,
 }
 
 impl PeerFactory {
-    fn peer(
-        &self,
-        target: u64,
-        append_timeout: Duration,
-        follower_acks: Arc<FollowerAcks>,
-    ) -> Peer {
+    fn peer(&self, target: u64, append_timeout: Duration) -> Peer {
         Peer {
             link: PeerLink {
                 node: self.node,
@@ -106,7 +101,7 @@ impl PeerFactory {
             retained_log: self.retained_log.clone(),
             pacing: self.pacing.clone(),
             log_conflicts: self.log_conflicts.clone(),
-            follower_acks,
+            follower_acks: self.acks_by_follower.of(target),
             log_end: self.log_end.clone(),
             sequential_until: None,
             standing: self.standing.clone(),
@@ -118,16 +113,13 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _node: &Member) -> Peer {
-        let follower_acks = self.acks_by_follower.of(target);
-        self.peer(target, self.options.append_timeout(), follower_acks)
+        self.peer(target, self.options.append_timeout())
     }
 
-    /// Heartbeats carry no entries, so a slow answer means that the peer is in trouble. openraft
-    /// makes a new follower's heartbeat client before the one for its entries, so its earlier
-    /// acknowledgements are forgotten here.
+    /// openraft sends no heartbeat while one is unanswered, so a lost one must time out before the
+    /// next is due.
     async fn new_heartbeat_client(&mut self, target: u64, _node: &Member) -> Peer {
-        let follower_acks = self.acks_by_follower.reset(target);
-        self.peer(target, self.options.vote_timeout(), follower_acks)
+        self.peer(target, self.options.vote_timeout().min(self.options.heartbeat()))
     }
 }
 
@@ -158,7 +150,7 @@ impl Peer {
         let question = VoteMessage {
             vote: request.vote.into(),
             last_log: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         };
         let timeout = option.soft_ttl().min(self.options.vote_timeout());
         let reply: VoteReply = self.link.ask(Lane::Consensus, kind, &question, timeout).await?;
@@ -215,7 +207,7 @@ impl Peer {
         &mut self,
         sent: &SentAppend,
         reply: Result<Bytes, TransportError>,
-    ) -> RpcResult<Option<AppendResponse>> {
+    ) -> RpcResult<Option<AppendResult>> {
         let is_pipelined = sent.kind == MessageKind::PipelinedAppend;
         let reply = match reply {
             Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. })
@@ -228,36 +220,32 @@ impl Peer {
         };
         let FollowerReply { append, listens } = message::decode(&reply).map_err(malformed)?;
         self.watch_interest.report(self.link.target, listens);
-        let response = match append.into() {
-            AppendResponse::Conflict if is_pipelined => return Ok(None),
-            AppendResponse::Success if sent.is_cut => AppendResponse::PartialSuccess(sent.last),
-            response => response,
-        };
-        self.check_append_answer(&response, sent).map_err(malformed)?;
-        Ok(Some(response))
+        if is_pipelined && matches!(append, AppendReply::Conflict) {
+            return Ok(None);
+        }
+        self.check_append_answer(&append, sent).map(Some).map_err(malformed)
     }
 
     /// Checks a follower's answer against what it has answered before.
     fn check_append_answer(
         &self,
-        response: &AppendResponse,
+        reply: &AppendReply,
         sent: &SentAppend,
-    ) -> Result<(), Malformed> {
+    ) -> Result<AppendResult, Malformed> {
         let (leader, previous, last) = (sent.vote.leader_id, sent.previous, sent.last);
-        check_answer(response, &sent.vote, (previous, last))?;
-        match response {
-            AppendResponse::Success => self.follower_acks.advance(leader, last),
-            AppendResponse::PartialSuccess(upto) => self.follower_acks.advance(leader, *upto),
-            AppendResponse::Conflict => {
-                let lost = self.follower_acks.check_refusal(leader, previous);
-                return lost.inspect_err(|problem| {
+        let result = check_answer(reply, &sent.vote, (previous, last))?;
+        match result {
+            Ok(upto) => self.follower_acks.advance(leader, upto),
+            Err(AppendError::Conflict { .. }) => {
+                self.follower_acks.check_refusal(leader, previous).inspect_err(|problem| {
                     self.log_conflicts.record(self.link.group, self.link.target, &problem.0);
-                });
+                })?;
+                return Ok(result);
             }
-            AppendResponse::HigherVote(_) => {}
+            Err(AppendError::HigherVote(_)) => {}
         }
         self.log_conflicts.clear(self.link.target);
-        Ok(())
+        Ok(result)
     }
 }
 
@@ -268,9 +256,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: AppendRequest,
         _option: RPCOption,
-    ) -> RpcResult<AppendResponse> {
+    ) -> RpcResult<AppendResult> {
         let (sent, call) = self.send_append(request, MessageKind::Append)?;
-        Ok(self.append_response(&sent, call.await)?.unwrap_or(AppendResponse::Conflict))
+        let result = self.append_response(&sent, call.await)?;
+        result.ok_or_else(|| malformed(Malformed("the append must be sent again".to_owned())))
     }
 
     fn stream_append<'s, S>(

@@ -11,6 +11,8 @@ use futures_util::stream::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
+use crate::adapter::apply_backlog::ApplyBacklog;
+use crate::adapter::log::LOG_READ_BYTES_MAX;
 use crate::adapter::snapshot_data::{ReceivedFile, SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{
     LogId, RaftEntry, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
@@ -39,6 +41,7 @@ pub(crate) struct StateAdapter {
     counters: Arc<HostCounters>,
     vitals: Option<(Arc<Vitals>, GroupId)>,
     digests: Arc<DigestRounds>,
+    backlog: Arc<ApplyBacklog>,
     /// Whether a snapshot must cover everything applied. Otherwise it covers what the state machine
     /// has flushed by then, which cannot fail.
     flush_first: bool,
@@ -60,6 +63,7 @@ impl StateAdapter {
             counters: Arc::default(),
             vitals: None,
             digests: Arc::default(),
+            backlog: Arc::default(),
             flush_first: false,
         }
     }
@@ -78,18 +82,34 @@ impl StateAdapter {
         self.digests.clone()
     }
 
+    pub(crate) fn backlog(&self) -> Arc<ApplyBacklog> {
+        self.backlog.clone()
+    }
+
+    /// Takes the entries for one call of `apply`; `None` at the end.
+    async fn next_batch(
+        &self,
+        entries: &mut (impl Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin),
+        count_max: usize,
+    ) -> io::Result<Option<Vec<EntryResponder<TypeConfig>>>> {
+        let (mut batch, mut len_bytes) = (Vec::new(), 0);
+        while batch.len() < count_max && len_bytes < LOG_READ_BYTES_MAX {
+            let Some((entry, responder)) = entries.next().await.transpose()? else { break };
+            let entry = self.backlog.take(entry, &*self.log).await?;
+            len_bytes += wire::entry_len_bytes(&entry);
+            batch.push((entry, responder));
+        }
+        Ok((!batch.is_empty()).then_some(batch))
+    }
+
     fn apply_timer(&self) -> Option<IoTimer> {
         self.vitals.as_ref().map(|(vitals, group)| vitals.begin(Io::Apply, *group))
     }
 
-    async fn apply_batch(
-        &self,
-        batch: Vec<io::Result<EntryResponder<TypeConfig>>>,
-    ) -> io::Result<()> {
+    async fn apply_batch(&self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut entries = Vec::with_capacity(batch.len());
         let mut responders = Vec::with_capacity(batch.len());
-        for item in batch {
-            let (entry, responder) = item?;
+        for (entry, responder) in batch {
             if let Some(timelines) = EntryTimelines::of(&entry) {
                 timelines.enter_apply();
             }
@@ -195,12 +215,12 @@ impl RaftStateMachine<TypeConfig> for StateAdapter {
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         let few = runtime::buggify("raft-apply-one-by-one");
-        let mut batches = entries.ready_chunks(if few { 1 } else { APPLY_ENTRIES_MAX });
-        while let Some(mut batch) = batches.next().await {
+        let (mut entries, count_max) = (entries.fuse(), if few { 1 } else { APPLY_ENTRIES_MAX });
+        while let Some(mut batch) = self.next_batch(&mut entries, count_max).await? {
             if runtime::buggify("raft-apply-late") {
                 runtime::sleep(APPLY_DELAY).await;
             }
-            let entries = batch.iter().map(|item| item.as_ref().ok().map(|(entry, _)| entry));
+            let entries = batch.iter().map(|(entry, _)| entry);
             if let Some((round, position)) = self.digests.find(entries) {
                 self.apply_batch(batch.drain(..=position).collect()).await?;
                 // It waits for a running flush, and later entries wait for it.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use aspen_core::{EndpointKey, NodeId, NodeRecord, Reply};
 use bytes::Bytes;
+use openraft::type_config::alias;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::adapter::runtime::Runtime;
@@ -60,6 +62,12 @@ impl Default for Member {
     }
 }
 
+// openraft requires this once any crate in the program turns on its feature `serde`.
+const _: () = {
+    const fn has_serde<T: Serialize + DeserializeOwned>() {}
+    has_serde::<(EncodedBatch, Replies, Member, TypeConfig)>();
+};
+
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
 /// The configuration of openraft's types.
@@ -77,6 +85,8 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Member>;
     type Payload = Payload;
     type Entry = RaftEntry;
     type Responder<T>
@@ -92,16 +102,16 @@ impl openraft::RaftTypeConfig for TypeConfig {
 }
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateAdapter>;
-pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 // Not by openraft's aliases, which name associated types. A `From` impl for such a type conflicts
 // with every `impl<T> From<T> for Wrapper<T>` in the applications that depend on this crate.
 pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<EncodedBatch, u64, Member>;
+pub(crate) type Payload = openraft::EntryPayload<EncodedBatch, Membership>;
 pub(crate) type RaftEntry = openraft::Entry<LeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot =
-    openraft::alias::SnapshotOf<TypeConfig, crate::adapter::snapshot_data::SnapshotData>;
+    alias::SnapshotOf<TypeConfig, crate::adapter::snapshot_data::SnapshotData>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;

@@ -73,6 +73,9 @@ impl TryFrom<WireMembership> for Membership {
         if wire.voters.is_empty() && members.is_empty() {
             return Ok(Self::default());
         }
+        if wire.voters.iter().any(BTreeSet::is_empty) {
+            return Err(Malformed("a membership has an empty set of voters".to_owned()));
+        }
         Self::new(wire.voters, members).map_err(|error| Malformed(error.to_string()))
     }
 }

@@ -137,14 +137,14 @@ impl DigestRounds {
     /// Returns the expected round and the position of its entry, if that is among `entries`.
     pub(crate) fn find<'e>(
         &self,
-        mut entries: impl Iterator<Item = Option<&'e RaftEntry>>,
+        mut entries: impl Iterator<Item = &'e RaftEntry>,
     ) -> Option<(u64, usize)> {
         let is_expected = |it: &&Round| {
             it.progress == DigestProgress::Expected && runtime::now() < it.abandoned_at
         };
         let round = self.0.lock().current.as_ref().filter(is_expected)?.id;
-        let names_round = |entry: Option<&RaftEntry>| {
-            let Some(Payload::Normal(batch)) = entry.map(|it| &it.payload) else { return false };
+        let names_round = |entry: &RaftEntry| {
+            let Payload::Normal(batch) = &entry.payload else { return false };
             let command = ExtendedCommand::Digest { round };
             LogBatch::decode(&batch.bytes)
                 .is_ok_and(|batch| batch.extended().iter().any(|it| it.command == command))

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{ControlError, runtime};
-use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
+use openraft::membership::{RaftMembership, RaftMembershipEdit};
 use openraft::raft::{ClientWriteResponse, Precondition};
+use openraft::{ChangeMembers, RaftMetrics};
 
-use crate::adapter::types::{LogId, Member, TypeConfig};
+use crate::adapter::log_end::end_of;
+use crate::adapter::types::{LogId, Member, Payload, TypeConfig};
 use crate::membership::unfinished_change::joint_membership;
+use crate::options::LEARNER_LAG_ENTRIES_MAX;
 use crate::replica::Replica;
 
 type ChangeResult =
@@ -58,10 +61,36 @@ pub(crate) async fn change(
 pub(crate) async fn change_from(
     replica: Arc<Replica>,
     members: ChangeMembers<u64, Member>,
-    at: Option<LogId>,
+    mut at: Option<LogId>,
 ) -> ChangeResult {
-    let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: at };
-    replica.raft.change_membership_if(members, false, [unchanged]).await
+    let unchanged = |at| [Precondition::LastMembershipLogId { last_membership_log_id: at }];
+    let current = replica.with_metrics(|metrics| metrics.membership_config.membership().clone());
+    // openraft would skip the joint membership where the majorities overlap. Aspen always takes
+    // that step, so that the old voters commit every change, in all releases alike.
+    if let Ok(goal) = members.clone().apply(&current, false)
+        && goal.get_joint_config().last() != current.get_joint_config().last()
+    {
+        let joint = current.joint_with(&goal);
+        let first_step = replica.raft.append_membership(joint, Payload::Blank, unchanged(at));
+        at = Some(first_step.await?.log_id);
+    }
+    replica.raft.change_membership_if(members, false, unchanged(at)).await
+}
+
+/// Adds a learner, and waits while it lags far behind this leader. openraft's own wait needs an
+/// answer from the learner, which may open its replica only afterwards.
+pub(crate) async fn add_learner(replica: Arc<Replica>, member: Member) -> ChangeResult {
+    let id = member.0.id.get();
+    let added = replica.raft.add_learner(id, member, false).await?;
+    let is_done = |metrics: &RaftMetrics<TypeConfig>| {
+        let end = metrics.last_log_index.map_or(0, |last| last + 1);
+        let matched = metrics.replication.as_ref().and_then(|all| all.get(&id));
+        *metrics.membership_config.log_id() >= Some(added.log_id)
+            && matched.is_none_or(|matched| end <= end_of(*matched) + LEARNER_LAG_ENTRIES_MAX)
+    };
+    // The learner has been added, even if this replica stops meanwhile.
+    let _ = replica.raft.wait(None).metrics(is_done, "a learner catches up").await;
+    Ok(added)
 }
 
 /// Tries until a change is made, refused, or out of time. It waits for an earlier change that is

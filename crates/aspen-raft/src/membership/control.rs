@@ -12,7 +12,7 @@ use crate::adapter::types::{Member, TypeConfig};
 use crate::group::Group;
 use crate::health::standing::can_take_over;
 use crate::host::RaftHost;
-use crate::membership::change::{change, change_in_time};
+use crate::membership::change::{add_learner, change, change_in_time};
 use crate::upkeep::purge::shorten_log;
 
 impl RaftHost {
@@ -47,9 +47,7 @@ impl ClusterController for RaftHost {
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
                 same_voters(&group, &voters)
             }
-            Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                Err(ControlError::Invalid(error.to_string()))
-            }
+            Err(RaftError::APIError(error)) => Err(ControlError::Invalid(error.to_string())),
             Err(RaftError::Fatal(fatal)) => Err(stopped(&fatal)),
         }
     }
@@ -63,11 +61,7 @@ impl ClusterController for RaftHost {
             let update = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
             change(&group.replica, update).await?;
         }
-        change_in_time(&group.replica, |_| {
-            let (replica, member) = (group.replica.clone(), member.clone());
-            async move { replica.raft.add_learner(id, member, true).await }
-        })
-        .await
+        change_in_time(&group.replica, |_| add_learner(group.replica.clone(), member.clone())).await
     }
 
     async fn change_membership(

@@ -10,20 +10,16 @@
 //! [`crate::peers::commit_notices`]. The stream yields no answer to such a request: openraft takes
 //! the next answer for it too, and a made-up one would count as contact with the follower, on which
 //! leases depend.
-//!
-//! For the same reason, an answer is withheld while a later request ends at the same entry.
-//! openraft would date the contact by that request, which the follower may never receive.
 
 use std::collections::VecDeque;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Fuse, FuturesOrdered, Stream, StreamExt};
 use openraft::errors::RPCError;
-use openraft::raft::StreamAppendResult;
 
 use crate::adapter::log_end::end_of;
 use crate::adapter::network::{AppendCall, Peer, SentAppend};
-use crate::adapter::types::{AppendRequest, AppendResponse, LogId, TypeConfig};
+use crate::adapter::types::{AppendRequest, AppendResult, LogId, TypeConfig};
 use crate::peers::message::MessageKind;
 
 /// How many appends to one follower may be unanswered.
@@ -34,7 +30,7 @@ const APPENDS_IN_FLIGHT_MAX: usize = 128;
 const APPEND_WINDOW_BYTES: usize = 2 * 1024 * 1024;
 
 /// What one request in a stream is answered.
-pub(crate) type AppendAnswer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+pub(crate) type AppendAnswer = Result<AppendResult, RPCError<TypeConfig>>;
 
 /// Sends requests to a follower, and yields its answers in order.
 pub(crate) fn stream_append<'s, S>(
@@ -74,32 +70,20 @@ struct AppendSession<'s, S> {
 
 impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
     /// Returns the next answer and whether the stream goes on; `None` ends it.
-    async fn next_answer(
-        &mut self,
-    ) -> Result<Option<(StreamAppendResult<TypeConfig>, bool)>, RPCError<TypeConfig>> {
-        loop {
-            let Some((sent, response)) = self.next_response().await? else { return Ok(None) };
-            // After a partial success or a refusal openraft decides again what to send.
-            let whole = match &response {
-                AppendResponse::Success => true,
-                AppendResponse::PartialSuccess(upto) => *upto == sent.last && !sent.is_cut,
-                AppendResponse::Conflict | AppendResponse::HigherVote(_) => false,
-            };
-            if whole {
-                self.matched = sent.last;
-            }
-            let result = response.into_stream_result(sent.previous, sent.last);
-            let covers_next = |upto| self.sent.front().is_some_and(|next| next.last == upto);
-            if !result.as_ref().is_ok_and(|upto| covers_next(*upto)) {
-                return Ok(Some((result, whole)));
-            }
+    async fn next_answer(&mut self) -> Result<Option<(AppendResult, bool)>, RPCError<TypeConfig>> {
+        let Some((sent, result)) = self.next_response().await? else { return Ok(None) };
+        // After a partial success or a refusal openraft decides again what to send.
+        let whole = result == Ok(sent.last) && !sent.is_cut;
+        if whole {
+            self.matched = sent.last;
         }
+        Ok(Some((result, whole)))
     }
 
     /// Keeps sending requests until the oldest one is answered; `None` ends the stream.
     async fn next_response(
         &mut self,
-    ) -> Result<Option<(SentAppend, AppendResponse)>, RPCError<TypeConfig>> {
+    ) -> Result<Option<(SentAppend, AppendResult)>, RPCError<TypeConfig>> {
         if self.sent.is_empty() {
             let Some(request) = self.next_request().await else { return Ok(None) };
             self.send(request, MessageKind::Append)?;

@@ -1,9 +1,8 @@
 //! Pauses of a replica's election clock.
 //!
-//! openraft checks each group's clock several times per heartbeat, to see whether its leader has
-//! been silent for too long. With many groups these checks are a third of an idle node's work. But
-//! a follower that has heard from its leader recently has promised to wait for the length of a
-//! lease before it campaigns, and a leader does not campaign at all: their clocks are paused.
+//! A follower that has heard from its leader recently has promised to wait for the length of a
+//! lease before it campaigns. Its clock is paused, so that an idle group needs no timer of its own.
+//! So is a leader's: after a failed handover, it leaves the election to its followers.
 
 use std::time::Duration;
 
@@ -31,9 +30,12 @@ impl LastHeard {
 /// Runs or pauses the clock until the next call, which comes within a heartbeat. A follower waits
 /// for longer than that after a lease, so a clock that was paused is never late.
 pub(crate) fn tick_if_needed(replica: &Replica) {
-    let Replica { options, vitals, .. } = replica;
+    let Replica { raft, options, vitals, .. } = replica;
     // A sick node lets the others campaign first.
     let head_start = if vitals.is_ailing() { options.election_time_max() } else { Duration::ZERO };
-    let is_paused = replica.is_leader() || replica.heard.is_within(options.lease() + head_start);
-    replica.raft.runtime_config().tick(!is_paused);
+    let runs = !raft.is_leader() && !replica.heard.is_within(options.lease() + head_start);
+    // Setting it wakes openraft's task, even if nothing changes.
+    if raft.runtime_config().is_elect_enabled() != runs {
+        raft.runtime_config().elect(runs);
+    }
 }

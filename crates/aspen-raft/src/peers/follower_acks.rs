@@ -10,27 +10,26 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::adapter::types::{LeaderId, LogId};
+use crate::adapter::types::{LeaderId, LogId, Membership};
 use crate::adapter::wire::Malformed;
 
 /// The acknowledgements of all followers.
 #[derive(Debug, Default)]
-pub(crate) struct AcksByFollower(BTreeMap<u64, Arc<FollowerAcks>>);
+pub(crate) struct AcksByFollower(Mutex<BTreeMap<u64, Arc<FollowerAcks>>>);
 
 impl AcksByFollower {
     /// Those of one follower, shared by all its clients.
-    pub(crate) fn of(&mut self, node: u64) -> Arc<FollowerAcks> {
-        self.0.entry(node).or_default().clone()
+    pub(crate) fn of(&self, node: u64) -> Arc<FollowerAcks> {
+        self.0.lock().entry(node).or_default().clone()
     }
 
-    /// Forgets those of a follower: a member that was removed may come back without its log.
-    pub(crate) fn reset(&mut self, node: u64) -> Arc<FollowerAcks> {
-        self.0.remove(&node);
-        self.of(node)
+    /// Forgets those of other nodes: a member that was removed may come back without its log.
+    pub(crate) fn retain(&self, members: &Membership) {
+        self.0.lock().retain(|node, _| members.get_node(node).is_some());
     }
 }
 
-/// How far one follower has acknowledged the log of the leader that asked last.
+/// How far one follower has acknowledged the log of the latest leader.
 #[derive(Debug, Default)]
 pub(crate) struct FollowerAcks(Mutex<Option<(LeaderId, LogId)>>);
 
@@ -39,8 +38,8 @@ impl FollowerAcks {
     pub(crate) fn advance(&self, leader: LeaderId, upto: Option<LogId>) {
         let Some(upto) = upto else { return };
         let mut acked = self.0.lock();
-        let before = acked.filter(|(of, _)| *of == leader).map(|(_, before)| before);
-        *acked = Some((leader, before.map_or(upto, |before| before.max(upto))));
+        // Answers to an earlier term's appends may still arrive.
+        *acked = (*acked).max(Some((leader, upto)));
     }
 
     /// Checks a follower's answer that it lacks the leader's entry at `refused`.
@@ -71,7 +70,7 @@ mod tests {
     fn entries_acknowledged_to_one_leader_cannot_be_refused() {
         let leader = |term| LeaderId { term, node_id: 1 };
         let at = |term, index| Some(LogId { leader_id: leader(term), index });
-        let mut followers = AcksByFollower::default();
+        let followers = AcksByFollower::default();
         let acks = followers.of(2);
         acks.check_refusal(leader(3), at(3, 9)).unwrap();
         acks.advance(leader(3), at(3, 9));
@@ -83,7 +82,10 @@ mod tests {
         acks.check_refusal(leader(5), at(3, 9)).unwrap();
         acks.advance(leader(5), at(3, 4));
         acks.check_refusal(leader(5), at(3, 9)).unwrap();
+        acks.advance(leader(3), at(3, 10));
+        followers.retain(&Membership::new_with_defaults(vec![[1].into()], [2]));
         assert!(followers.of(2).check_refusal(leader(5), at(3, 4)).is_err());
-        followers.reset(2).check_refusal(leader(5), at(3, 4)).unwrap();
+        followers.retain(&Membership::default());
+        followers.of(2).check_refusal(leader(5), at(3, 4)).unwrap();
     }
 }

@@ -2,10 +2,11 @@
 
 use aspen_core::codec;
 use bytes::Bytes;
+use openraft::raft::AppendError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::adapter::types::{AppendRequest, AppendResponse, LogId, RaftEntry, SnapshotMeta, Vote};
+use crate::adapter::types::{AppendRequest, AppendResult, LogId, RaftEntry, SnapshotMeta, Vote};
 use crate::adapter::wire::{Malformed, WireEntry, WireLogId, WireMembership, WireVote};
 use crate::peers::message_checks::KnownCommit;
 
@@ -134,24 +135,13 @@ pub(crate) enum AppendReply {
     HigherVote(WireVote),
 }
 
-impl From<AppendResponse> for AppendReply {
-    fn from(response: AppendResponse) -> Self {
-        match response {
-            AppendResponse::Success => Self::Success,
-            AppendResponse::PartialSuccess(upto) => Self::Partial(upto.map(WireLogId::from)),
-            AppendResponse::Conflict => Self::Conflict,
-            AppendResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
-    }
-}
-
-impl From<AppendReply> for AppendResponse {
-    fn from(reply: AppendReply) -> Self {
-        match reply {
-            AppendReply::Success => Self::Success,
-            AppendReply::Partial(upto) => Self::PartialSuccess(upto.map(LogId::from)),
-            AppendReply::Conflict => Self::Conflict,
-            AppendReply::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl AppendReply {
+    /// A follower takes all entries or none. The message has no room for a conflict's hint.
+    pub(crate) fn of(result: AppendResult) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }

@@ -9,9 +9,11 @@
 use std::cmp::Ordering;
 
 use aspen_core::NodeId;
+use openraft::raft::AppendError;
 
-use crate::adapter::types::{AppendRequest, AppendResponse, LeaderId, LogId, SnapshotMeta, Vote};
+use crate::adapter::types::{AppendRequest, AppendResult, LeaderId, LogId, SnapshotMeta, Vote};
 use crate::adapter::wire::Malformed;
+use crate::peers::message::AppendReply;
 
 /// The largest term in a message. Terms grow by one per election, so that none gets near it; a
 /// larger one would leave no room for later terms.
@@ -91,21 +93,31 @@ pub(crate) fn check_answered_vote(answered: &Vote, sent: &Vote) -> CheckResult {
     ensure(!knows_better, || format!("it responded with this node's own vote from term {term}"))
 }
 
-/// An answer to an append that was about the entries in `(previous, last]`.
+/// An answer to an append that was about the entries in `(previous, last]`. Returns it in
+/// openraft's terms.
 pub(crate) fn check_answer(
-    response: &AppendResponse,
+    reply: &AppendReply,
     vote: &Vote,
     (previous, last): (Option<LogId>, Option<LogId>),
-) -> CheckResult {
-    match response {
-        AppendResponse::Success => Ok(()),
-        AppendResponse::PartialSuccess(upto) => ensure(previous <= *upto && *upto <= last, || {
-            "it acknowledged entries that were not sent".to_owned()
-        }),
-        AppendResponse::Conflict => ensure(previous.is_some(), || {
-            "it reported a conflict at the start of the log".to_owned()
-        }),
-        AppendResponse::HigherVote(answered) => check_answered_vote(answered, vote),
+) -> Result<AppendResult, Malformed> {
+    match *reply {
+        AppendReply::Success => Ok(Ok(last)),
+        AppendReply::Partial(upto) => {
+            let upto = upto.map(LogId::from);
+            ensure(previous <= upto && upto <= last, || {
+                "it acknowledged entries that were not sent".to_owned()
+            })?;
+            Ok(Ok(upto))
+        }
+        AppendReply::Conflict => match previous {
+            Some(log_id) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+            None => Err(Malformed("it reported a conflict at the start of the log".to_owned())),
+        },
+        AppendReply::HigherVote(answered) => {
+            let answered = answered.into();
+            check_answered_vote(&answered, vote)?;
+            Ok(Err(AppendError::HigherVote(answered)))
+        }
     }
 }
 

@@ -142,7 +142,7 @@ pub(crate) async fn append(
     let committed = request.leader_commit.map_or(0, |id| id.index + 1);
     let received_at = runtime::now();
     let response = replica.raft.append_entries(request).await;
-    let reply = response.map(AppendReply::from).map_err(stopped)?;
+    let reply = response.map(AppendReply::of).map_err(stopped)?;
     if !matches!(reply, AppendReply::HigherVote(_)) {
         replica.heard.note(received_at);
         replica.leader_commit_end.store(committed, Ordering::Relaxed);
@@ -163,13 +163,16 @@ async fn vote(
     let (vote, last_log) = (question.vote.into(), question.last_log.map(Into::into));
     check_sender(&vote, from, group.replica.node).map_err(malformed)?;
     check_candidate(&vote, last_log).map_err(malformed)?;
-    if group.replica.vote_holdoff.is_active() {
-        let detail = "not voting for one lease period after a restart";
-        return Err(PeerRejection::Unavailable(detail.into()));
-    }
     let mut request = VoteRequest::new(vote, last_log);
-    request.leadership_transfer = question.leadership_transfer;
     let raft = &group.replica.raft;
+    if question.leadership_transfer {
+        // The message does not name the leader that hands over, but its term is before the
+        // candidate's. A leader that was elected since keeps its lease.
+        let followed = raft.with_raft_state(|state| *state.vote_ref()).await;
+        let followed = followed.map_err(|fatal| PeerRejection::Unavailable(fatal.to_string()))?;
+        request.leadership_transfer_from =
+            (followed.leader_id.term < vote.leader_id.term).then_some(followed);
+    }
     let response = match is_pre_vote {
         true => raft.pre_vote(request).await,
         false => raft.vote(request).await,
@@ -192,10 +195,6 @@ async fn transfer(
 ) -> HandlerResult<TransferReply> {
     let leader = message.from.into();
     check_sender(&leader, from, group.replica.node).map_err(malformed)?;
-    if group.replica.vote_holdoff.is_active() {
-        let detail = "not voting for one lease period after a restart";
-        return Err(PeerRejection::Unavailable(detail.into()));
-    }
     let last_log = message.last_log.map(Into::into);
     let request = TransferLeaderRequest::new(leader, message.to, last_log);
     let response = group.replica.raft.handle_transfer_leader(request).await;
@@ -230,8 +229,7 @@ async fn install(group: &Group, finish: SnapshotFinish) -> HandlerResult<WireVot
 }
 
 /// Whether the durable log matches this leader's at an entry. Then it matches before that too (log
-/// matching, Raft paper, section 5.3), and a snapshot up to there adds nothing; openraft would take
-/// the entries after it for not yet submitted.
+/// matching, Raft paper, section 5.3), and a snapshot up to there adds nothing.
 async fn has_log_of(replica: &Replica, leader: &Vote, last: LogId) -> bool {
     let vote = replica.log.vote().and_then(|bytes| codec::decode::<WireVote>(&bytes).ok());
     if vote.map(Vote::from).as_ref() != Some(leader) {

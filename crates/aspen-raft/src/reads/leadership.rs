@@ -47,7 +47,7 @@ pub(crate) async fn confirmed_read_index(replica: &Replica, asker: Option<Asker>
     // Heartbeats must wait for this: a leader that is handing over would suppress the election.
     let (linearizer, state) = join(linearizer, state).await;
     let (linearizer, (vote, members)) = (linearizer.ok()?, state.ok()?);
-    let read_log_id = linearizer.read_log_id().log_id();
+    let read_log_id = *linearizer.read_log_id().log_id();
     if !vote.committed || vote.leader_id != read_log_id.leader_id {
         return None;
     }

@@ -80,8 +80,7 @@ async fn without_any_majority_nobody_serves_until_it_is_back() {
     cluster.converge().await;
 }
 
-/// A leader that waited for a write that nobody can commit would take 30 s to stop. Its node gives
-/// up waiting at the same moment, and openraft would be dropped half-stopped: later calls panic.
+/// A leader that waited for a write that nobody can commit would take 30 s to stop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_loses_its_majority_during_a_write_stops_without_waiting_for_it() {
     let mut cluster = Cluster::new(3, options()).await;

@@ -47,7 +47,8 @@ pub(crate) fn batch(term: u64, index: u64, proposal: Proposal) -> Entry {
 
 pub(crate) struct Replica {
     pub(crate) host: Arc<RaftHost>,
-    options: RaftOptions,
+    /// For the next start.
+    pub(crate) options: RaftOptions,
     log: Arc<MemoryLogStore>,
     /// The log as the running replica sees it.
     pub(crate) log_double: Arc<LogDouble>,
@@ -56,9 +57,9 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// A new replica, without a vote hold-off after a restart.
+    /// A new replica.
     pub(crate) async fn open() -> Self {
-        let options = RaftOptions { silent_start: false, ..RaftOptions::default() };
+        let options = RaftOptions::default();
         let dir = tempfile::tempdir().unwrap();
         let (log, state) = (MemoryLogStore::new(), MemoryDisk::new(GROUP, dir.path()));
         let log_double = LogDouble::new(log.group(GROUP));

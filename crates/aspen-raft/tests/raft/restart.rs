@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
-use aspen_core::{
-    ClusterController, Consistency, GroupRole, NodeId, PeerHandler, PeerRejection, PeerRequest,
-    WriteFailure, codec, runtime,
-};
+use aspen_core::{ClusterController, Consistency, GroupRole, NodeId, WriteFailure, runtime};
 use aspen_raft::{OpenError, RaftHost};
 use aspen_storage::{MemoryLogStore, MemoryStateMachine};
 
 use crate::cluster::*;
 use crate::network::TestNetwork;
 use crate::replica::{LEADER, Replica};
-use crate::wire::{PRE_VOTE, SNAPSHOT_CHUNK, SNAPSHOT_FINISH};
+use crate::votes::would_vote;
+use crate::wire::{SNAPSHOT_CHUNK, SNAPSHOT_FINISH};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_restarted_as_a_whole_has_kept_everything() {
@@ -82,23 +80,15 @@ async fn a_restarted_node_holds_off_votes_for_a_lease() {
     let mut cluster = Cluster::new(3, patient).await;
     cluster.put("k", "v").await;
     let follower = cluster.follower().await;
-    let ask = || PeerRequest {
-        group: GROUP,
-        kind: PRE_VOTE,
-        payload: codec::encode(&((99u64, 7u64, false), None::<(u64, u64, u64)>, false)).unwrap(),
-    };
-    let from = NodeId::new(7);
-    let before = cluster.host(follower).handle(from, ask()).await;
-    assert!(before.is_ok(), "{before:?}");
-
+    cluster.converge().await;
+    // No heartbeat renews the lease after the restart.
+    cluster.network.isolate(NodeId::new(follower));
     cluster.stop(follower).await;
     cluster.start(follower).await;
-    let refused = cluster.host(follower).handle(from, ask()).await;
-    assert!(matches!(&refused, Err(PeerRejection::Unavailable(why)) if why.contains("not voting")));
+    assert!(!would_vote(&cluster, follower).await);
 
-    let host = cluster.host(follower).clone();
     let votes = runtime::timeout(PATIENCE, async {
-        while host.handle(from, ask()).await.is_err() {
+        while !would_vote(&cluster, follower).await {
             runtime::sleep(Duration::from_millis(10)).await;
         }
     });
@@ -109,9 +99,7 @@ async fn a_restarted_node_holds_off_votes_for_a_lease() {
 async fn a_new_node_votes_at_once() {
     let mut cluster = Cluster::new(1, options()).await;
     cluster.start(2).await;
-    let payload = codec::encode(&((9u64, 7u64, false), None::<(u64, u64, u64)>, false)).unwrap();
-    let ask = PeerRequest { group: GROUP, kind: PRE_VOTE, payload };
-    assert!(cluster.host(2).handle(NodeId::new(7), ask).await.is_ok());
+    assert!(would_vote(&cluster, 2).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

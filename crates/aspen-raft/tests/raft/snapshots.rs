@@ -72,8 +72,7 @@ async fn a_snapshot_keeps_the_log_that_goes_on_from_it() {
 }
 
 /// A leader whose appends are answered late may purge its log, and send a snapshot to a follower
-/// that has all of it and more. openraft would set what it has submitted back to the end of the
-/// snapshot: a debug build panics, a release build applies what comes after it only with the next
+/// that has all of it and more. What comes after the snapshot must be applied without a further
 /// entry (found in simulation by seed 610005 of the workload `mixed`).
 #[tokio::test]
 async fn a_snapshot_of_what_the_same_leader_has_sent_changes_nothing() {

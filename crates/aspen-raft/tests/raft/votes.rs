@@ -12,7 +12,8 @@ use crate::wire::*;
 async fn elect_compares_the_last_entries() {
     let mut replica = Replica::with_log(3).await;
     assert_eq!(replica.append(2, Some(at(1, 2)), blanks(2, 3..5)).await, AppendReply::Success);
-    // A lease holds in memory only, and this replica has no vote hold-off.
+    // Without a vote hold-off, a restart ends the lease.
+    replica.options.silent_start = false;
     replica.restart().await;
     for behind in [None, Some(at(1, 99)), Some(at(2, 3))] {
         let (vote, granted, last) = replica.vote(VOTE, 8, 3, behind).await;
@@ -58,7 +59,10 @@ async fn a_heartbeat_rejects_votes_until_its_lease_is_over() {
         assert!(!granted, "kind {kind}");
         assert_eq!(vote, (2, LEADER, true));
     }
-    // Unless the leader itself wants the other one to lead.
+    // An earlier leader's handover that arrives late does not end the lease.
+    let late: Question = ((2, 3, false), Some(at(1, 9)), true);
+    assert!(!replica.ask::<_, VoteReply>(3, VOTE, &late).await.unwrap().1);
+    // A handover by the leader itself does.
     let wanted: Question = ((9, 3, false), Some(at(3, 9)), true);
     let (_, granted, _) = replica.ask::<_, VoteReply>(3, VOTE, &wanted).await.unwrap();
     assert!(granted);
@@ -73,7 +77,7 @@ async fn a_heartbeat_rejects_votes_until_its_lease_is_over() {
 }
 
 /// Asks a node of a cluster whether it would vote for a candidate with the longest log.
-async fn would_vote(cluster: &Cluster, id: u64) -> bool {
+pub(crate) async fn would_vote(cluster: &Cluster, id: u64) -> bool {
     let question: Question = ((1_000, 7, false), Some((1_000, 7, 1_000_000)), false);
     let request = PeerRequest { group: GROUP, kind: PRE_VOTE, payload: encode(&question) };
     let answer = cluster.host(id).handle(NodeId::new(7), request).await.unwrap();

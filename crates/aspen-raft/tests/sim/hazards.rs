@@ -1,16 +1,14 @@
 //! Crash of a leader whose own log lacks entries that it has sent.
 //!
 //! The leader's disk hangs while entries reach its followers; then it crashes and loses them. All
-//! replicas must agree afterwards. They do not with a planted bug that lets the restarted leader
-//! lead in its old term.
+//! replicas must agree afterwards.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime;
-use aspen_core::runtime::sim::{NodeId as Machine, plant, planted_reached, set_blocking_time};
+use aspen_core::runtime::sim::{NodeId as Machine, set_blocking_time};
 use aspen_raft::RaftOptions;
 
 use crate::cluster::{Cluster, Stores, put, simulate};
@@ -58,39 +56,9 @@ async fn restored_leader(dir: PathBuf) -> Result<(), String> {
     crash_and_compare(&cluster, old).await
 }
 
-/// Runs a scenario; a replica that panics is a violation too.
-fn outcome<F>(
-    bug: Option<&'static str>,
-    seed: u64,
-    scenario: fn(PathBuf) -> F,
-) -> Result<(), String>
-where
-    F: Future<Output = Result<(), String>> + 'static,
-{
-    let run = move |dir| async move {
-        bug.into_iter().for_each(plant);
-        let result = scenario(dir).await;
-        assert!(bug.is_none_or(|bug| planted_reached().contains_key(bug)), "{bug:?} is misspelt");
-        result
-    };
-    let crashed = |_| Err("a replica crashed".to_owned());
-    catch_unwind(AssertUnwindSafe(|| simulate(seed, run))).unwrap_or_else(crashed)
-}
-
-fn rule_protects<F>(bug: &'static str, scenario: fn(PathBuf) -> F)
-where
-    F: Future<Output = Result<(), String>> + 'static,
-{
-    for seed in 0..10 {
-        assert_eq!(outcome(None, seed, scenario), Ok(()), "seed {seed} without the bug");
-    }
-    let violations = (0..10).filter_map(|seed| outcome(Some(bug), seed, scenario).err());
-    let violations: Vec<String> = violations.collect();
-    println!("{bug}: {} of 10 seeds, {:?}", violations.len(), violations.first());
-    assert!(!violations.is_empty(), "{bug} is not found");
-}
-
 #[test]
 fn a_restarted_leader_does_not_lead_in_its_old_term() {
-    rule_protects("leader-restore", restored_leader);
+    for seed in 0..10 {
+        assert_eq!(simulate(seed, restored_leader), Ok(()), "seed {seed}");
+    }
 }

@@ -12,6 +12,14 @@ impl openraft::rt::Instant for SimInstant {
     fn now() -> Self {
         Self(runtime::now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(Self)
+    }
 }
 
 impl Add<Duration> for SimInstant {

@@ -71,3 +71,9 @@ fn a_membership_without_its_voters_record_is_malformed() {
     let wire = WireMembership { voters: vec![BTreeSet::from([1])], members: BTreeMap::new() };
     assert!(Membership::try_from(wire).is_err());
 }
+
+#[test]
+fn an_empty_set_of_voters_is_malformed() {
+    let wire = WireMembership { voters: vec![BTreeSet::new()], members: BTreeMap::new() };
+    assert!(Membership::try_from(wire).is_err());
+}

@@ -16,7 +16,6 @@ use super::*;
 use crate::adapter::network::PeerFactory;
 use crate::adapter::types::{EncodedBatch, LeaderId, Member, RaftEntry, Vote};
 use crate::options::RaftOptions;
-use crate::peers::follower_acks::AcksByFollower;
 use crate::peers::message::{self, AppendReply, FollowerReply};
 
 const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
@@ -65,7 +64,7 @@ async fn pair(log_end: u64) -> (Peer, Arc<Follower>) {
         pacing: Default::default(),
         log_conflicts: Arc::default(),
         log_end: Arc::default(),
-        acks_by_follower: AcksByFollower::default(),
+        acks_by_follower: Arc::default(),
         counters: Arc::default(),
         standing: Arc::default(),
     };
@@ -177,12 +176,12 @@ async fn an_older_follower_gets_one_append_at_a_time() {
 }
 
 #[tokio::test]
-async fn an_answer_does_not_vouch_for_a_later_request() {
+async fn requests_that_end_at_the_same_entry_are_each_answered() {
     let (mut peer, follower) = pair(3).await;
     let mut answers = Answers::to(&mut peer, vec![entry(1), commit(1)]).await;
     answers.ready();
     follower.reply(0, AppendReply::Success);
-    assert_eq!(answers.ready(), (vec![], false));
+    assert_eq!(answers.ready(), (vec![1], false));
     follower.reply(1, AppendReply::Success);
     assert_eq!(answers.ready(), (vec![1], true));
 }

@@ -88,13 +88,13 @@ fn a_node_sends_only_its_own_vote() {
 #[test]
 fn answers_are_about_what_was_sent() {
     let (sent, range) = (vote(3, 2, true), (Some(id(1, 4)), Some(id(3, 7))));
-    let check = |response| check_answer(&response, &sent, range);
-    check(AppendResponse::PartialSuccess(Some(id(1, 4)))).unwrap();
-    check(AppendResponse::Conflict).unwrap();
-    check(AppendResponse::HigherVote(vote(4, 1, false))).unwrap();
-    refused(check(AppendResponse::PartialSuccess(Some(id(3, 8)))), "not sent");
-    refused(check(AppendResponse::PartialSuccess(None)), "not sent");
-    refused(check(AppendResponse::HigherVote(vote(9, 2, true))), "this node's own vote");
-    let conflict = check_answer(&AppendResponse::Conflict, &sent, (None, None));
+    let check = |response| check_answer(&response, &sent, range).map(drop);
+    check(AppendReply::Partial(Some(id(1, 4).into()))).unwrap();
+    check(AppendReply::Conflict).unwrap();
+    check(AppendReply::HigherVote(vote(4, 1, false).into())).unwrap();
+    refused(check(AppendReply::Partial(Some(id(3, 8).into()))), "not sent");
+    refused(check(AppendReply::Partial(None)), "not sent");
+    refused(check(AppendReply::HigherVote(vote(9, 2, true).into())), "this node's own vote");
+    let conflict = check_answer(&AppendReply::Conflict, &sent, (None, None)).map(drop);
     refused(conflict, "the start of the log");
 }
