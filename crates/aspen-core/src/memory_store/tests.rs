@@ -136,7 +136,7 @@ fn pass(store: &MemoryStore, time: Duration) {
     store.contents.lock().clock.deadlines.values_mut().for_each(|deadline| *deadline -= time);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_go_with_their_lease_unless_it_is_kept_alive() {
     let store = MemoryStore::new();
     let lease = store.grant(None, 10_000).await.unwrap().lease;
@@ -157,7 +157,7 @@ async fn keys_go_with_their_lease_unless_it_is_kept_alive() {
     assert!(gone.to_string().contains("no lease"), "{gone}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_with_a_ttl_expires_unless_it_is_changed() {
     let store = MemoryStore::new();
     let put =
@@ -172,7 +172,7 @@ async fn a_key_with_a_ttl_expires_unless_it_is_changed() {
     assert_eq!(store.granted_leases(), []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leases_are_refused_by_name() {
     let store = MemoryStore::new();
     let lease = LeaseId::new(7);

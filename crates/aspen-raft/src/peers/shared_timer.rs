@@ -28,11 +28,11 @@ impl SharedTimer {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(madsim)))]
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn ticks_are_common_to_all_copies_and_come_within_an_interval() {
         let timer = SharedTimer::start();
         let interval = Duration::from_millis(50);

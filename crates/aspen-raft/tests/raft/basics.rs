@@ -53,7 +53,7 @@ async fn proposals_of_one_call_keep_their_order() {
     assert!(cluster.group(1).propose(Vec::new()).await.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_call_too_large_for_one_message_goes_in_parts() {
     let cluster = Cluster::new(3, options()).await;
     let group = cluster.group(cluster.leader().await);

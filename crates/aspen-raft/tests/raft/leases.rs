@@ -69,7 +69,7 @@ async fn wait_gone(cluster: &Cluster, name: &str) -> Instant {
     gone.await.expect("the key goes in time")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lease_that_nobody_keeps_alive_takes_its_keys_along_at_one_revision() {
     let cluster = Cluster::new(3, options()).await;
     let granted = runtime::now();
@@ -89,7 +89,7 @@ async fn a_lease_that_nobody_keeps_alive_takes_its_keys_along_at_one_revision() 
     assert_eq!(status(&group, lease).await, Ok(None));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lease_lives_at_least_its_ttl_after_every_keep_alive() {
     let cluster = Cluster::new(3, options()).await;
     let mut sent = runtime::now();
@@ -98,23 +98,15 @@ async fn a_lease_lives_at_least_its_ttl_after_every_keep_alive() {
     attach(&cluster, lease, &["a"]).await;
     let group = cluster.group(cluster.leader().await);
     while runtime::now() - begun < 3 * TTL {
-        let asked = runtime::now();
-        match keep_alive(&group, lease).await {
-            Ok(Some(TTL_MS)) => sent = asked,
-            // Only a machine that stalled for a whole TTL may cause this.
-            Ok(None) => {
-                assert!(runtime::now() - sent >= TTL, "it ended early");
-                return;
-            }
-            other => panic!("{other:?}"),
-        }
+        sent = runtime::now();
+        assert_eq!(keep_alive(&group, lease).await, Ok(Some(TTL_MS)));
         runtime::sleep(TTL / 10).await;
     }
     let gone = wait_gone(&cluster, "a").await;
     assert!(gone - sent >= TTL);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_gives_every_lease_its_whole_ttl_again() {
     let mut cluster = Cluster::new(3, options()).await;
     let lease = grant(&cluster, TTL_MS).await;
@@ -139,7 +131,7 @@ async fn a_new_leader_gives_every_lease_its_whole_ttl_again() {
     assert!(gone - stopped >= TTL, "the new leader knows no promise, so it gives the whole TTL");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_lease_is_kept_alive_across_a_change_of_leader() {
     let cluster = Cluster::new(3, options()).await;
     let lease = grant(&cluster, 60_000).await;
@@ -162,7 +154,7 @@ async fn a_lease_is_kept_alive_across_a_change_of_leader() {
     assert_eq!(hint.leader, Some(NodeId::new(to)));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_no_quorum_confirms_promises_nothing() {
     let hasty = RaftOptions { read_timeout_ms: 300, ..options() };
     let cluster = Cluster::new(3, hasty).await;
@@ -184,7 +176,7 @@ async fn a_leader_that_no_quorum_confirms_promises_nothing() {
     cluster.network.heal();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_with_a_ttl_expires() {
     let cluster = Cluster::new(1, options()).await;
     let put =
@@ -219,7 +211,7 @@ async fn a_retried_grant_is_one_lease_and_a_revoked_one_is_gone() {
     assert_eq!(keep_alive(&group, lease).await, Ok(None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leases_survive_a_restart_with_their_whole_time() {
     let mut cluster = Cluster::new(1, options()).await;
     let lease = grant(&cluster, TTL_MS).await;
@@ -257,10 +249,11 @@ async fn many_leases_end_together() {
 }
 
 /// An earlier group stays closed for hours, and would fill its log with proposals that it refuses.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_lease_is_proposed_to_end_in_a_closed_shard() {
     let cluster = Cluster::new(1, options()).await;
     let group = cluster.group(1);
+    let granted = runtime::now();
     let lease = grant(&cluster, TTL_MS).await;
     attach(&cluster, lease, &["a"]).await;
     let load = LoadId::of_resize(1);
@@ -270,13 +263,12 @@ async fn no_lease_is_proposed_to_end_in_a_closed_shard() {
     assert_eq!((cluster.end(1), group.lease_count()), (end, Some(1)));
     let listed = group.lease(LeaseRequest::List { after: LeaseId::UNCHOSEN }).await.unwrap();
     assert_eq!(listed, LeaseResponse::List { leases: vec![lease], more: false });
-    let opened = runtime::now();
     propose(&group, command(Command::Load(LoadStep::End { load: Some(load) }))).await.unwrap();
-    assert!(wait_gone(&cluster, "a").await - opened >= TTL);
+    assert!(wait_gone(&cluster, "a").await - granted >= 3 * TTL, "closed time does not count");
 }
 
 /// An interrupted restore keeps its shards closed until an operator runs it again.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_lease_is_proposed_to_end_during_a_restore() {
     let cluster = Cluster::new(1, options()).await;
     let group = cluster.group(1);

@@ -108,7 +108,7 @@ async fn a_voter_must_be_a_learner_first() {
     assert!(matches!(result, Err(ControlError::Invalid(_))), "{result:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn initialization_of_a_group_by_one_of_its_nodes() {
     let cluster = Cluster::started(3, options()).await;
     // Nodes without a membership do nothing.
@@ -245,7 +245,7 @@ async fn operate(control: &dyn ClusterController) -> impl PartialEq + std::fmt::
     )
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_controller_in_memory_answers_as_a_real_one() {
     let mut cluster = Cluster::new(1, patient()).await;
     cluster.start(2).await;

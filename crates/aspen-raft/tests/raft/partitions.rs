@@ -23,7 +23,7 @@ fn leaders(cluster: &Cluster) -> Vec<(Term, NodeId)> {
     leading.map(|metrics| (metrics.term, metrics.node)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn split_brain_has_one_leader() {
     let cluster = Cluster::new(5, impatient()).await;
     cluster.put("k", "before").await;

@@ -93,7 +93,7 @@ async fn a_pinned_revision_outlives_compaction_a_snapshot_and_its_leader() {
 }
 
 /// Nobody keeps the lease alive, so the leader lets the revision go.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_pin_ends_with_a_lease_that_nobody_keeps_alive() {
     let cluster = Cluster::new(1, options()).await;
     cluster.put("a", "old").await;

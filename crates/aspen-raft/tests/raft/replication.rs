@@ -204,7 +204,7 @@ async fn append_inconsistent_log() {
 }
 
 /// A message of entries is never longer than any message may be, however much waits.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn more_entries_than_a_message_takes_go_in_several() {
     let large = RaftOptions { batch_bytes_max: 1, batches_in_flight_max: 100, ..options() };
     let cluster = Cluster::new(2, large).await;

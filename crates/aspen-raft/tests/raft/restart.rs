@@ -46,7 +46,7 @@ async fn the_leader_is_known_after_a_restart() {
 /// A node may be killed after it has voted for a leader that is no member in its log yet. After its
 /// restart it refuses that leader's messages, and must ask the others for its record: the vote in
 /// its log does not mean that it hears the leader (found in simulation by seed 1041476 of `locks`).
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_known_from_before_a_restart_does_not_count_as_heard() {
     let mut replica = Replica::with_log(3).await;
     assert!(replica.group().hears_leader());
@@ -73,11 +73,9 @@ async fn a_replica_whose_log_is_gone_does_not_start() {
     host.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_holds_off_votes_for_a_lease() {
-    // Long enough that the question comes within the lease on the slowest machine.
-    let patient = aspen_raft::RaftOptions { election_ms_max: 3_000, ..options() };
-    let mut cluster = Cluster::new(3, patient).await;
+    let mut cluster = Cluster::new(3, options()).await;
     cluster.put("k", "v").await;
     let follower = cluster.follower().await;
     cluster.converge().await;
@@ -123,7 +121,7 @@ async fn a_follower_behind_the_log_gets_a_snapshot() {
     assert_eq!(get(&group, "last", Consistency::Linearizable).await.unwrap(), "v");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_learner_gets_a_snapshot_and_leads_later() {
     let mut cluster = Cluster::new(1, options()).await;
     for n in 0..50 {

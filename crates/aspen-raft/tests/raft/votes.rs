@@ -50,7 +50,7 @@ async fn a_pre_vote_promises_nothing() {
     assert!(replica.vote(VOTE, 1, 2, None).await.1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_heartbeat_rejects_votes_until_its_lease_is_over() {
     let replica = Replica::open().await;
     assert_eq!(replica.append(2, None, Vec::new()).await, AppendReply::Success);
