@@ -16,7 +16,7 @@ use aspen_core::{
 };
 
 use crate::round_trip::{Step, run};
-use crate::support::{Shards, key, value};
+use crate::support::{Shards, key, slow_clock_while, value};
 
 type Revisions = BTreeMap<ShardId, Revision>;
 
@@ -33,6 +33,11 @@ pub(crate) async fn keys_at(store: &Shards, revisions: Option<&Revisions>) -> Ve
     found.iter_mut().for_each(|it| it.lease = it.lease.filter(|lease| !lease.is_private()));
     found.sort_by(|a, b| a.key.cmp(&b.key));
     found
+}
+
+fn has_partial_file(directory: &Path) -> bool {
+    let mut files = std::fs::read_dir(directory).unwrap();
+    files.any(|file| file.unwrap().file_name().to_string_lossy().ends_with(".partial"))
 }
 
 /// Writes while a backup follows, until it has recorded so many moments.
@@ -67,6 +72,7 @@ pub(crate) async fn followed(
         failed = follow(&store.shards, directory, options, &mut observe) => {
             return Err(failed.unwrap_err());
         }
+        never = slow_clock_while(|| has_partial_file(directory)) => match never {},
         () = write => {}
     }
     // Paused time advances only once the last write to a file has ended.

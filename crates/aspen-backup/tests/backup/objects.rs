@@ -14,13 +14,15 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::follow::keys_at;
 use crate::round_trip::{Step, run};
-use crate::support::Shards;
+use crate::support::{Shards, slow_clock_while};
 
 #[derive(Default)]
 struct Server {
     objects: BTreeMap<String, Vec<u8>>,
     requests: u64,
     is_down: bool,
+    /// Shared with every unfinished upload of a base.
+    base_uploads: Arc<()>,
 }
 
 #[derive(Clone, Default)]
@@ -31,6 +33,7 @@ struct NewObject {
     url: String,
     is_exclusive: bool,
     bytes: Vec<u8>,
+    _base_upload: Option<Arc<()>>,
 }
 
 impl Storage {
@@ -46,8 +49,12 @@ impl Storage {
 
     async fn follow(&self, store: &Shards) {
         let plan = BackupPlan::new(self.location(), Default::default());
-        let Err(error) = plan.follow(&store.shards, &mut |_: &FollowStatus| ()).await;
-        panic!("{error}");
+        let mut observe = |_: &FollowStatus| ();
+        let is_writing = || Arc::strong_count(&self.0.lock().base_uploads) > 1;
+        tokio::select! {
+            failed = plan.follow(&store.shards, &mut observe) => panic!("{failed:?}"),
+            never = slow_clock_while(is_writing) => match never {},
+        }
     }
 
     async fn has_everything_after(&self, seconds: u64, store: &Shards) {
@@ -78,6 +85,7 @@ impl ObjectStorage for Storage {
             url: url.to_owned(),
             is_exclusive,
             bytes: Vec::new(),
+            _base_upload: url.contains("base-").then(|| self.0.lock().base_uploads.clone()),
         }))
     }
 
@@ -111,7 +119,6 @@ impl Upload for NewObject {
 async fn changes_arrive_in_time_and_an_idle_store_causes_no_requests() {
     let (store, storage) = (Shards::new(2), Storage::default());
     let scenario = async {
-        // The base is written by a thread, for which simulated time does not wait.
         while !storage.0.lock().objects.keys().any(|name| name.ends_with(".prom")) {
             runtime::sleep(Duration::from_millis(1)).await;
         }

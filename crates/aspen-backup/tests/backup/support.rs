@@ -1,8 +1,10 @@
 //! Stores of several shards in memory, and everything that can be read of them.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io::Cursor;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_backup::{
     BackupError, BackupReader, Moment, RestoreOptions, RestoreSummary, StoreShards, back_up,
@@ -10,7 +12,7 @@ use aspen_backup::{
 };
 use aspen_core::{
     Key, KeyRange, KeyValue, KeyValueStore, LeaseId, MemoryStore, ReadError, Revision, ScanRequest,
-    Value,
+    Value, runtime,
 };
 use aspen_sharding::ShardedStore;
 use aspen_txn::CrossShardStore;
@@ -53,6 +55,21 @@ pub(crate) async fn entries(store: &MemoryStore) -> Vec<KeyValue> {
         request.cursor = page.cursor;
         if request.cursor.is_none() {
             return found;
+        }
+    }
+}
+
+/// Slows a paused clock to real time while a base is being written. Tokio does not wait for the
+/// writer's thread, so minutes would pass whenever that thread has to wait for a core.
+#[allow(clippy::disallowed_methods, reason = "waits for a real thread")]
+pub(crate) async fn slow_clock_while(is_writing: impl Fn() -> bool) -> Infallible {
+    const STEP: Duration = Duration::from_millis(5);
+    loop {
+        // Long enough that a test's writes can still overlap with a base.
+        runtime::sleep(Duration::from_millis(190)).await;
+        while is_writing() {
+            runtime::spawn_blocking(|| std::thread::sleep(STEP)).await.unwrap();
+            runtime::sleep(STEP).await;
         }
     }
 }
