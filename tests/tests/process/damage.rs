@@ -1,7 +1,6 @@
 //! Damaged files on one node of three: clients get the right answers, and the replica is rebuilt.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use aspen_tests::workload::SeededRandom;
 use aspen_tests::{ProcessCluster, program};
 use serde_json::{Value as Json, json};
 
+use crate::ports::free_address;
 use crate::shell::{aspen, eventually, output, read, scrape, with};
 use crate::upgrade::released;
 
@@ -31,7 +31,7 @@ fn run(cluster: &ProcessCluster, command: &str) -> Result<String, String> {
 
 /// Returns the cluster and the address of node 1's metrics.
 async fn start_with_metrics(nodes: u64) -> (ProcessCluster, String) {
-    let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let address = free_address().to_string();
     let flags = vec!["--ops-listen".to_owned(), address.clone()];
     let cluster =
         ProcessCluster::start_with(

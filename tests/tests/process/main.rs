@@ -11,6 +11,7 @@ mod load;
 mod object_storage;
 mod only_node;
 mod operator;
+mod ports;
 mod probe;
 mod shell;
 

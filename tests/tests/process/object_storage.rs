@@ -8,6 +8,7 @@ use aspen_core::{Key, KeyValueStore, Value, runtime};
 use aspen_tests::ProcessCluster;
 use tempfile::TempDir;
 
+use crate::ports::free_address;
 use crate::shell::{Daemon, are_installed, aspen, eventually, output, read, with};
 
 pub(crate) const SECRET: &str = "the-secret-key";
@@ -17,10 +18,6 @@ pub(crate) struct Minio {
     pub(crate) server: Option<Daemon>,
     address: SocketAddr,
     dir: TempDir,
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
 impl Minio {

@@ -2,11 +2,12 @@
 
 use aspen_tests::ProcessCluster;
 
+use crate::ports::free_address;
 use crate::shell::{aspen, eventually, output, scrape, with};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_ticket_over_its_limit_is_refused_and_others_are_not() {
-    let ops = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let ops = free_address();
     let flags = move |_| vec![format!("--ops-listen={ops}"), "--ticket-bytes-per-s-max=100".into()];
     let cluster = ProcessCluster::start_with(1, flags).await;
     let run = |ticket: &str, command: &str| output(&mut aspen(ticket, command));

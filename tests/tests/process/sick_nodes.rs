@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,7 @@ use aspen_tests::{ProcessCluster, shard_flags};
 use serde_json::{Value as Json, json};
 use tokio::task::JoinHandle;
 
+use crate::ports::free_address;
 use crate::shell::{PATIENCE, aspen, eventually, output, scrape, with};
 
 /// Of the lease and the lock. It is twice the time after which placement would return a lead.
@@ -87,8 +88,7 @@ struct Scene {
 
 impl Scene {
     async fn start(shards: u16) -> Option<Self> {
-        let listeners = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let free = listeners.map(|listener| listener.local_addr().unwrap());
+        let free = [(); 6].map(|()| free_address());
         let addresses = move |id: u64| (free[id as usize - 1], free[id as usize + 2]);
         let flags = move |id| {
             let (ops, gateway) = addresses(id);

@@ -135,9 +135,14 @@ pub(crate) async fn await_file(path: &Path) -> String {
     read.await.unwrap()
 }
 
-/// A loopback address whose port was free a moment ago.
+/// Reserves a loopback address for a server that starts later. A closed connection leaves the port
+/// in `TIME_WAIT` for a minute: Linux gives it to no other test, but `SO_REUSEADDR` can bind it.
 pub(crate) fn free_address() -> SocketAddr {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = std::net::TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address
 }
 
 /// What the operations listener answers.

@@ -1,7 +1,7 @@
 //! Servers of etcd's protocol on loopback, and calls to them.
 
 use std::io::Write;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use serde_json::Value as Json;
 
+use crate::ports::free_address;
 use crate::shell::{Daemon, eventually, with};
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,10 +25,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Endpoint(pub(super) u16);
 
-/// Returns ports that were free a moment ago.
 pub(super) fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
+    [(); N].map(|()| free_address().port())
 }
 
 /// Starts nodes that all have a gateway, and waits until the keyspace has its voters.
