@@ -13,6 +13,9 @@ use aspen_net::{CallError, ClientNet, Cookie, NodeNet, NodeNetOptions, PeerAddre
 
 use crate::support::*;
 
+/// The timeout of a call that must reach the node before it expires, on a busy machine too.
+const TIME_TO_ARRIVE: Duration = Duration::from_secs(3);
+
 async fn denial(client: &ClientNet, peer: &PeerAddress) -> String {
     match client.call(peer, read("k"), PATIENCE).await {
         Err(CallError::Denied(reason)) => reason,
@@ -222,7 +225,7 @@ async fn a_sent_call_that_is_not_answered_in_time_may_have_happened() {
     let node = start(options(1)).await;
     let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
     client.call(&peer, read("k"), PATIENCE).await.unwrap();
-    let error = client.call(&peer, read("block"), Duration::from_millis(100)).await.unwrap_err();
+    let error = client.call(&peer, read("block"), TIME_TO_ARRIVE).await.unwrap_err();
     assert_eq!(error, CallError::Timeout);
     assert!(error.may_have_happened());
     node.handler.gate.0.add_permits(1);
@@ -235,7 +238,7 @@ async fn a_node_drops_a_scan_whose_caller_has_given_up() {
     client.call(&peer, read("k"), PATIENCE).await.unwrap();
     let request = ScanRequest::new(KeyRange::single(&key("block")));
     let scan = ClientRequest::Scan { group: GroupId::META, request };
-    client.call(&peer, scan, Duration::from_millis(500)).await.unwrap_err();
+    client.call(&peer, scan, TIME_TO_ARRIVE).await.unwrap_err();
     runtime::timeout(PATIENCE, node.handler.blocked.notified()).await.unwrap();
     until("the scan is dropped", || Arc::strong_count(&node.handler.waiting) == 1).await;
 }

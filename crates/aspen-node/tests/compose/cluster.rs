@@ -197,11 +197,13 @@ pub(crate) fn voters(wanted: &'static [u64]) -> impl Fn(&ClusterStatus) -> bool 
 }
 
 fn settings(zone: Option<Zone>) -> Settings {
+    // In real time, a busy machine must not look like a failed leader.
+    let scale = if cfg!(madsim) { 1 } else { 3 };
     Settings {
         raft: RaftOptions {
-            heartbeat_ms: 50,
-            election_ms_min: 250,
-            election_ms_max: 500,
+            heartbeat_ms: 50 * scale,
+            election_ms_min: 250 * scale,
+            election_ms_max: 500 * scale,
             ..RaftOptions::default()
         },
         disk: DiskLimits { warn_percent: 80, refuse_percent: 95 },
