@@ -22,6 +22,8 @@ mod cluster;
 #[cfg(not(madsim))]
 mod programs;
 #[cfg(not(madsim))]
+mod skip;
+#[cfg(not(madsim))]
 mod sync_delay;
 #[cfg(not(madsim))]
 mod turns;
@@ -29,6 +31,8 @@ mod turns;
 #[cfg(not(madsim))]
 pub use cluster::{NodeProcess, ProcessCluster, shard_flags};
 #[cfg(not(madsim))]
-pub use programs::{cargo, program, skip};
+pub use programs::{cargo, program};
+#[cfg(not(madsim))]
+pub use skip::skip;
 #[cfg(not(madsim))]
 pub use turns::wait_for_cores;

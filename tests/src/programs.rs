@@ -54,9 +54,3 @@ fn build(directory: &std::path::Path) {
     let status = command.status().unwrap();
     assert!(status.success(), "building the programs failed");
 }
-
-/// Reports that a test cannot run here. `cargo xtask test --full` makes that a failure.
-pub fn skip(reason: &str) {
-    assert!(std::env::var_os("ASPEN_TEST_FULL").is_none(), "cannot run: {reason}");
-    eprintln!("skipped: {reason}");
-}

@@ -17,7 +17,7 @@ const DELAY_FILE: &str = "sync-delay";
 /// Builds the library for a cluster, and returns whether this system can use it.
 pub(crate) fn build(cluster: &Path) -> bool {
     if !cfg!(all(target_os = "linux", target_env = "gnu")) {
-        crate::skip("delaying syncs needs Linux with glibc");
+        crate::skip("glibc", "delaying syncs needs Linux with glibc");
         return false;
     }
     // Rust and the bundled SQLite need this compiler too.

@@ -6,11 +6,9 @@ use std::process::Command;
 use crate::check::{Check, Verdict};
 use crate::exec::{cargo, run as run_command};
 use crate::failure::{Failure, Outcome};
+use crate::releases::LAST_RELEASE;
 use crate::scope::git;
 use crate::{tools, workspace};
-
-/// The commit of the last release, version 0.1.3.
-const LAST_RELEASE: &str = "92c0b773";
 
 /// Arguments of `cargo xtask api`.
 #[derive(clap::Args)]

@@ -1,8 +1,9 @@
 //! The checks of `cargo xtask test` and `cargo xtask lint`.
 
-use crate::exec::{cargo, is_installed, output_within, run};
+use crate::exec::{cargo, output_within, run};
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
+use crate::skips::{self, SkipPolicy};
 use std::time::{Duration, Instant};
 
 /// One named check. A task is a list of them.
@@ -20,8 +21,8 @@ pub(crate) struct Check {
 pub(crate) enum Verdict {
     /// Everything is in order.
     Passed,
-    /// The check could not run; why, and what to install.
-    Skipped(&'static str),
+    /// `--changed` has left the check out, for this reason. A check that cannot run fails instead.
+    Unaffected(&'static str),
 }
 
 pub(crate) const FORMAT: Check = Check { id: "format", name: "format", run: format };
@@ -32,6 +33,7 @@ pub(crate) const DOCS: Check = Check { id: "docs", name: "documentation", run: d
 pub(crate) const PACKAGES: Check = Check { id: "packages", name: "packages", run: packages };
 pub(crate) const CLIENT_ONLY: Check =
     Check { id: "client-only", name: "client-only build", run: client_only };
+pub(crate) const FUZZ: Check = Check { id: "fuzz", name: "fuzz targets compile", run: fuzz };
 pub(crate) const DENY: Check =
     Check { id: "deny", name: "licenses and sources of dependencies", run: deny };
 
@@ -39,9 +41,10 @@ pub(crate) const DENY: Check =
 pub(crate) fn run_all(checks: &[Check], scope: &Scope) -> Outcome {
     let (mut lines, mut failures) = (Vec::new(), Vec::new());
     for (index, check) in checks.iter().enumerate() {
-        let (verdict, took) = run_one(check, index, checks.len(), scope);
-        lines.push(summary_line(check.name, &verdict, took));
-        if let Err(cause) = verdict {
+        let policy = SkipPolicy::from_environment();
+        let (result, summary) = run_one(check, index, checks.len(), scope, policy);
+        lines.push(summary);
+        if let Err(cause) = result {
             failures.push(format!("the check \"{}\" failed: {cause}", check.name));
         }
     }
@@ -49,23 +52,46 @@ pub(crate) fn run_all(checks: &[Check], scope: &Scope) -> Outcome {
     if failures.is_empty() { Ok(()) } else { Err(Failure::new(failures.join("\n"))) }
 }
 
-/// Runs the check at `index` of `count` under its heading, and returns its verdict and duration.
+/// Runs the check at `index` of `count` under its heading, and returns its result and summary.
 pub(crate) fn run_one(
     check: &Check,
     index: usize,
     count: usize,
     scope: &Scope,
-) -> (Outcome<Verdict>, Duration) {
+    policy: SkipPolicy,
+) -> (Outcome, String) {
     eprintln!("\n== {}/{count} {} ==", index + 1, check.name);
-    let start = Instant::now();
-    ((check.run)(scope), start.elapsed())
+    summarize(check.name, policy, || (check.run)(scope))
 }
 
-pub(crate) fn summary_line(name: &str, verdict: &Outcome<Verdict>, took: Duration) -> String {
-    match verdict {
-        Ok(Verdict::Passed) => format!("passed   {name} ({:.1} s)", took.as_secs_f64()),
-        Ok(Verdict::Skipped(why)) => format!("skipped  {name}: {why}"),
+/// Runs a check, and returns its result and a summary that lists the tests that it skipped.
+pub(crate) fn summarize(
+    name: &str,
+    policy: SkipPolicy,
+    check: impl FnOnce() -> Outcome<Verdict>,
+) -> (Outcome, String) {
+    let start = Instant::now();
+    // An interrupted run with the same process id may have left skips behind.
+    let verdict = skips::take().and_then(|_| check());
+    let mut list = String::new();
+    let accepted = skips::take().and_then(|skips| {
+        list.extend(skips.iter().map(|skip| format!("\n  skipped  {}", skip.text)));
+        policy.judge(&skips)
+    });
+    let verdict = both(verdict, accepted);
+    let line = match &verdict {
+        Ok(Verdict::Passed) => format!("passed   {name} ({:.1} s)", start.elapsed().as_secs_f64()),
+        Ok(Verdict::Unaffected(why)) => format!("skipped  {name}: {why}"),
         Err(_) => format!("FAILED   {name}"),
+    };
+    (verdict.map(drop), line + &list)
+}
+
+/// Returns the first verdict, or the failures of both parts of a check.
+pub(crate) fn both<T>(first: Outcome<Verdict>, second: Outcome<T>) -> Outcome<Verdict> {
+    match (first, second) {
+        (Err(first), Err(second)) => Err(Failure::new(format!("{first}; {second}"))),
+        (first, second) => second.and(first),
     }
 }
 
@@ -114,12 +140,14 @@ fn client_only(_: &Scope) -> Outcome<Verdict> {
     run(cargo(["clippy"]).args(client).args(["--", "-D", "warnings"])).map(|()| Verdict::Passed)
 }
 
+/// Only running the targets needs a nightly compiler.
+fn fuzz(_: &Scope) -> Outcome<Verdict> {
+    let mut command = cargo(["check", "--locked", "--bins", "--manifest-path", "fuzz/Cargo.toml"]);
+    run(command.arg("--target-dir").arg(crate::workspace::target())).map(|()| Verdict::Passed)
+}
+
 fn deny(_: &Scope) -> Outcome<Verdict> {
-    if !is_installed("cargo-deny") {
-        let why = "cargo-deny is not installed; `cargo install cargo-deny` adds it";
-        eprintln!("skipped: {why}");
-        return Ok(Verdict::Skipped(why));
-    }
+    crate::tools::install("cargo-deny")?;
     // Its warnings, above all of duplicate versions, are hundreds of lines; `cargo deny check`
     // alone prints them.
     let arguments = ["deny", "--log-level", "error", "check", "licenses", "bans", "sources"];
@@ -140,6 +168,16 @@ mod tests {
         let failure = run_all(&checks, &Scope::Workspace).unwrap_err().to_string();
         let expected = ["the check \"fails\" failed: broken", "the check \"later\" failed: broken"];
         assert_eq!(Vec::from_iter(failure.lines()), expected);
+    }
+
+    #[test]
+    fn a_skip_is_listed_whether_or_not_it_is_accepted() {
+        let check = || skips::append("program\ttop: no tmux\n").map(|()| Verdict::Passed);
+        for (policy, word) in [(SkipPolicy::Local, "passed"), (SkipPolicy::Ci, "FAILED")] {
+            let (result, summary) = summarize("tests", policy, check);
+            assert_eq!(result.is_ok(), word == "passed");
+            assert!(summary.starts_with(word) && summary.ends_with("\n  skipped  top: no tmux"));
+        }
     }
 
     #[test]

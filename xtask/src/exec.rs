@@ -18,6 +18,11 @@ pub(crate) fn set_for_cargo(name: &'static str, value: &'static str) {
     CARGO_VARIABLES.lock().unwrap_or_else(PoisonError::into_inner).push((name, value));
 }
 
+/// Whether this is a run of continuous integration.
+pub(crate) fn is_ci() -> bool {
+    std::env::var("CI").is_ok_and(|value| value == "true")
+}
+
 /// `cargo` itself, the same one that runs this task, in the workspace's root.
 pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));

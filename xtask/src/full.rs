@@ -1,9 +1,10 @@
 //! The record of `cargo xtask test --full`, which lets a run be completed in pieces.
 
-use crate::check::{Check, Verdict, run_one, summary_line};
+use crate::check::{Check, run_one};
 use crate::exec::output_within;
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
+use crate::skips::SkipPolicy;
 use crate::workspace;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -53,11 +54,8 @@ fn run_recorded(
     let selected: Vec<&Check> = all.iter().filter(wanted).collect();
     let mut failed = Vec::new();
     for (index, check) in selected.iter().enumerate() {
-        let (verdict, took) = run_one(check, index, selected.len(), &Scope::Workspace);
-        let verdict = verdict.and_then(|verdict| match verdict {
-            Verdict::Skipped(why) => Err(Failure::of("a full run skips nothing", why)),
-            Verdict::Passed => Ok(verdict),
-        });
+        let (verdict, line) =
+            run_one(check, index, selected.len(), &Scope::Workspace, SkipPolicy::Full);
         if let Err(cause) = &verdict {
             eprintln!("error: {cause}");
             failed.push(check.id);
@@ -68,7 +66,6 @@ fn run_recorded(
                  the run again",
             ));
         }
-        let line = summary_line(check.name, &verdict, took);
         record.steps.insert(check.id.to_owned(), StepResult { passed: verdict.is_ok(), line });
         record.save(path)?;
     }
@@ -132,6 +129,7 @@ fn source_tree(target: &Path) -> Outcome<String> {
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use super::*;
+    use crate::check::Verdict;
 
     const FIRST: Check = Check { id: "first", name: "one", run: |_| Ok(Verdict::Passed) };
     const SECOND: Check = Check { id: "second", name: "two", run: |_| Ok(Verdict::Passed) };
@@ -158,7 +156,8 @@ mod tests {
         assert_eq!(failure.unwrap_err().to_string(), "failed steps: first");
         assert!(summary().contains("FAILED   one"), "{}", summary());
 
-        let skips = Check { run: |_| Ok(Verdict::Skipped("no tool")), ..FIRST };
+        let run = |_: &Scope| crate::skips::append("ipv6\ta: no IPv6\n").map(|()| Verdict::Passed);
+        let skips = Check { run, ..FIRST };
         run_recorded(&[skips, unreached(SECOND)], &RESUME, &path, sources).unwrap_err();
 
         run_recorded(&[FIRST, unreached(SECOND)], &RESUME, &path, sources).unwrap();

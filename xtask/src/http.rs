@@ -4,7 +4,7 @@ use crate::check::{Check, Verdict, run_all};
 use crate::exec::{self, cargo, require};
 use crate::failure::Outcome;
 use crate::scope::Scope;
-use crate::workspace;
+use crate::{skips, workspace};
 use std::process::Command;
 
 pub(crate) const HTTP: Check =
@@ -18,7 +18,7 @@ pub(crate) fn run() -> Outcome {
 
 fn api(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-cli") && !scope.includes("aspen-node") {
-        return Ok(Verdict::Skipped("the programs have not changed"));
+        return Ok(Verdict::Unaffected("the programs have not changed"));
     }
     install_packages()?;
     exec::run(in_crate("npm").args(["run", "lint"]))?;
@@ -40,8 +40,12 @@ fn run_tests(names: &[&str]) -> Outcome<Verdict> {
     exec::run(&mut cargo(["build", "--workspace", "--tests"]))?;
     let mut node = in_crate("node");
     node.args(["--test", "--test-concurrency=1", "--test-timeout=900000", "--test-reporter=spec"]);
+    let report = workspace::target().join("http-junit.xml");
+    node.args(["--test-reporter-destination=stdout", "--test-reporter=junit"]);
+    node.arg("--test-reporter-destination").arg(&report);
     node.args(names.iter().map(|name| format!("tests/{name}.test.js")));
-    exec::run(node.env("ASPEN_BIN", workspace::target().join("debug"))).map(|()| Verdict::Passed)
+    node.env("ASPEN_BIN", workspace::target().join("debug"));
+    skips::run_with_report(&mut node, &report).map(|()| Verdict::Passed)
 }
 
 fn in_crate(program: &str) -> Command {

@@ -11,17 +11,24 @@ mod api;
 mod bench;
 mod check;
 mod cluster;
+mod coverage;
 mod deb;
+mod dist;
 mod exec;
 mod failure;
 mod fix;
 mod full;
 mod http;
+mod install;
+mod junit;
 mod lint;
 mod python;
+mod releases;
+mod repeat;
 mod rustdoc_filter;
 mod scope;
 mod sim;
+mod skips;
 mod test;
 mod tidy;
 mod tools;
@@ -43,6 +50,12 @@ struct TaskArguments {
 enum Task {
     /// Run the tests, and report every failure.
     Test(test::TestArguments),
+    /// Report the line coverage of a crate's own tests.
+    Coverage(coverage::CoverageArguments),
+    /// Build earlier releases from git history, for the upgrade tests.
+    ///
+    /// The archives go to $ASPEN_TEST_RELEASES, or to target/releases if it is not set.
+    Releases(releases::ReleasesArguments),
     /// Check the formatting, and run clippy and tidy. Does not modify files.
     Lint,
     /// Lint, type-check and test the Python package. Part of `test --extended`.
@@ -67,6 +80,10 @@ enum Task {
     Bench(Box<bench::BenchArguments>),
     /// Build the Debian package.
     Deb(deb::DebArguments),
+    /// Build the files of a release: archives, the Debian package, the wheel and checksums.
+    Dist(dist::DistArguments),
+    /// Build and install the programs.
+    Install(install::InstallArguments),
 }
 
 fn main() -> ExitCode {
@@ -75,6 +92,8 @@ fn main() -> ExitCode {
     }
     let result = match TaskArguments::parse().task {
         Task::Test(arguments) => test::run(&arguments),
+        Task::Coverage(arguments) => coverage::run(&arguments),
+        Task::Releases(arguments) => releases::run(&arguments),
         Task::Lint => lint::run(),
         Task::Python(arguments) => python::run(&arguments),
         Task::Api(arguments) => api::run(&arguments),
@@ -85,6 +104,8 @@ fn main() -> ExitCode {
         Task::Cluster(action) => cluster::run(action),
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Deb(arguments) => deb::run(&arguments),
+        Task::Dist(arguments) => dist::run(&arguments),
+        Task::Install(arguments) => install::run(&arguments),
         Task::Bench(arguments) => bench::run(&arguments),
     };
     match result {

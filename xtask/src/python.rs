@@ -4,10 +4,11 @@ use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::check::{Check, Verdict};
+use crate::check::{Check, Verdict, summarize};
 use crate::exec::{self, cargo};
 use crate::failure::{Failure, Outcome};
 use crate::scope::Scope;
+use crate::skips::{self, SkipPolicy};
 use crate::workspace;
 
 /// Arguments of `cargo xtask python`.
@@ -22,12 +23,19 @@ pub(crate) const PYTHON: Check = Check { id: "python", name: "Python package", r
 
 fn check(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-python") {
-        return Ok(Verdict::Skipped("the changes do not affect it"));
+        return Ok(Verdict::Unaffected("the changes do not affect it"));
     }
-    run(&PythonArguments::default()).map(|()| Verdict::Passed)
+    lint_and_test(&PythonArguments::default())
 }
 
 pub(crate) fn run(arguments: &PythonArguments) -> Outcome {
+    let policy = SkipPolicy::from_environment();
+    let (result, summary) = summarize(PYTHON.name, policy, || lint_and_test(arguments));
+    eprintln!("{summary}");
+    result
+}
+
+fn lint_and_test(arguments: &PythonArguments) -> Outcome<Verdict> {
     let package = workspace::root().join("crates/aspen-python");
     let python = environment()?;
     let tool = |words: &[&str]| {
@@ -44,7 +52,9 @@ pub(crate) fn run(arguments: &PythonArguments) -> Outcome {
     exec::run(&mut tool(&["mypy"]))?;
     build(&package)?;
     exec::run(&mut tool(&["mypy.stubtest", "aspen_db._native"]))?;
-    exec::run(tool(&["pytest"]).args(&arguments.pytest))
+    let report = workspace::target().join("python-junit.xml");
+    let mut pytest = tool(&["pytest", &format!("--junit-xml={}", report.display())]);
+    skips::run_with_report(pytest.args(&arguments.pytest), &report).map(|()| Verdict::Passed)
 }
 
 /// Creates a virtual environment if needed, and returns its interpreter.

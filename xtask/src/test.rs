@@ -4,17 +4,18 @@
 //! filter, so that all tiers share their build artifacts.
 
 use crate::api::API;
-use crate::check::{CLIENT_ONLY, Check, DENY, DOCS, PACKAGES, Verdict, run_all};
+use crate::check::{CLIENT_ONLY, Check, DENY, DOCS, FUZZ, PACKAGES, Verdict, both, run_all};
 use crate::exec::{self, cargo, is_installed};
 use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
 use crate::http::{CONSOLE, HTTP};
 use crate::lint::LINTS;
 use crate::python::PYTHON;
-use crate::rustdoc_filter;
+use crate::releases::EARLIER_RELEASES;
 use crate::scope::Scope;
 use crate::sim::{self, SLOW_SIMULATION};
 use crate::tools::TOOLS;
+use crate::{repeat, rustdoc_filter, skips};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
 /// Arguments of `cargo xtask test`.
@@ -27,10 +28,17 @@ pub(crate) struct TestArguments {
     /// the documentation and packages.
     #[arg(long, group = "tier")]
     extended: bool,
-    /// Run everything, with the lints, the API check and the tests that need external programs.
-    /// Never skips.
+    /// Run everything, with the lints and the checks that compile tools or earlier releases. A
+    /// skipped test fails the run.
     #[arg(long, group = "tier")]
     full: bool,
+    /// Find flaky tests: run the default tests once, then repeat them beside a build. Those under a
+    /// second run 20 times in all, and the others twice.
+    #[arg(long, group = "tier")]
+    repeat: bool,
+    /// With --repeat: leave out the build, because the machine is already busy.
+    #[arg(long)]
+    no_load: bool,
     /// Run only the tests that the changes since the branch BASE can affect.
     #[arg(long, value_name = "BASE", num_args = 0..=1, default_missing_value = "main")]
     #[arg(conflicts_with = "full")]
@@ -51,23 +59,26 @@ const EXTENDED_TESTS: Check =
     Check { id: "extended", name: "slow tests, process tests and simulation", run: extended_tests };
 const IGNORED_TESTS: Check =
     Check { id: "soak", name: "soak and benchmark tests", run: ignored_tests };
+const REPEAT: Check =
+    Check { id: "repeat", name: "repeated tests", run: |scope| repeated_tests(scope, true) };
+const REPEAT_WITHOUT_LOAD: Check = Check { run: |scope| repeated_tests(scope, false), ..REPEAT };
 
 const DEFAULT: &[Check] = &[TESTS, DOC_TESTS];
-const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, PYTHON, DOCS, PACKAGES, DENY];
+const EXTENDED: &[Check] = &[EXTENDED_TESTS, HTTP, PYTHON, DOCS, PACKAGES];
 
 /// The targets with tests. Examples count only with `test = true`; clippy compiles the others.
-const TARGETS: [&str; 2] = ["--workspace", "--tests"];
+pub(crate) const TARGETS: [&str; 2] = ["--workspace", "--tests"];
 
 /// The tests that `--extended` runs in place of the default tier. One cluster under faults stays.
 const EXTENDED_FILTER: &str = "(test(/(^|::)slow_/) or (package(aspen-tests) and \
     test(/(^|::)process_/) and not test(process_kill_each_node_under_load)))";
 
 /// Tells the process tests that the programs are up to date, so that they need not ask cargo.
-const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
+pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 fn full_steps() -> Vec<Check> {
-    let last = [SLOW_SIMULATION, IGNORED_TESTS, CONSOLE, CLIENT_ONLY, API];
-    [&[TOOLS], LINTS, DEFAULT, EXTENDED, &last].concat()
+    let last = [SLOW_SIMULATION, IGNORED_TESTS, CONSOLE, CLIENT_ONLY, FUZZ, DENY, API];
+    [&[TOOLS], LINTS, DEFAULT, &[EARLIER_RELEASES], EXTENDED, &last].concat()
 }
 
 fn step_ids() -> PossibleValuesParser {
@@ -76,9 +87,10 @@ fn step_ids() -> PossibleValuesParser {
 
 /// Runs the tests that `arguments` select.
 pub(crate) fn run(arguments: &TestArguments) -> Outcome {
+    if arguments.no_load && !arguments.repeat {
+        return Err(Failure::new("--no-load needs --repeat"));
+    }
     if arguments.full {
-        // Tests fail instead of skipping when they see it.
-        exec::set_for_cargo("ASPEN_TEST_FULL", "1");
         let selection = Selection { steps: &arguments.steps, resume: arguments.resume };
         return full::run(&full_steps(), &selection);
     }
@@ -89,6 +101,9 @@ pub(crate) fn run(arguments: &TestArguments) -> Outcome {
         Some(base) => Scope::changed_since(base)?,
         None => Scope::Workspace,
     };
+    if arguments.repeat {
+        return run_all(&[if arguments.no_load { REPEAT_WITHOUT_LOAD } else { REPEAT }], &scope);
+    }
     let others = if arguments.extended { EXTENDED } else { DEFAULT };
     run_all(if arguments.quick { &[QUICK_TESTS] } else { others }, &scope)
 }
@@ -130,12 +145,12 @@ fn extended_tests(scope: &Scope) -> Outcome<Verdict> {
     both(verdict, simulation.join().unwrap_or_else(panicked))
 }
 
-/// Returns the first verdict, or the failures of both parts of a check.
-fn both<T>(first: Outcome<Verdict>, second: Outcome<T>) -> Outcome<Verdict> {
-    match (first, second) {
-        (Err(first), Err(second)) => Err(Failure::new(format!("{first}; {second}"))),
-        (first, second) => second.and(first),
+fn repeated_tests(scope: &Scope, beside_build: bool) -> Outcome<Verdict> {
+    if scope.is_empty() {
+        return Ok(Verdict::Unaffected("no package has changed"));
     }
+    let filter = scope.restrict(&format!("not {EXTENDED_FILTER}"));
+    repeat::run(&filter, beside_build).map(|()| Verdict::Passed)
 }
 
 fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {
@@ -148,7 +163,7 @@ fn ignored_tests(scope: &Scope) -> Outcome<Verdict> {
 /// them by name.
 fn tests(scope: &Scope, filter: &str, nextest: &[&str], libtest: &[&str]) -> Outcome<Verdict> {
     if scope.is_empty() {
-        return Ok(Verdict::Skipped("no package has changed"));
+        return Ok(Verdict::Unaffected("no package has changed"));
     }
     let mut command;
     if is_installed("cargo-nextest") {
@@ -162,17 +177,17 @@ fn tests(scope: &Scope, filter: &str, nextest: &[&str], libtest: &[&str]) -> Out
         command = cargo(["test", "--no-fail-fast"]);
         command.args(TARGETS).arg("--").args(libtest);
     }
-    exec::run(command.env(PROGRAMS_BUILT, "1")).map(|()| Verdict::Passed)
+    exec::run(skips::collect_from(&mut command)?.env(PROGRAMS_BUILT, "1")).map(|()| Verdict::Passed)
 }
 
 /// The profile for CI also writes a JUnit report.
 fn profile() -> &'static str {
-    if std::env::var("CI").is_ok_and(|value| value == "true") { "ci" } else { "default" }
+    if exec::is_ci() { "ci" } else { "default" }
 }
 
 fn doc_tests(scope: &Scope) -> Outcome<Verdict> {
     if scope.is_empty() {
-        return Ok(Verdict::Skipped("no package has changed"));
+        return Ok(Verdict::Unaffected("no package has changed"));
     }
     let mut command = cargo(["test", "--doc", "--workspace", "--no-fail-fast"]);
     if let Some(packages) = scope.packages() {

@@ -8,10 +8,12 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 20] = [
+const FROM_SYSTEM: [(&str, &str); 22] = [
+    ("c++", "g++"),
     ("chromium", "chromium"),
     ("curl", "curl"),
     ("dpkg", "dpkg"),
+    ("dpkg-shlibdeps", "dpkg-dev"),
     ("etcd", "etcd-server"),
     ("etcdctl", "etcd-client"),
     ("etcdutl", "etcd-server"),

@@ -98,6 +98,7 @@ fn build_package(dir: &Path, version: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs cargo-deb"]
 fn process_three_hosts_in_ten_minutes() {
     if !are_installed(&["dpkg", "cargo-deb", "systemd-sysusers"]) {
         return;

@@ -9,6 +9,8 @@ use std::process::Command;
 
 use aspen_tests::{program, skip, wait_for_cores};
 
+use crate::shell::are_installed;
+
 /// Set in the process that runs inside the namespaces.
 const INSIDE: &str = "ASPEN_TEST_ISOLATED";
 
@@ -26,8 +28,13 @@ pub(crate) fn isolated(name: &str, test: impl Future<Output = ()>) {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         return runtime.worker_threads(2).enable_all().build().unwrap().block_on(test);
     }
+    // A wrong name would select no test below, and pass.
+    assert_eq!(std::thread::current().name(), Some(name));
+    if cfg!(target_os = "linux") && !are_installed(&["unshare", "ip"]) {
+        return;
+    }
     if !is_possible() {
-        return skip(&format!("`unshare {}` is refused", UNSHARE.join(" ")));
+        return skip("namespaces", &format!("`unshare {}` is refused", UNSHARE.join(" ")));
     }
     wait_for_cores();
     // Building may need the network.

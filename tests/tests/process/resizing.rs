@@ -23,6 +23,7 @@ const CHANGES: [(u16, ResizePhase, u64); 4] = [
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes; `cargo xtask test --full` runs it"]
 async fn process_resize_while_nodes_are_killed() {
     // Old shards stay for as long as the history, and each of their replicas costs CPU time.
     let flags = |_| ["--history-ms", "15000"].map(str::to_owned).to_vec();
@@ -59,7 +60,8 @@ async fn process_a_cluster_announces_its_growth_and_spreads_over_new_nodes() {
     let mut cluster = ProcessCluster::start_with(3, flags).await;
     let disk = cluster.wait_for(|status| Ok(status.nodes[0].disk_used_percent)).await;
     if disk > Some(45) {
-        return aspen_tests::skip("automatic growth needs a disk that is at most 45 % full");
+        let reason = "automatic growth needs a disk that is at most 45 % full";
+        return aspen_tests::skip("disk-space", reason);
     }
     let client = Arc::new(cluster.client().await);
     let (writers, mut policy) = (Writers::start(&client), GrowthPolicy::up_to(6));

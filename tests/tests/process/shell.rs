@@ -28,7 +28,7 @@ pub(crate) fn aspen(ticket: &str, arguments: &str) -> Command {
 /// Whether these programs are there; says that something is skipped if not.
 pub(crate) fn are_installed(programs: &[&str]) -> bool {
     let missing = programs.iter().find(|it| Command::new(it).arg("--version").output().is_err());
-    missing.inspect(|missing| skip(&format!("{missing} is not installed"))).is_none()
+    missing.inspect(|missing| skip("program", &format!("{missing} is not installed"))).is_none()
 }
 
 /// Tries until it succeeds.

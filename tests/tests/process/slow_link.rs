@@ -31,7 +31,7 @@ fn process_a_node_joins_over_a_link_of_a_megabyte_a_second() {
     isolated("slow_link::process_a_node_joins_over_a_link_of_a_megabyte_a_second", async {
         let links = Links::new(4);
         if !links.throttle(4, LINK_BYTES_PER_S) {
-            return aspen_tests::skip("this system cannot slow a link down");
+            return aspen_tests::skip("traffic-control", "this system cannot slow a link down");
         }
         let mut cluster = ProcessCluster::start_with(3, |id| {
             let more = ["--log-bytes-kept", LOG_BYTES_KEPT].map(str::to_owned);

@@ -14,10 +14,7 @@ use serde_json::{Value as Json, json};
 use crate::load::Load;
 use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
-/// The binaries of earlier releases, beside the repository: one directory for each commit.
-const RELEASED: &str = "../../shared/released";
-
-/// The directory of the last release in [`RELEASED`].
+/// The commit of the last release.
 pub(crate) const LAST_RELEASE: &str = "92c0b773";
 
 /// The version that the last release reports.
@@ -27,10 +24,12 @@ const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Unpacks the binaries of a release and returns its `aspen-node`; skips the test without them.
 pub(crate) fn released(commit: &str, into: &Path) -> Option<PathBuf> {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join(RELEASED);
-    let archive = releases.join(commit).join("programs.tar.xz");
+    let releases = std::env::var_os("ASPEN_TEST_RELEASES").unwrap_or("target/releases".into());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let archive = root.join(releases).join(commit).join("programs.tar.xz");
     if !archive.exists() {
-        skip(&format!("{} is missing", archive.display()));
+        let reason = format!("{} is missing; `cargo xtask releases` builds it", archive.display());
+        skip("releases", &reason);
         return None;
     }
     output(Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(into)).unwrap();

@@ -29,7 +29,7 @@ struct Spending {
 }
 
 /// Builds the programs of a commit, in a clone that stays for the next time.
-pub(super) fn build(commit: &str, profile: Profile) -> Outcome<Binaries> {
+pub(crate) fn build(commit: &str, profile: Profile) -> Outcome<Binaries> {
     let (root, clone) = (workspace::root(), workspace::target().join("guard"));
     let id = output_within(
         Command::new("git").current_dir(&root).args([

@@ -26,6 +26,8 @@ mod tests;
 mod transfer;
 mod workload;
 
+pub(crate) use guard::build as build_commit;
+
 use crate::cluster::{Binaries, Interrupt, Profile};
 use crate::failure::{Failure, Outcome};
 use clap::builder::ArgPredicate::IsPresent;

@@ -1,5 +1,9 @@
 //! Calls of clients to nodes: rights, batches, limits and deadlines.
 
+#[path = "../../../../tests/src/skip.rs"]
+#[allow(unreachable_pub, reason = "`aspen-tests` exports it, but depends on this crate")]
+mod skip;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -341,8 +345,7 @@ async fn a_call_is_a_datagram_each_way_and_some_acknowledgements() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_reached_over_ipv6_and_over_both() {
     if std::net::UdpSocket::bind("[::1]:0").is_err() {
-        assert!(std::env::var_os("ASPEN_TEST_FULL").is_none(), "cannot run without IPv6");
-        return eprintln!("skipped: this machine has no IPv6");
+        return skip::skip("ipv6", "this machine has no IPv6");
     }
     for (listen, families) in [("[::1]:0", 1), ("[::]:0", 2)] {
         let node = start(NodeNetOptions { listen: listen.parse().unwrap(), ..options(1) }).await;

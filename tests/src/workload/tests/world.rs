@@ -79,7 +79,11 @@ pub(super) fn on_paused_clock<T>(future: impl Future<Output = T>) -> T {
 async fn phases(workload: &Arc<dyn Workload>, mut contexts: Vec<Context>) -> Result<(), Violation> {
     let judge = contexts.pop().expect("the judge comes after the clients");
     workload.prepare(&judge).await?;
-    let runs = contexts.into_iter().map(|context| workload.run(context));
+    // A violation ends the run. Once the writers have failed, watching clients would otherwise poll
+    // for hours of simulated time before they had used up the operations.
+    let stop = &judge.stop;
+    let run = |context| async move { workload.run(context).await.inspect_err(|_| stop.set()) };
+    let runs = contexts.into_iter().map(run);
     join_all(runs).await.into_iter().collect::<Result<Vec<()>, Violation>>()?;
     workload.check(&judge).await
 }

@@ -146,12 +146,7 @@ fn common(records: &Records) -> (String, String) {
 #[tokio::test]
 #[ignore = "a soak test"]
 async fn soak_public_records_are_found_as_by_hand() {
-    let Some(records) = records() else {
-        let reason =
-            format!("no {RECORDS_MIN} records here; `apt-get update` on Debian brings them");
-        assert!(std::env::var_os("ASPEN_TEST_FULL").is_none(), "cannot run: {reason}");
-        return eprintln!("skipped: {reason}");
-    };
+    let records = records().expect("too few records here; `apt-get update` on Debian brings them");
     let database = Database::new(Arc::new(Latest::default()));
     let options = CollectionOptions::default()
         .index(DocumentIndex::new("by_section").field("section").field("size"))
