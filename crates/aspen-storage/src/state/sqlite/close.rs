@@ -33,10 +33,18 @@ impl OpenConnections {
         self.0.clone().try_acquire_owned().map_err(|_| stopped())
     }
 
-    /// Refuses new connections, and waits until the others are closed.
-    async fn drain(&self) {
-        let _all = self.0.acquire_many(CONNECTION_PERMITS).await;
+    /// Runs `disconnect`, and returns whether all connections closed in time. New ones are refused
+    /// afterwards in either case.
+    async fn drain(&self, disconnect: impl Future<Output = ()>, timeout: Duration) -> bool {
+        let all_permits = async {
+            disconnect.await;
+            self.0.acquire_many(CONNECTION_PERMITS).await
+        };
+        // The permits are held until the semaphore is closed, so that no reader gets in between.
+        let drained = runtime::timeout(timeout, all_permits).await;
         self.0.close();
+        // A repeated drain cannot wait, because the semaphore is already closed.
+        matches!(drained, Ok(Ok(_))) || self.0.available_permits() == CONNECTION_PERMITS as usize
     }
 }
 
@@ -44,11 +52,7 @@ impl SqliteStateMachine {
     /// Releases the directory, once the flusher and the applier have stopped.
     pub(super) async fn release(&self) -> Result<(), StateError> {
         let core = self.core.clone();
-        let disconnected = async {
-            self.pool.disconnect().await;
-            core.connections.drain().await;
-        };
-        if runtime::timeout(DISCONNECT_TIMEOUT, disconnected).await.is_err() {
+        if !core.connections.drain(self.pool.disconnect(), DISCONNECT_TIMEOUT).await {
             tracing::warn!(group = %core.group, "a reader keeps the closed state locked");
             return Ok(());
         }
@@ -58,5 +62,22 @@ impl SqliteStateMachine {
             Ok(())
         };
         runtime::spawn_blocking(unlock).await.unwrap_or_else(broken_task)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_drain_that_times_out_still_refuses_new_connections() {
+        let connections = OpenConnections::new();
+        let drain = || connections.drain(async {}, Duration::from_millis(1));
+        let reader = connections.permit().unwrap();
+        assert!(!drain().await);
+        assert!(connections.permit().is_err());
+        assert!(!drain().await, "the reader is still connected");
+        drop(reader);
+        assert!(drain().await);
     }
 }
