@@ -110,3 +110,60 @@ impl Collection {
         Ok(header_key(self.subspace(), "rebuilding")?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use aspen_core::{
+        KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, ScanPage,
+        ScanRequest, ShardId, TransactionOutcome, WriteCommand, WriteError,
+    };
+    use aspen_txn::Database;
+
+    use crate::document::{CollectionOptions, Collections, DocumentError};
+    use crate::query::QueryError;
+
+    #[derive(Default)]
+    struct CompactingStore {
+        store: MemoryStore,
+        scans_to_fail: AtomicU32,
+    }
+
+    #[async_trait::async_trait]
+    impl KeyValueStore for CompactingStore {
+        async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
+            self.store.read(request).await
+        }
+
+        async fn scan(&self, request: ScanRequest) -> Result<ScanPage, ReadError> {
+            if self.scans_to_fail.load(Ordering::Relaxed) == 0 {
+                return self.store.scan(request).await;
+            }
+            self.scans_to_fail.fetch_sub(1, Ordering::Relaxed);
+            let requested = self.store.revision();
+            Err(ReadError::Compacted { requested, horizon: requested.next() })
+        }
+
+        async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
+            self.store.write(command).await
+        }
+
+        fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
+            self.store.sole_shard(range)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rebuild_fails_if_every_snapshot_is_compacted() {
+        let store = Arc::<CompactingStore>::default();
+        let (database, options) = (Database::new(store.clone()), CollectionOptions::default());
+        let collection = Collections::default().create(&database, ["c"], options).await.unwrap();
+        store.scans_to_fail.store(3, Ordering::Relaxed);
+        collection.rebuild_columns(|| {}).await.unwrap();
+        store.scans_to_fail.store(1_000, Ordering::Relaxed);
+        let error = collection.rebuild_columns(|| {}).await.unwrap_err();
+        assert!(matches!(error, DocumentError::Query(QueryError::Compacted { .. })), "{error}");
+    }
+}

@@ -16,6 +16,10 @@ use crate::tuple::Element;
 /// The maximum number of records in a page.
 pub const QUERY_PAGE_MAX: usize = 10_000;
 
+/// How many new snapshots a scan takes for one record before it reports their compaction.
+#[cfg(feature = "documents")]
+const SCAN_RESTARTS_MAX: u32 = 10;
+
 /// A stream of results, read on demand: only a few pages of them are in memory.
 pub type Results<T> = BoxStream<'static, Result<T, QueryError>>;
 
@@ -194,24 +198,29 @@ impl<C: Codec> Collection<C> {
     /// Records that are written meanwhile may be left out.
     #[cfg(feature = "documents")]
     pub(crate) fn scan_across_revisions(&self) -> Results<(C::Key, C::Record)> {
-        let next = async |(this, mut rows, after): (Self, Option<Results<Row<C>>>, _)| loop {
-            if let Some(current) = &mut rows {
-                match current.try_next().await {
-                    Err(QueryError::Compacted { .. }) => {}
-                    row => {
-                        let Some(row) = row? else { return Ok(None) };
-                        let after = Some(row.position.clone());
-                        return Ok(record(row).map(|record| (record, (this, rows, after))));
+        let next = async |(this, mut rows, after): (Self, Option<Results<Row<C>>>, _)| {
+            let mut restarts = 0;
+            loop {
+                if let Some(current) = &mut rows {
+                    match current.try_next().await {
+                        Err(QueryError::Compacted { .. }) if restarts < SCAN_RESTARTS_MAX => {
+                            restarts += 1
+                        }
+                        row => {
+                            let Some(row) = row? else { return Ok(None) };
+                            let after = Some(row.position.clone());
+                            return Ok(record(row).map(|record| (record, (this, rows, after))));
+                        }
                     }
                 }
+                let reader = Reader::from(&this.snapshot().await?);
+                let access = super::plan::PlannedAccess::Scan { records: 0.0 };
+                let scan = Choice { access, sorts: false, cost: 0.0 };
+                rows = Some(
+                    this.execution(reader, Query::default(), scan, None)
+                        .rows(Option::clone(&after), None),
+                );
             }
-            let reader = Reader::from(&this.snapshot().await?);
-            let access = super::plan::PlannedAccess::Scan { records: 0.0 };
-            let scan = Choice { access, sorts: false, cost: 0.0 };
-            rows = Some(
-                this.execution(reader, Query::default(), scan, None)
-                    .rows(Option::clone(&after), None),
-            );
         };
         futures_util::stream::try_unfold((self.clone(), None, None), next).boxed()
     }
