@@ -1,10 +1,9 @@
 //! Long operations on documents and time series that are running or were interrupted.
 
-use aspen_core::ErrorKind;
-use aspen_txn::{Database, TransactionError};
+use aspen_txn::Database;
 
 use crate::document::{Collections, DocumentError};
-use crate::index::IndexState;
+use crate::index::{IndexError, IndexState};
 use crate::time_series::{TimeSeriesError, TimeSeriesLayer};
 
 /// An operation that has started and not finished. Running it again finishes it.
@@ -53,24 +52,19 @@ impl Collections {
     pub async fn unfinished(&self, database: &Database) -> Result<Vec<Unfinished>, DocumentError> {
         let mut found = Vec::new();
         for path in database.run(async |tx| self.list(&tx, Vec::<String>::new()).await).await? {
-            let read = async {
-                let collection = self.open(database, &path).await?;
-                Ok((collection.index_states().await?, collection.is_rebuilding_columns().await?))
-            };
-            let (states, is_rebuilding_columns) = match read.await {
+            let collection = match self.inspect(database, &path).await {
                 Err(DocumentError::NoCollection { .. }) => {
                     found.push(UnfinishedKind::DropCollection.of(path.join("/")));
                     continue;
                 }
-                // Only a writer can open a collection that is still being created.
-                Err(DocumentError::Transaction(TransactionError::Commit(error)))
-                    if error.kind() == ErrorKind::Denied =>
-                {
-                    continue;
-                }
-                read => read?,
+                opened => opened?,
             };
-            if is_rebuilding_columns {
+            let states = match collection.index_states().await {
+                // It is still being created, or its drop has only just begun.
+                Err(IndexError::NoCollection { .. }) => continue,
+                states => states?,
+            };
+            if collection.is_rebuilding_columns().await? {
                 found.push(UnfinishedKind::RebuildColumns.of(path.join("/")));
             }
             for (name, state) in &states {
@@ -115,5 +109,28 @@ impl TimeSeriesLayer {
             }
         }
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use aspen_core::{KeyValueStore, MemoryStore};
+
+    use super::*;
+    use crate::document::CollectionOptions;
+    use crate::index::{Keys, Placement};
+
+    #[tokio::test]
+    async fn listing_does_not_write_a_missing_catalog() {
+        let store = Arc::new(MemoryStore::new());
+        let (database, collections) = (Database::new(store.clone()), Collections::default());
+        let options = CollectionOptions::default().placement(Placement::Global);
+        let collection = collections.create(&database, ["c"], options).await.unwrap();
+        store.delete(Keys::root(collection.subspace()).unwrap()).await.unwrap();
+        let revision = store.revision();
+        assert_eq!(collections.unfinished(&database).await.unwrap(), []);
+        assert_eq!(store.revision(), revision);
     }
 }

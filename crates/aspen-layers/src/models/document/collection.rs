@@ -81,7 +81,15 @@ impl Collection {
     /// # Errors
     /// [`DocumentError::NoCollection`] when there is none.
     pub async fn open(database: &Database, subspace: &Subspace) -> Result<Self, DocumentError> {
-        let opened = Box::pin(OpenedCollection::newest(Intent::Read, database, subspace)).await?;
+        Self::open_for(Intent::Read, database, subspace).await
+    }
+
+    pub(super) async fn open_for(
+        intent: Intent,
+        database: &Database,
+        subspace: &Subspace,
+    ) -> Result<Self, DocumentError> {
+        let opened = Box::pin(OpenedCollection::newest(intent, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
         Ok(Self { inner: Arc::new(inner) })

@@ -7,6 +7,7 @@ use super::field_recorder::FieldRecorder;
 use super::{Collection, CollectionOptions, DocumentError};
 use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
+use crate::index::Intent;
 use crate::models::document_layout::LAYER;
 use crate::{Namespace, RemovalProgress};
 
@@ -81,6 +82,17 @@ impl Collections {
             }
             opened => opened,
         }
+    }
+
+    /// Opens a collection without writing anything.
+    #[boxed]
+    pub(crate) async fn inspect(
+        &self,
+        database: &Database,
+        path: &[String],
+    ) -> Result<Collection, DocumentError> {
+        let directory = database.run(async |tx| self.directory(&tx, path).await).await?;
+        Collection::open_for(Intent::Inspect, database, directory.subspace()).await
     }
 
     /// Returns `path`, unless only its other spelling is a collection. The command line reads the

@@ -2,7 +2,7 @@
 
 use super::{Collection, DocumentError, DocumentIndex};
 use crate::RemovalProgress;
-use crate::index::{CheckReport, IndexState, IndexStatistics, Intent, Progress};
+use crate::index::{CheckReport, IndexError, IndexState, IndexStatistics, Intent, Progress};
 
 impl Collection {
     /// Adds an index. Writes update it at once; queries use it once it is built
@@ -102,6 +102,7 @@ impl Collection {
         name: &str,
         progress: &RemovalProgress,
     ) -> Result<(), DocumentError> {
+        self.refresh_for(Intent::Read).await?;
         let states = self.index_states().await?;
         let is_resumed = states.contains(&(name.to_owned(), IndexState::Dropping))
             && self.options().indexes.iter().all(|index| index.name != name);
@@ -124,9 +125,9 @@ impl Collection {
     }
 
     /// Returns the states of all indexes, including those that are being dropped.
-    pub(crate) async fn index_states(&self) -> Result<Vec<(String, IndexState)>, DocumentError> {
-        let opened = self.refresh_for(Intent::Read).await?;
-        Ok(opened.records.states(&opened.records.snapshot().await?).await?)
+    pub(crate) async fn index_states(&self) -> Result<Vec<(String, IndexState)>, IndexError> {
+        let opened = self.opened();
+        opened.records.states(&opened.records.snapshot().await?).await
     }
 
     /// The indexes and their states, in the order in which they were added.

@@ -12,6 +12,8 @@ use crate::subspace::Subspace;
 /// Why a collection is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intent {
+    /// Nothing is written, so a collection that is still being created has no catalogs to read.
+    Inspect,
     /// A client that may not write leaves outdated catalogs to the next writer.
     Read,
     /// Every catalog must be updated to match the definition.
@@ -34,6 +36,9 @@ impl Opening {
         partitions: &[Keys],
         definition: &CollectionDefinition<C>,
     ) -> Result<bool, IndexError> {
+        if self.intent == Intent::Inspect {
+            return Ok(true);
+        }
         database.run(async |tx| self.agree(&tx, subspace, definition.placement).await).await?;
         for keys in partitions {
             match database.run(async |tx| self.adopt(&tx, subspace, keys, definition).await).await {
