@@ -1,9 +1,8 @@
 //! Reconnecting connections: one slot per peer and protocol.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
+use aspen_core::runtime::{self, Backoff, Instant};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use iroh::endpoint::Connection;
@@ -30,8 +29,8 @@ pub(crate) struct ConnectionSlot {
 struct SlotState {
     peer: PeerAddress,
     phase: Phase,
-    /// Attempts that failed since the last success.
-    failures: u32,
+    /// Set once an attempt has failed since the last success.
+    backoff: Option<Backoff>,
     was_up: bool,
 }
 
@@ -46,7 +45,7 @@ enum Phase {
 impl ConnectionSlot {
     /// A slot that connects when first asked.
     pub(crate) fn new(dialer: Arc<Dialer>, peer: PeerAddress, protocol: Protocol) -> Arc<Self> {
-        let state = SlotState { peer, phase: Phase::Idle, failures: 0, was_up: false };
+        let state = SlotState { peer, phase: Phase::Idle, backoff: None, was_up: false };
         Arc::new(Self { dialer, protocol, state: Mutex::new(state) })
     }
 
@@ -154,12 +153,14 @@ impl ConnectionSlot {
                     self.dialer.connections.count_reconnect();
                 }
                 state.was_up = true;
-                state.failures = 0;
+                state.backoff = None;
                 state.phase = Phase::Up(connection.clone());
             }
             Err(error) => {
-                state.failures = state.failures.saturating_add(1);
-                let until = runtime::now() + backoff(&self.dialer.timings, state.failures);
+                let NetTimings { backoff_ms_min, backoff_ms_max, .. } = self.dialer.timings;
+                let backoff =
+                    state.backoff.get_or_insert(Backoff::new(backoff_ms_min, backoff_ms_max));
+                let until = runtime::now() + backoff.pause();
                 state.phase = Phase::Pausing { until, error: error.clone() };
             }
         }
@@ -171,7 +172,7 @@ impl SlotState {
     fn end_pause(&mut self) {
         if matches!(self.phase, Phase::Pausing { .. }) {
             self.phase = Phase::Idle;
-            self.failures = 0;
+            self.backoff = None;
         }
     }
 }
@@ -179,29 +180,4 @@ impl SlotState {
 enum Step {
     Done(DialResult),
     Await(PendingDial),
-}
-
-/// The pause after the `failures`th failure in a row: doubles up to a limit, and is drawn between
-/// half and all of that, so that processes that lost the same peer do not reconnect at the same
-/// moment.
-fn backoff(timings: &NetTimings, failures: u32) -> Duration {
-    let doublings = failures.saturating_sub(1).min(20);
-    let full = timings.backoff_ms_min.saturating_mul(1 << doublings).min(timings.backoff_ms_max);
-    let half_us = full.saturating_mul(500);
-    Duration::from_micros(half_us + runtime::random_u64() % half_us.max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_double_within_their_bounds() {
-        let timings = NetTimings { backoff_ms_min: 10, backoff_ms_max: 80, ..Default::default() };
-        for (failures, full_ms) in [(1, 10), (2, 20), (3, 40), (4, 80), (5, 80), (u32::MAX, 80)] {
-            let pause = backoff(&timings, failures);
-            let full = Duration::from_millis(full_ms);
-            assert!(pause >= full / 2 && pause <= full, "{failures}: {pause:?}");
-        }
-    }
 }
