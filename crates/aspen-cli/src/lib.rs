@@ -24,6 +24,7 @@ mod exit;
 pub mod fuzzing;
 mod outage;
 mod output;
+mod progress_bar;
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -13,7 +13,6 @@ use aspen_layers::document::{
     Collection, CollectionOptions, Collections, DOCUMENT_BYTES_MAX, DocumentError, DocumentId,
     Patch, parse,
 };
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value as Json, json};
 
 use super::doc_find;
@@ -21,6 +20,7 @@ use super::operations::with_progress;
 use crate::args::document::{CollectionArgs, DocCommand};
 use crate::exit::CliError;
 use crate::output::Output;
+use crate::progress_bar::spinner;
 
 /// The longest JSON text that is read, in bytes: the largest document with white space.
 const JSON_TEXT_BYTES_MAX: usize = 4 * DOCUMENT_BYTES_MAX;
@@ -91,12 +91,7 @@ async fn rebuild_columns(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let documents = open(database, namespace, name).await?;
-    let bar = ProgressBar::new_spinner();
-    if let Ok(style) =
-        ProgressStyle::with_template("{spinner} {pos} reads, two per document ({elapsed})")
-    {
-        bar.set_style(style);
-    }
+    let bar = spinner("{pos} reads, two per document ({elapsed})");
     Box::pin(documents.rebuild_columns(|| bar.inc(1))).await?;
     bar.finish_and_clear();
     if output.is_json() {

@@ -12,13 +12,13 @@ use aspen_import::export::{ExportOptions, Exported, TableExport, export, export_
 use aspen_import::{FileFormat, Format, TableOptions};
 use aspen_layers::Namespace;
 use aspen_layers::document::Collection;
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use super::interrupt;
 use crate::args::data::ExportArgs;
 use crate::exit::CliError;
 use crate::output::Output;
+use crate::progress_bar::spinner;
 use crate::text::printable;
 
 pub(super) async fn run<S>(
@@ -158,7 +158,7 @@ async fn run_at(
     path: &Path,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let bar = progress_bar();
+    let bar = spinner("{pos} records ({elapsed})");
     let mut observe = |records| bar.set_position(records);
     if path.as_os_str() == "-" {
         // Standard output carries the records, so no summary is printed.
@@ -219,15 +219,6 @@ pub(super) fn summary(
     match revision {
         Some(revision) => output.line(format!("exported {records} records at revision {revision}")),
         None => output.line(format!("exported {records} records from several shards")),
-    }
-}
-
-/// A counter on standard error, shown only on a terminal.
-fn progress_bar() -> ProgressBar {
-    let bar = ProgressBar::new_spinner();
-    match ProgressStyle::with_template("{spinner} {pos} records ({elapsed})") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
     }
 }
 

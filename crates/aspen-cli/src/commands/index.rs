@@ -8,7 +8,6 @@ use aspen_layers::Namespace;
 use aspen_layers::document::{Collection, DocumentIndex};
 use aspen_layers::index::{CheckReport, Finding, IndexState, IndexStatistics, Progress};
 use aspen_text::documents::explanation_json;
-use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value as Json, json};
 
 use super::doc::open;
@@ -17,6 +16,7 @@ use super::operations::with_progress;
 use crate::args::document::{ExplainArgs, IndexCommand, IndexCreateArgs};
 use crate::exit::CliError;
 use crate::output::Output;
+use crate::progress_bar::spinner;
 
 pub(super) async fn run(
     store: Arc<dyn KeyValueStore>,
@@ -105,10 +105,7 @@ async fn build_with_progress(
     name: &str,
     mode: BuildMode,
 ) -> Result<Progress, CliError> {
-    let bar = ProgressBar::new_spinner();
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {msg} ({elapsed})") {
-        bar.set_style(style);
-    }
+    let bar = spinner("{msg} ({elapsed})");
     let observe = |progress: Progress| {
         let Progress { records, records_estimate: all, .. } = progress;
         bar.set_message(match all > records {

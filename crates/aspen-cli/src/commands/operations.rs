@@ -10,10 +10,11 @@ use aspen_layers::document::Collections;
 use aspen_layers::time_series::TimeSeriesLayer;
 use aspen_layers::unfinished::{Unfinished, UnfinishedKind};
 use aspen_layers::{Namespace, RemovalProgress};
-use indicatif::{ProgressBar, ProgressState, ProgressStyle};
+use indicatif::ProgressState;
 
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
+use crate::progress_bar::spinner;
 use crate::text::shell_word;
 
 pub(super) async fn run(
@@ -62,13 +63,10 @@ fn row(namespace: &Namespace, Unfinished { kind, collection, index, .. }: Unfini
 
 /// Runs a removal, and shows its progress if standard error is a terminal.
 pub(super) async fn with_progress<T>(removal: impl AsyncFnOnce(RemovalProgress) -> T) -> T {
-    let (bar, progress) = (ProgressBar::new_spinner(), RemovalProgress::default());
-    if let Ok(style) = ProgressStyle::with_template("{spinner} {keys} keys deleted ({elapsed})") {
-        let progress = progress.clone();
-        let keys =
-            move |_: &ProgressState, out: &mut dyn Write| _ = write!(out, "{}", progress.keys());
-        bar.set_style(style.with_key("keys", keys));
-    }
+    let (bar, progress) = (spinner("{keys} keys deleted ({elapsed})"), RemovalProgress::default());
+    let shown = progress.clone();
+    let keys = move |_: &ProgressState, out: &mut dyn Write| _ = write!(out, "{}", shown.keys());
+    bar.set_style(bar.style().with_key("keys", keys));
     bar.enable_steady_tick(Duration::from_millis(200));
     let result = Box::pin(removal(progress)).await;
     bar.finish_and_clear();

@@ -9,12 +9,13 @@ use aspen_core::{
     ControlError, ControlRequest, ControlResponse, ErrorKind, ResizePhase, ResizeRequest,
     ResizeStatus,
 };
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{HumanBytes, ProgressBar};
 
 use super::cluster_view::resize::{copied_permille, has_ended, json, sentence};
 use super::interrupt::Interrupts;
 use crate::exit::CliError;
 use crate::output::Output;
+use crate::progress_bar::style;
 
 /// How often the cluster is asked how far it is.
 const ASKED_EVERY: Duration = Duration::from_secs(1);
@@ -158,13 +159,7 @@ struct Display {
 
 impl Display {
     fn new(is_terminal: bool) -> Self {
-        let bar = is_terminal.then(|| {
-            let bar = ProgressBar::new(1_000);
-            match ProgressStyle::with_template("{bar:30} {msg}") {
-                Ok(style) => bar.with_style(style),
-                Err(_) => bar,
-            }
-        });
+        let bar = is_terminal.then(|| ProgressBar::new(1_000).with_style(style("{bar:30} {msg}")));
         Self { bar, printed: None, first: None }
     }
 

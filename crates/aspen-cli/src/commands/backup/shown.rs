@@ -5,7 +5,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_backup::Progress;
 use aspen_core::runtime;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
+
+use crate::progress_bar::{spinner, style};
 
 /// How often the progress is shown.
 const SHOWN_EVERY: Duration = Duration::from_millis(200);
@@ -34,20 +36,14 @@ pub(in crate::commands) async fn watched<T>(
 
 /// A counter of work whose end is not known.
 pub(in crate::commands) fn counter() -> ProgressBar {
-    styled(ProgressBar::new_spinner(), "{spinner} {msg}, {bytes} ({bytes_per_sec}, {elapsed})")
+    spinner("{msg}, {bytes} ({bytes_per_sec}, {elapsed})")
 }
 
 /// A bar for so many bytes; a counter when they are not known.
 pub(in crate::commands) fn bar(total_bytes: Option<u64>) -> ProgressBar {
     let Some(total) = total_bytes else { return counter() };
-    styled(ProgressBar::new(total), "{bar:40} {percent} %, {msg} ({bytes_per_sec}, {eta} left)")
-}
-
-fn styled(bar: ProgressBar, template: &str) -> ProgressBar {
-    match ProgressStyle::with_template(template) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    ProgressBar::new(total)
+        .with_style(style("{bar:40} {percent} %, {msg} ({bytes_per_sec}, {eta} left)"))
 }
 
 /// A time in UTC, to the second.

@@ -1,9 +1,10 @@
 //! Shows the progress and the warnings of an import.
 
 use aspen_import::{ImportEvent, ImportObserver, ImportStage};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 
 use crate::output::Output;
+use crate::progress_bar::style;
 
 /// Runs an import, with a progress bar if standard error is a terminal. `unit` names the records,
 /// and `skipped` precedes each bad line.
@@ -35,9 +36,7 @@ fn start(bar: &ProgressBar, stage: ImportStage, total_bytes: Option<u64>) {
         Some(_) => "{bar:30} {bytes}/{total_bytes} {prefix} {msg} ({eta} left)",
         None => "{spinner} {prefix} {msg} ({elapsed})",
     };
-    if let Ok(style) = ProgressStyle::with_template(template) {
-        bar.set_style(style);
-    }
+    bar.set_style(style(template));
     bar.reset();
     bar.set_length(total_bytes.unwrap_or(0));
     bar.set_message("");
