@@ -2,7 +2,9 @@
 
 use std::io;
 
-use aspen_core::{ErrorKind, InvalidRequest, ReadError, WatchError, WriteError};
+use aspen_core::{
+    ErrorKind, InvalidRequest, ReadError, WatchError, WriteError, WriteFailure, wording,
+};
 use aspen_txn::TransactionError;
 
 use crate::Location;
@@ -75,6 +77,12 @@ impl BackupError {
         )
     }
 
+    /// Returns whether a restore was refused because its target already holds keys.
+    pub fn is_target_not_empty(&self) -> bool {
+        let Self::Write(error) = self else { return false };
+        matches!(&error.failure, WriteFailure::Rejected(reason) if wording::is_not_empty(reason))
+    }
+
     /// What the caller should do.
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -87,5 +95,25 @@ impl BackupError {
             Self::Snapshot(error) => error.kind(),
             Self::Bug(_) => ErrorKind::Bug,
         }
+    }
+}
+
+aspen_core::classify_error!(BackupError, |error| match error {
+    BackupError::Write(error) => error.may_have_applied(),
+    BackupError::Snapshot(error) => error.may_have_applied(),
+    _ => false,
+});
+
+#[cfg(test)]
+mod tests {
+    use aspen_core::Key;
+
+    use super::*;
+
+    #[test]
+    fn only_a_shard_reports_that_the_target_is_not_empty() {
+        let rejection = wording::not_empty(&Key::try_from("k").unwrap());
+        assert!(!BackupError::Damaged(rejection.to_string()).is_target_not_empty());
+        assert!(BackupError::from(WriteError::not_applied(rejection)).is_target_not_empty());
     }
 }

@@ -25,6 +25,11 @@ const HEADER_BYTES: usize = 12;
 /// The reason of a [`FrameRead::Damaged`] for a frame that the file cuts off.
 pub(crate) const ENDS_EARLY: &str = "it ends early";
 
+/// Returns whether the reason of a [`FrameRead::Damaged`] is that the file cuts the frame off.
+pub(crate) fn ends_early(reason: &str) -> bool {
+    reason == ENDS_EARLY
+}
+
 /// How many bytes [`may_contain_frame`] checksums at most.
 const SEARCH_BYTES_MAX: usize = 256 * 1024 * 1024;
 

@@ -6,7 +6,8 @@ use aspen_client::txn::TransactionError;
 use aspen_client::{ConnectError, DiscoveryError};
 use aspen_core::request::RequestError;
 use aspen_core::{
-    Applied, ControlError, ErrorKind, InvalidRequest, ReadError, SqlError, WatchError, WriteError,
+    ClassifiedError, ControlError, ErrorKind, InvalidRequest, ReadError, SqlError, WatchError,
+    WriteError,
 };
 use aspen_import::ImportError;
 use aspen_layers::coordination::CoordinationError;
@@ -44,6 +45,10 @@ impl ExitStatus {
             Self::Warnings => 6,
             Self::Command(code) => code,
         }
+    }
+
+    fn of(error: &dyn ClassifiedError) -> Self {
+        if error.may_have_applied() { Self::Unknown } else { Self::of_kind(error.kind()) }
     }
 
     fn of_kind(kind: ErrorKind) -> Self {
@@ -134,27 +139,19 @@ impl CliError {
             Self::Warnings => ExitStatus::Warnings,
             Self::Discovery(error) => ExitStatus::of_kind(error.kind()),
             Self::PipeClosed | Self::Io { .. } | Self::Failed(_) => ExitStatus::Failed,
-            Self::Connect(error) => ExitStatus::of_kind(error.kind()),
-            Self::Read(error) => ExitStatus::of_kind(error.kind()),
-            Self::Write(error) if error.applied == Applied::Maybe => ExitStatus::Unknown,
-            Self::Write(error) => ExitStatus::of_kind(error.kind()),
-            Self::Control(ControlError::Timeout(_)) => ExitStatus::Unknown,
-            Self::Control(error) => ExitStatus::of_kind(error.kind()),
-            Self::Request(error) if error.may_have_happened() => ExitStatus::Unknown,
-            Self::Request(error) => ExitStatus::of_kind(error.kind()),
-            Self::Watch(error) => ExitStatus::of_kind(error.kind()),
-            Self::Coordination(error) if error.may_have_applied() => ExitStatus::Unknown,
-            Self::Coordination(error) => ExitStatus::of_kind(error.kind()),
-            Self::Transaction(error) if error.may_have_committed() => ExitStatus::Unknown,
-            Self::Transaction(error) => ExitStatus::of_kind(error.kind()),
-            Self::Document(error) if error.may_have_committed() => ExitStatus::Unknown,
-            Self::Document(error) => ExitStatus::of_kind(error.kind()),
-            Self::TimeSeries(error) if error.may_have_committed() => ExitStatus::Unknown,
-            Self::TimeSeries(error) => ExitStatus::of_kind(error.kind()),
-            Self::Import(error) if error.is_outcome_unknown() => ExitStatus::Unknown,
-            Self::Import(error) => ExitStatus::of_kind(error.kind()),
+            Self::Connect(error) => ExitStatus::of(error),
+            Self::Read(error) => ExitStatus::of(error),
+            Self::Write(error) => ExitStatus::of(error),
+            Self::Control(error) => ExitStatus::of(error),
+            Self::Request(error) => ExitStatus::of(error),
+            Self::Watch(error) => ExitStatus::of(error),
+            Self::Coordination(error) => ExitStatus::of(error),
+            Self::Transaction(error) => ExitStatus::of(error),
+            Self::Document(error) => ExitStatus::of(error),
+            Self::TimeSeries(error) => ExitStatus::of(error),
+            Self::Import(error) => ExitStatus::of(error),
             Self::Command(code) => ExitStatus::Command(*code),
-            Self::Sql(error) => ExitStatus::of_kind(error.kind()),
+            Self::Sql(error) => ExitStatus::of(error),
             Self::At { source, .. } => source.status(),
         }
     }

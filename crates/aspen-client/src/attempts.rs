@@ -11,6 +11,7 @@ use aspen_net::{CallError, PeerAddress};
 
 use crate::backoff::backoff;
 use crate::deadline::Deadline;
+use crate::error::closed_reason;
 use crate::routes::Affinity;
 use crate::shared::Shared;
 
@@ -221,7 +222,7 @@ impl<'a> Attempts<'a> {
     /// The reason why [`Attempts::next`] gave up.
     pub(crate) fn describe_end(&self) -> String {
         if self.shared.is_closed() {
-            return "the client is closed".to_owned();
+            return closed_reason();
         }
         let unavailable = self.unavailable.as_ref().map(|it| it.reason.as_str());
         self.deadline.describe(unavailable.or(self.last_failure.as_deref()))

@@ -1,6 +1,8 @@
-//! Errors of opening a client.
+//! Errors of opening a client, and of using a closed one.
 
 use aspen_core::{ErrorKind, InvalidRequest};
+
+const CLOSED: &str = "the client is closed";
 
 /// An error from [`crate::Client::connect`]. Nothing was sent to the cluster.
 #[derive(Debug, thiserror::Error)]
@@ -27,4 +29,16 @@ impl ConnectError {
             Self::Bind(_) => ErrorKind::Unavailable,
         }
     }
+}
+
+aspen_core::classify_error!(ConnectError, |_| false);
+
+/// Returns the reason with which the requests of a closed client fail.
+pub fn closed_reason() -> String {
+    CLOSED.to_owned()
+}
+
+/// Recognizes [`closed_reason`], whichever errors wrap it.
+pub fn has_closed_reason(error: &dyn std::error::Error) -> bool {
+    error.to_string().ends_with(CLOSED)
 }

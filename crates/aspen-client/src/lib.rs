@@ -110,6 +110,8 @@ pub use aspen_net::{CallError, Cookie, Grant, PeerAddress, Reach, Ticket};
 pub use channel::Channel;
 pub use client::Client;
 pub use error::ConnectError;
+#[doc(hidden)]
+pub use error::{closed_reason, has_closed_reason};
 pub use options::ClientOptions;
 pub use shard_client::ShardClient;
 

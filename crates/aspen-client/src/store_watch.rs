@@ -10,6 +10,7 @@ use async_trait::async_trait;
 
 use crate::Client;
 use crate::backoff::backoff;
+use crate::error::closed_reason;
 use crate::rerouting::retry_moved;
 use crate::shards::watch_unsent;
 use crate::topology_cache::{CachedTopology, ListedTopologies};
@@ -148,7 +149,7 @@ impl Client {
                     return Err(watch_unsent(error));
                 }
                 Err(_) if self.shared.is_closed() => {
-                    return Err(WatchError::Closed("the client is closed".to_owned()));
+                    return Err(WatchError::Closed(closed_reason()));
                 }
                 Err(_) => {}
             }

@@ -1,5 +1,8 @@
 //! Errors, which say what the caller should do and whether a write may have happened.
 
+pub(crate) mod classified;
+pub mod wording;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -103,6 +103,9 @@ pub use command::{
     Transaction, TransactionId, TransactionOutcome, WriteCommand,
 };
 pub use duration_histogram::{DurationCounts, DurationHistogram};
+pub use error::classified::ClassifiedError;
+#[doc(hidden)]
+pub use error::wording;
 pub use error::{
     Applied, ErrorKind, InvalidRequest, Moved, NotLeader, ReadError, WriteError, WriteFailure,
 };

@@ -57,9 +57,9 @@ impl Aspen {
         let store = StoreShards::of_cluster(self.if_open()?.client()).await?;
         match restore(&store, reader, &RestoreOptions::default(), &Arc::default()).await {
             Ok(summary) => Ok(summary.keys),
-            Err(error) if error.to_string().contains("is not empty") => Err(Error::invalid(
-                format!("{error}; restore into a new database, before opening any collection"),
-            )),
+            Err(error) if error.is_target_not_empty() => Err(Error::invalid(format!(
+                "{error}; restore into a new database, before opening any collection"
+            ))),
             Err(error) if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Denied) => {
                 Err(error.into())
             }

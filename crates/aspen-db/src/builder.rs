@@ -237,10 +237,7 @@ impl Builder {
                     )));
                 }
                 // The directory's lock is free, so these are threads of a node whose runtime ended.
-                Err(error @ (StartError::Log(_) | StartError::State { .. }))
-                    if error.to_string().contains("in use by another process")
-                        && runtime::now() < deadline =>
-                {
+                Err(error) if is_file_in_use(&error) && runtime::now() < deadline => {
                     runtime::sleep(LOCK_RETRY_PAUSE).await;
                 }
                 started => return Ok(started?),
@@ -259,4 +256,12 @@ fn not_serving(is_alone: bool) -> Error {
     let message =
         format!("the node was not ready within {} s; {advice}", SERVING_TIMEOUT.as_secs());
     Error::new(ErrorKind::Unavailable, message)
+}
+
+fn is_file_in_use(error: &StartError) -> bool {
+    match error {
+        StartError::Log(error) => error.is_in_use(),
+        StartError::State { error, .. } => error.is_in_use(),
+        _ => false,
+    }
 }

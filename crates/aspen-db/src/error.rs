@@ -4,17 +4,14 @@ use std::error::Error as StdError;
 use std::fmt;
 
 use aspen_backup::BackupError;
-use aspen_client::ConnectError;
+use aspen_client::{ConnectError, has_closed_reason};
 use aspen_core::{
-    Applied, ControlError, ErrorKind, InvalidKey, InvalidRequest, ReadError, SqlError,
+    ClassifiedError, ControlError, ErrorKind, InvalidKey, InvalidRequest, ReadError, SqlError,
     ValueTooLarge, WatchError, WriteError,
 };
 use aspen_layers::coordination::CoordinationError;
 use aspen_layers::tuple::PackError;
 use aspen_txn::TransactionError;
-
-/// How the errors of a closed client end.
-pub(crate) const CLIENT_CLOSED: &str = "the client is closed";
 
 type Cause = Box<dyn StdError + Send + Sync>;
 
@@ -65,9 +62,7 @@ impl Error {
         let cause = cause.into();
         let kind = match kind {
             // A closed client fails as if it had timed out, but no retry can succeed.
-            ErrorKind::Retry | ErrorKind::Unavailable
-                if cause.to_string().ends_with(CLIENT_CLOSED) =>
-            {
+            ErrorKind::Retry | ErrorKind::Unavailable if has_closed_reason(&*cause) => {
                 ErrorKind::Invalid
             }
             // The client follows redirects itself, so one that gets here means that it gave up.
@@ -109,6 +104,8 @@ impl Error {
     }
 }
 
+aspen_core::classify_error!(Error, Error::may_have_applied);
+
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.cause.fmt(f)?;
@@ -136,40 +133,29 @@ impl StdError for Error {
     }
 }
 
-/// Converts errors that have `kind()`, with a test of whether a write may have happened.
+/// Converts errors that implement [`ClassifiedError`].
 macro_rules! from_errors {
-    ($($type:ty => $may_have_applied:expr;)*) => {
+    ($($type:ty),*) => {
         $(impl From<$type> for Error {
             fn from(error: $type) -> Self {
-                let may_have_applied: fn(&$type) -> bool = $may_have_applied;
-                let (kind, may_have_applied) = (error.kind(), may_have_applied(&error));
-                Self::new(kind, error).applied_if(may_have_applied)
+                let may_have_applied = ClassifiedError::may_have_applied(&error);
+                Self::new(error.kind(), error).applied_if(may_have_applied)
             }
         })*
     };
 }
 
-from_errors! {
-    ReadError => |_| false;
-    WatchError => |_| false;
-    SqlError => |_| false;
-    PackError => |_| false;
-    ConnectError => |_| false;
-    ControlError => |error| matches!(error, ControlError::Timeout(_));
-    WriteError => |error| error.applied == Applied::Maybe;
-    TransactionError => TransactionError::may_have_committed;
-    CoordinationError => CoordinationError::may_have_applied;
-    BackupError => |_| false;
-}
-
+from_errors!(ReadError, WriteError, WatchError, SqlError, ControlError);
+from_errors!(ConnectError, TransactionError, CoordinationError, BackupError);
 #[cfg(feature = "documents")]
-from_errors! {
-    aspen_layers::document::DocumentError => |error| error.may_have_committed();
-}
-
+from_errors!(aspen_layers::document::DocumentError);
 #[cfg(feature = "time-series")]
-from_errors! {
-    aspen_layers::time_series::TimeSeriesError => |error| error.may_have_committed();
+from_errors!(aspen_layers::time_series::TimeSeriesError);
+
+impl From<PackError> for Error {
+    fn from(error: PackError) -> Self {
+        Self::new(error.kind(), error)
+    }
 }
 
 impl From<InvalidRequest> for Error {
@@ -205,5 +191,20 @@ impl From<aspen_node::StartError> for Error {
             _ => ErrorKind::Invalid,
         };
         Self::new(kind, error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aspen_core::WriteFailure;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_error_keeps_the_outcome_of_its_write() {
+        let timeout = || WriteFailure::Timeout(String::new());
+        let unknown = Error::from(BackupError::from(WriteError::maybe_applied(timeout())));
+        assert!(unknown.may_have_applied() && !unknown.is_retryable());
+        assert!(Error::from(BackupError::from(WriteError::not_applied(timeout()))).is_retryable());
     }
 }

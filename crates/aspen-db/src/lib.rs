@@ -37,6 +37,7 @@
 //! | run read-only SQL | [`Aspen::sql`] |
 //! | back up and restore | [`Aspen::backup`], [`Aspen::restore`] |
 //! | grow into a cluster | `Aspen::builder` |
+//! | use the lower-level crates | [`raw`], and the examples in [`guide`] |
 //!
 //! # Guarantees
 //!
@@ -65,6 +66,8 @@ pub mod blocking;
 pub mod coordination;
 #[cfg(feature = "documents")]
 pub mod document;
+#[cfg(any(doc, doctest))]
+pub mod guide;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(feature = "time-series")]
@@ -91,7 +94,7 @@ mod table_key;
 mod transaction;
 mod watch;
 
-pub use aspen_core::{ErrorKind, Rights, SqlValue};
+pub use aspen_core::{ClassifiedError, ErrorKind, Rights, SqlValue};
 pub use aspen_layers::tuple;
 pub use bytes::Bytes;
 

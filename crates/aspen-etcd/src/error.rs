@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-use aspen_core::etcd::{KEY_NOT_FOUND, PERMISSION_DENIED};
-use aspen_core::{Applied, InvalidRequest, ReadError, Rejection, WriteError, WriteFailure};
+use aspen_core::{
+    ClassifiedError, InvalidRequest, ReadError, Rejection, WriteError, WriteFailure, wording,
+};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
@@ -131,7 +132,7 @@ impl From<ReadError> for Error {
 impl From<WriteError> for Error {
     fn from(error: WriteError) -> Self {
         match error.failure {
-            _ if error.applied == Applied::Maybe => Self::TIMED_OUT,
+            _ if error.may_have_applied() => Self::TIMED_OUT,
             WriteFailure::Rejected(rejection) => rejection.into(),
             WriteFailure::Overloaded(_) => Self::TOO_MANY_REQUESTS,
             WriteFailure::DiskFull(_) => Self::NO_SPACE,
@@ -149,12 +150,10 @@ impl From<Rejection> for Error {
             Rejection::FutureRevision { .. } => Self::FUTURE_REVISION,
             Rejection::NoSuchLease { .. } => Self::LEASE_NOT_FOUND,
             Rejection::LeaseExists { .. } => Self::LEASE_EXISTS,
-            Rejection::Invalid(detail) if detail == KEY_NOT_FOUND => Self::KEY_NOT_FOUND,
-            Rejection::Invalid(detail) if detail == PERMISSION_DENIED => Self::PERMISSION_DENIED,
-            // `Rejection` is frozen, and has no variant for a closed group.
-            Rejection::Invalid(detail) if !detail.contains("is being restored") => {
-                Self::invalid(detail)
-            }
+            _ if wording::is_key_not_found(&rejection) => Self::KEY_NOT_FOUND,
+            _ if wording::is_permission_denied(&rejection) => Self::PERMISSION_DENIED,
+            _ if wording::is_restoring(&rejection) => Self::new(Code::Unavailable, rejection),
+            Rejection::Invalid(detail) => Self::invalid(detail),
             Rejection::TooManyLeases { .. } | Rejection::TooManyLeaseKeys { .. } => {
                 Self::new(Code::ResourceExhausted, rejection)
             }

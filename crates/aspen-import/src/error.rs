@@ -1,11 +1,13 @@
 //! The errors of imports and exports.
 
-use std::io;
+use std::{fmt, io};
 
-use aspen_core::{Applied, ErrorKind, InvalidRequest, ReadError, WriteError};
+use aspen_core::{ClassifiedError, ErrorKind, InvalidRequest, ReadError, WriteError};
 use aspen_layers::document::DocumentError;
 use aspen_layers::time_series::TimeSeriesError;
 use aspen_txn::TransactionError;
+
+const LINE: &str = "line ";
 
 /// The reason why an import stopped.
 #[derive(Debug, thiserror::Error)]
@@ -59,10 +61,10 @@ impl ImportError {
     /// Returns whether the failed write may have happened. Earlier writes remain in any case.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
-            Self::Write(error) => error.applied == Applied::Maybe,
-            Self::Transaction(error) => error.may_have_committed(),
-            Self::Document(error) => error.may_have_committed(),
-            Self::TimeSeries(error) => error.may_have_committed(),
+            Self::Write(error) => error.may_have_applied(),
+            Self::Transaction(error) => error.may_have_applied(),
+            Self::Document(error) => error.may_have_applied(),
+            Self::TimeSeries(error) => error.may_have_applied(),
             Self::At(_, error) => error.is_outcome_unknown(),
             _ => false,
         }
@@ -84,7 +86,26 @@ impl ImportError {
     pub(crate) fn at(self, context: impl Into<String>) -> Self {
         Self::At(context.into(), Box::new(self))
     }
+
+    pub(crate) fn at_line(self, line: u64) -> Self {
+        self.at(format!("{LINE}{line}"))
+    }
+
+    pub(crate) fn invalid_line(line: u64, problem: impl fmt::Display) -> Self {
+        Self::Invalid(format!("{LINE}{line}: {problem}"))
+    }
+
+    /// Recognizes [`Self::at_line`] and [`Self::invalid_line`].
+    pub(crate) fn names_line(&self) -> bool {
+        match self {
+            Self::Invalid(message) => message.starts_with(LINE),
+            Self::At(context, error) => context.starts_with(LINE) || error.names_line(),
+            _ => false,
+        }
+    }
 }
+
+aspen_core::classify_error!(ImportError, ImportError::is_outcome_unknown);
 
 impl From<InvalidRequest> for ImportError {
     fn from(error: InvalidRequest) -> Self {

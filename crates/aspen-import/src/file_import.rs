@@ -162,7 +162,7 @@ fn forward(event: &Event<'_>, observer: &ImportObserver, replaced: &mut u64) {
 }
 
 fn explain_lines(error: ImportError, format: FileFormat) -> ImportError {
-    let names_line = format == FileFormat::JsonArray && error.to_string().contains("line ");
+    let names_line = format == FileFormat::JsonArray && error.names_line();
     if names_line { error.at("counting each element of the array as a line") } else { error }
 }
 
@@ -208,5 +208,18 @@ mod tests {
             let error = import_file(&database, settings, &ImportObserver::default()).await;
             assert!(error.unwrap_err().to_string().contains(name), "{name}");
         }
+    }
+
+    #[test]
+    fn lines_are_explained_only_if_the_error_names_one() {
+        let is_explained = |error: ImportError| {
+            explain_lines(error.at("stopped"), FileFormat::JsonArray)
+                .to_string()
+                .starts_with("counting each element")
+        };
+        let deadline = || ImportError::from(aspen_core::ReadError::Timeout("no reply".to_owned()));
+        assert!(!is_explained(deadline()));
+        assert!(is_explained(deadline().at_line(2)));
+        assert!(is_explained(ImportError::invalid_line(2, "not an object")));
     }
 }

@@ -160,7 +160,7 @@ fn read(
                     skipped += 1;
                 }
                 Err(problem) => {
-                    failed = Err(ImportError::Invalid(format!("line {line}: {problem}")));
+                    failed = Err(ImportError::invalid_line(line, problem));
                 }
                 Ok(()) => {}
             }

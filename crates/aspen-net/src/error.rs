@@ -45,6 +45,8 @@ impl CallError {
     }
 }
 
+aspen_core::classify_error!(CallError, CallError::may_have_happened);
+
 /// A join that got no answer from a member. Joining is idempotent: it may be tried again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {

@@ -23,7 +23,7 @@ use aspen_core::turn::{Claim, Footprint, Grant, HOLD_MS_MAX};
 use aspen_core::{
     Access, Caller, Command, Consistency, EndpointKey, ErrorKind, GroupId, InvalidRequest,
     NotLeader, Proposal, ReadError, ReadReply, ReadRequest, Rejection, Transaction, TransactionId,
-    runtime,
+    WriteFailure, runtime,
 };
 use aspen_raft::Group;
 use parking_lot::Mutex;
@@ -47,6 +47,14 @@ const PREFETCHED_KEYS_MAX: usize = 64;
 
 /// The reason given for a write that a protection keeps out.
 pub(crate) const HELD_BACK: &str = "a transaction that kept conflicting goes first";
+
+pub(crate) fn held_back() -> WriteFailure {
+    WriteFailure::Overloaded(HELD_BACK.to_owned())
+}
+
+pub(crate) fn is_held_back(failure: &WriteFailure) -> bool {
+    matches!(failure, WriteFailure::Overloaded(reason) if reason == HELD_BACK)
+}
 
 /// A node's claims, and its statistics of contention.
 #[derive(Default)]

@@ -51,6 +51,8 @@
 //! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
 mod early_writeback;
+#[doc(hidden)]
+pub mod error_text;
 pub mod log;
 pub mod state;
 mod sync_mark;

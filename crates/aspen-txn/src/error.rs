@@ -168,6 +168,34 @@ impl TransactionError {
         }
     }
 
+    /// Converts the failure of a cross-shard snapshot, which may take locks but commits nothing.
+    pub(crate) fn of_snapshot(error: WriteError) -> Self {
+        Self::of_read(match error.failure {
+            WriteFailure::NotLeader(hint) => hint.into(),
+            WriteFailure::Moved(moved) => moved.into(),
+            WriteFailure::Rejected(Rejection::LockHeld(held)) => held.into(),
+            WriteFailure::NoSuchGroup(group) => ReadError::NoSuchGroup(group),
+            WriteFailure::Overloaded(detail) => ReadError::Overloaded(detail),
+            WriteFailure::Timeout(detail) => ReadError::Timeout(detail),
+            WriteFailure::Unavailable(detail) => ReadError::Unavailable(detail),
+            WriteFailure::Invalid(invalid) => invalid.into(),
+            WriteFailure::Denied(detail) => ReadError::Denied(detail),
+            WriteFailure::Bug(detail) => ReadError::Bug(detail),
+            WriteFailure::ShardUnavailable { shard, detail } => {
+                ReadError::ShardUnavailable { shard, detail }
+            }
+            WriteFailure::Rejected(Rejection::Invalid(detail)) => {
+                InvalidRequest::new(detail).into()
+            }
+            other => match other.kind() {
+                ErrorKind::Conflict => return Self::of_write(WriteError::not_applied(other)),
+                ErrorKind::Invalid => InvalidRequest::new(other.to_string()).into(),
+                ErrorKind::Retry => ReadError::Overloaded(other.to_string()),
+                _ => ReadError::Unavailable(other.to_string()),
+            },
+        })
+    }
+
     /// The error of a snapshot for a failed pin.
     pub(crate) fn of_pin(error: WriteError) -> Self {
         match error.failure {
@@ -194,6 +222,8 @@ impl TransactionError {
     }
 }
 
+aspen_core::classify_error!(TransactionError, TransactionError::may_have_committed);
+
 impl From<InvalidRequest> for TransactionError {
     fn from(error: InvalidRequest) -> Self {
         Self::Invalid(error)
@@ -216,4 +246,34 @@ impl From<ValueTooLarge> for TransactionError {
 pub(crate) fn has_lost_session(error: &WriteError) -> bool {
     use Rejection::{OutsideWindow, SessionExpired};
     matches!(error.failure, WriteFailure::Rejected(SessionExpired | OutsideWindow { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use aspen_core::{Moved, ShardId};
+
+    use super::*;
+    use crate::moved::has_moved;
+
+    #[test]
+    fn a_failed_snapshot_keeps_its_kind_and_mentions_no_commit() {
+        let shard = ShardId::new(1);
+        for failure in [
+            WriteFailure::ShardUnavailable { shard, detail: String::new() },
+            WriteFailure::Timeout(String::new()),
+            WriteFailure::Denied(String::new()),
+            WriteFailure::DiskFull(String::new()),
+            Moved { epoch: 1, shard }.into(),
+            Rejection::Moving.into(),
+            Rejection::SessionExpired.into(),
+        ] {
+            let error = TransactionError::of_snapshot(WriteError::maybe_applied(failure.clone()));
+            assert_eq!(error.kind(), failure.kind());
+            assert_eq!(has_moved(&error), matches!(failure, WriteFailure::Moved(_)));
+            assert!(
+                !error.may_have_committed() && !error.to_string().contains("commit"),
+                "{error}"
+            );
+        }
+    }
 }

@@ -74,7 +74,7 @@ impl Snapshot {
             };
             let keys = keys.unwrap_or_else(|| KeyRange::all().into());
             let revisions = shards.snapshot_of_keys(&keys, &[]).await;
-            let revisions = revisions.map_err(TransactionError::of_write)?;
+            let revisions = revisions.map_err(TransactionError::of_snapshot)?;
             Ok(Self::new(newest.fixed_store(), Position::OfShards(revisions.into())))
         };
         retry_moved(has_moved, attempt).await
@@ -86,7 +86,7 @@ impl Snapshot {
     ) -> Result<Self, TransactionError> {
         let newest = StoredReads::new(store, None);
         if let ShardAccess::All(shards) = newest.shards().await? {
-            let revisions = shards.snapshot(range).await.map_err(TransactionError::of_write)?;
+            let revisions = shards.snapshot(range).await.map_err(TransactionError::of_snapshot)?;
             return Ok(Self::new(newest.fixed_store(), Position::OfShards(revisions.into())));
         }
         let revision = newest.revision_of(range).await?;
@@ -104,7 +104,7 @@ impl Snapshot {
         let newest = StoredReads::new(store.clone(), None);
         let ShardAccess::All(shards) = newest.shards().await? else { return Ok(None) };
         let revisions = shards.snapshot(range).await;
-        let revisions = revisions.map_err(TransactionError::of_write)?;
+        let revisions = revisions.map_err(TransactionError::of_snapshot)?;
         Ok(Some(Position::OfShards(revisions.into())))
     }
 

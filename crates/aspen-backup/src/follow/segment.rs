@@ -217,7 +217,7 @@ fn next_frame<T: DeserializeOwned>(
     file.seek(SeekFrom::Start(offset)).map_err(path.failed("read"))?;
     file.take(rest_bytes).read_to_end(&mut rest).map_err(path.failed("read"))?;
     // After a power failure, a file may have its new length but zeros instead of its new bytes.
-    let is_cut_off = reason == frame::ENDS_EARLY || rest.iter().all(|byte| *byte == 0);
+    let is_cut_off = frame::ends_early(reason) || rest.iter().all(|byte| *byte == 0);
     if is_cut_off && !frame::may_contain_frame(&rest) {
         Ok(Err(Tail::Torn))
     } else {

@@ -150,7 +150,7 @@ fn no_collection(name: &str) -> CliError {
 }
 
 fn restore_failed(error: BackupError) -> CliError {
-    if error.to_string().contains("is not empty") {
+    if error.is_target_not_empty() {
         eprintln!(
             "aspen: the store is not empty, so nothing was restored. If you meant to resume a \
              restore, it has already finished, unless it was given up or `aspen cluster status` \

@@ -8,6 +8,7 @@ use aspen_core::{WatchError, runtime};
 use super::session;
 use crate::ShardClient;
 use crate::backoff::backoff;
+use crate::error::closed_reason;
 use crate::routes::Affinity;
 
 /// How long the task stays when no watch is left. Longer spares opening another session for a
@@ -29,7 +30,7 @@ async fn run(shard: ShardClient) {
     let mut refused = None;
     loop {
         if shared.is_closed() {
-            group.hub.end_all(&WatchError::Closed("the client is closed".to_owned()));
+            group.hub.end_all(&WatchError::Closed(closed_reason()));
         }
         if group.hub.is_idle() {
             let linger = if shared.is_closed() { Duration::ZERO } else { LINGER };

@@ -79,7 +79,7 @@ impl GrantedLeases {
     pub(super) fn check_open(&self) -> Result<(), Rejection> {
         match self.load_mark() {
             Some(mark) if LoadId::resize_number(mark).is_some() => Err(Rejection::Moving),
-            Some(_) => Err(Rejection::Invalid("the shard is being restored".to_owned())),
+            Some(_) => Err(crate::wording::restoring()),
             None => Ok(()),
         }
     }

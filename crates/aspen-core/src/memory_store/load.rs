@@ -56,7 +56,7 @@ impl Contents {
         self.check_unlocked()?;
         let state = self.history.state_at(self.history.revision());
         if let Some(key) = state.keys().find(|key| range.contains(key.as_bytes())) {
-            return Err(Rejection::Invalid(format!("the shard is not empty: it holds {key}")));
+            return Err(crate::wording::not_empty(key));
         }
         if !self.history.pinned().is_empty() {
             return Err(Rejection::Invalid("a revision of the shard is pinned".to_owned()));

@@ -12,8 +12,6 @@ use async_trait::async_trait;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 
-use crate::error::CLIENT_CLOSED;
-
 type Sending<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 
 pub(super) struct HostChannel {
@@ -125,7 +123,7 @@ impl Channel for HostChannel {
     }
 
     async fn close(&self) {
-        if let Ok(link) = self.remote.send_replace(Err(CLIENT_CLOSED.to_owned())) {
+        if let Ok(link) = self.remote.send_replace(Err(aspen_client::closed_reason())) {
             link.channel.close().await;
         }
     }

@@ -3,8 +3,8 @@
 use aspen_client::txn::TransactionError;
 use aspen_core::request::RequestError;
 use aspen_core::{
-    Applied, ControlError, ErrorKind, InvalidRequest, ReadError, Rejection, SqlError, WatchError,
-    WriteError, WriteFailure,
+    ClassifiedError, ControlError, ErrorKind, InvalidRequest, ReadError, Rejection, SqlError,
+    WatchError, WriteError, WriteFailure,
 };
 use aspen_layers::coordination::CoordinationError;
 use aspen_layers::document::DocumentError;
@@ -16,6 +16,12 @@ use aspen_text::text::key_json;
 use aspen_text::txn::RunError;
 
 use super::{Code, Problem};
+
+impl Code {
+    fn caused_by(self, error: &dyn ClassifiedError) -> Problem {
+        self.because(error).uncertain(error.may_have_applied())
+    }
+}
 
 impl From<ErrorKind> for Code {
     fn from(kind: ErrorKind) -> Self {
@@ -50,22 +56,23 @@ impl From<ReadError> for Problem {
             ReadError::FutureRevision { .. } => Code::Unavailable,
             _ => error.kind().into(),
         };
-        code.because(error)
+        code.caused_by(&error)
     }
 }
 
 impl From<WriteError> for Problem {
     fn from(error: WriteError) -> Self {
-        let problem = match &error.failure {
+        match &error.failure {
             WriteFailure::Rejected(Rejection::Conflict(conflict)) => {
-                Code::Conflict.because(&error).with(key_json(&conflict.key))
+                Code::Conflict.caused_by(&error).with(key_json(&conflict.key))
             }
             // Not a conflict, because reading again would not help.
-            WriteFailure::Rejected(Rejection::NoSuchLease { .. }) => Code::NotFound.because(&error),
-            WriteFailure::Overloaded(_) => Code::Overloaded.because(&error),
-            _ => Code::from(error.kind()).because(&error),
-        };
-        problem.uncertain(error.applied == Applied::Maybe)
+            WriteFailure::Rejected(Rejection::NoSuchLease { .. }) => {
+                Code::NotFound.caused_by(&error)
+            }
+            WriteFailure::Overloaded(_) => Code::Overloaded.caused_by(&error),
+            _ => Code::from(error.kind()).caused_by(&error),
+        }
     }
 }
 
@@ -81,7 +88,7 @@ impl From<RunError> for Problem {
 
 impl From<TransactionError> for Problem {
     fn from(error: TransactionError) -> Self {
-        Code::from(error.kind()).because(&error).uncertain(error.may_have_committed())
+        Code::from(error.kind()).caused_by(&error)
     }
 }
 
@@ -92,13 +99,13 @@ impl From<WatchError> for Problem {
             WatchError::TooMany { .. } => Code::Overloaded,
             _ => error.kind().into(),
         };
-        code.because(error)
+        code.caused_by(&error)
     }
 }
 
 impl From<CoordinationError> for Problem {
     fn from(error: CoordinationError) -> Self {
-        Code::from(error.kind()).because(&error).uncertain(error.may_have_applied())
+        Code::from(error.kind()).caused_by(&error)
     }
 }
 
@@ -112,7 +119,7 @@ impl From<DocumentError> for Problem {
             DocumentError::Query(QueryError::Compacted { .. }) => Code::Compacted,
             _ => error.kind().into(),
         };
-        code.because(&error).uncertain(error.may_have_committed())
+        code.caused_by(&error)
     }
 }
 
@@ -124,27 +131,27 @@ impl From<TimeSeriesError> for Problem {
             TimeSeriesError::Transaction(TransactionError::Compacted { .. }) => Code::Compacted,
             _ => error.kind().into(),
         };
-        code.because(&error).uncertain(error.may_have_committed())
+        code.caused_by(&error)
     }
 }
 
 impl From<SqlError> for Problem {
     fn from(error: SqlError) -> Self {
         let code =
-            if error == SqlCursor::expired() { Code::Compacted } else { error.kind().into() };
-        code.because(error)
+            if SqlCursor::is_expired(&error) { Code::Compacted } else { error.kind().into() };
+        code.caused_by(&error)
     }
 }
 
 impl From<ControlError> for Problem {
     fn from(error: ControlError) -> Self {
-        Code::from(error.kind()).because(error)
+        Code::from(error.kind()).caused_by(&error)
     }
 }
 
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
-        Code::from(error.kind()).because(error)
+        Code::from(error.kind()).caused_by(&error)
     }
 }
 
@@ -164,5 +171,14 @@ mod tests {
             assert_eq!(unknown["status"], 504);
             assert_eq!(unknown["may_have_applied"], true);
         }
+    }
+
+    #[test]
+    fn administrative_requests_can_have_an_unknown_outcome() {
+        assert!(Problem::from(ControlError::Timeout(String::new())).may_have_applied);
+        assert!(!Problem::from(ControlError::Unavailable(String::new())).may_have_applied);
+        let lost = RequestError::new(ErrorKind::Retry, "no reply".to_owned());
+        assert!(!Problem::from(lost.clone()).may_have_applied);
+        assert!(Problem::from(lost.maybe_applied()).may_have_applied);
     }
 }

@@ -124,7 +124,7 @@ impl BatchBuilder<'_> {
                 self.done.skipped += 1;
                 Ok(true)
             }
-            Err(problem) => Err(ImportError::Invalid(format!("line {line}: {problem}"))),
+            Err(problem) => Err(ImportError::invalid_line(line, problem)),
         }
     }
 

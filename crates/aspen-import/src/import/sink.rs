@@ -55,10 +55,7 @@ async fn write_documents(
             Err(error) if may_succeed_in_parts(&error) => {
                 let middle = part.start + part.len() / 2;
                 match part.len() {
-                    1 => {
-                        let line = format!("line {}", numbers[part.start]);
-                        return Err(ImportError::from(error).at(line));
-                    }
+                    1 => return Err(ImportError::from(error).at_line(numbers[part.start])),
                     _ => open.extend([middle..part.end, part.start..middle]),
                 }
             }

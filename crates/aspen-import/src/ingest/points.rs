@@ -106,7 +106,7 @@ impl PointReader {
     pub(super) fn next(&mut self) -> Result<Option<PointLine>, ImportError> {
         while let Some(record) = self.records.next().map_err(unreadable)? {
             let line = record.line;
-            let at = |problem| ImportError::Invalid(format!("line {line}: {problem}"));
+            let at = |problem| ImportError::invalid_line(line, problem);
             if let Ok(Content::Row(row)) = &record.content {
                 self.formats.warnings.extend(row.byte_order_mark_warning(line));
             }

@@ -66,6 +66,8 @@ impl CoordinationError {
     }
 }
 
+aspen_core::classify_error!(CoordinationError, CoordinationError::may_have_applied);
+
 impl From<WriteError> for CoordinationError {
     fn from(error: WriteError) -> Self {
         match &error.failure {

@@ -123,4 +123,6 @@ impl DirectoryError {
     }
 }
 
+aspen_core::classify_error!(DirectoryError, DirectoryError::may_have_committed);
+
 crate::error_conversions::from_invalid_key_and_value!(DirectoryError);

@@ -27,6 +27,11 @@ impl SqlCursor {
         InvalidRequest::new("the cursor has expired; start again from the first page").into()
     }
 
+    /// Returns whether an error is [`SqlCursor::expired`].
+    pub fn is_expired(error: &SqlError) -> bool {
+        *error == Self::expired()
+    }
+
     async fn first(store: &dyn SqlQuery) -> Result<Self, SqlError> {
         let states = store.sql(SqlRequest::new("SELECT revision FROM kv_state")).await?;
         let revision = |row: &SqlRow| match row.0[..] {

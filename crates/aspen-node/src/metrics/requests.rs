@@ -17,7 +17,7 @@ use aspen_core::{
 };
 use parking_lot::Mutex;
 
-use crate::contention::HELD_BACK;
+use crate::contention::is_held_back;
 
 /// The kinds of requests, as labels.
 pub(crate) const REQUESTS: [&str; 9] =
@@ -222,7 +222,7 @@ fn write_error(result: &Result<Reply, WriteError>) -> Option<ErrorLabel> {
         Ok(_) => None,
         Err(error) => Some(match &error.failure {
             WriteFailure::Timeout(_) => ErrorLabel::Timeout,
-            WriteFailure::Overloaded(reason) if reason == HELD_BACK => ErrorLabel::Retry,
+            failure if is_held_back(failure) => ErrorLabel::Retry,
             WriteFailure::Overloaded(_) => ErrorLabel::Overloaded,
             other => other.kind().into(),
         }),

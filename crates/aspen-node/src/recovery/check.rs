@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::{GroupId, LogIndex, runtime};
+use aspen_core::{GroupId, LogIndex, runtime, wording};
+use aspen_storage::error_text::without_advice;
 use aspen_storage::state;
 use aspen_storage::{LogError, LogOptions, RedbLogStore, StateError};
 
@@ -136,14 +137,6 @@ pub(crate) fn gap(purged: Option<LogIndex>, applied: Option<LogIndex>) -> Option
     Some(format!("the state {state}, but the log is purged up to index {purged}"))
 }
 
-/// Strips the storage crate's advice from a state's damage: a node rebuilds its states itself.
-pub(crate) fn without_advice(reason: &str) -> &str {
-    reason.split_once("; replace this node").map_or(reason, |it| it.0)
-}
-
-const DISPUTED: &str = "it is disputed, so it may have lost a write or be the only correct \
-    replica; see \"Disputed groups\" in docs/recovery.md";
-
 fn check_state(
     dir: &DataDir,
     group: GroupId,
@@ -151,7 +144,7 @@ fn check_state(
 ) -> Result<Vec<String>, StateError> {
     let path = dir.group_dir(group);
     let mut problems = state::check_dir(&path)?;
-    problems.extend(state::is_disputed(&path).then(|| DISPUTED.to_owned()));
+    problems.extend(state::is_disputed(&path).then(wording::disputed));
     if !problems.is_empty() {
         return Ok(problems);
     }

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Transaction, runtime};
 use aspen_raft::{ClosedReplica, ReplicaStatus};
+use aspen_storage::error_text::without_advice;
 use aspen_storage::state::{StoredPosition, check_state, stored_position};
 use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::FutureExt;
 
-use super::check::{held_groups, without_advice};
+use super::check::held_groups;
 use super::generations::{Generations, catch_up_with_switch};
 use super::new_registry::{new_topology, registry_change};
 use super::state_copy::with_copy;

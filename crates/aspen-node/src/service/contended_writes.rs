@@ -10,7 +10,7 @@ use aspen_core::{
 use futures_util::future::join;
 
 use super::data::{Answers, propose};
-use crate::contention::{HELD_BACK, led_shard};
+use crate::contention::{held_back, led_shard};
 use crate::core::Core;
 
 /// How long a write waits here before its client is told to try again. The other writes of its
@@ -100,7 +100,7 @@ fn refusal(group: GroupId, command: &Command) -> ClientResponse {
             lock_ms: LOCK_MS_MAX,
         })),
         // Clients of every release send the write again under the same stamp.
-        _ => WriteFailure::Overloaded(HELD_BACK.to_owned()),
+        _ => held_back(),
     };
     ClientResponse::Propose(Err(WriteError::not_applied(failure)))
 }

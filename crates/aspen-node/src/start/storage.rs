@@ -7,6 +7,7 @@ use std::sync::Arc;
 use aspen_core::capability::Capability;
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
+use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::state::{Checksums, SqliteStateMachine};
 use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
@@ -65,7 +66,7 @@ impl Storage {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
                 Err(StateError::Corrupt(reason)) => {
-                    let reason = format!("{}; {NO_OTHER_REPLICA}", check::without_advice(&reason));
+                    let reason = format!("{}; {NO_OTHER_REPLICA}", without_advice(&reason));
                     return Err(StartError::State { group, error: StateError::Corrupt(reason) });
                 }
                 Err(error) => return Err(StartError::State { group, error }),
@@ -129,7 +130,7 @@ impl Storage {
         let mut damaged = self.damaged.lock();
         match &opened {
             Err(StateError::Corrupt(reason)) => {
-                damaged.insert(group, check::without_advice(reason).to_owned())
+                damaged.insert(group, without_advice(reason).to_owned())
             }
             _ => damaged.remove(&group),
         };
@@ -207,7 +208,7 @@ impl GroupSource for Storage {
 /// Adds what to do about a damaged log, unless the error says so already.
 fn with_advice(error: LogError) -> LogError {
     match error {
-        LogError::Corrupt(what) if !what.contains("replace this node") => {
+        LogError::Corrupt(what) if !has_advice(&what) => {
             LogError::Corrupt(format!("{what}; {}", check::REPLACE_NODE))
         }
         other => other,

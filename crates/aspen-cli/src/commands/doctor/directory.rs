@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::{runtime, wording};
 
 use super::finding::Severity::{Critical, Note, Warning};
 use super::finding::{Finding, judge_disk, judge_syncs};
@@ -71,10 +71,13 @@ fn contents(dir: &Path) -> Vec<Finding> {
                   if the log is damaged, replace the node";
     let problems = report.lines().filter_map(|line| line.strip_prefix("problem: "));
     // A quarantined state has a finding of its own.
-    let problems = problems.filter(|problem| !problem.contains("(marked in "));
-    let finding = |problem: &str| match problem.contains("it is disputed") {
-        true => Critical.of("disputed", problem, "keep its files until you have chosen a side"),
-        false => Critical.of("damaged", problem, action),
+    let problems = problems.filter(|problem| !wording::is_quarantined(problem));
+    let finding = |problem: &str| {
+        if wording::is_disputed(problem) {
+            Critical.of("disputed", problem, "keep its files until you have chosen a side")
+        } else {
+            Critical.of("damaged", problem, action)
+        }
     };
     problems.map(finding).collect()
 }

@@ -233,6 +233,8 @@ impl DocumentError {
     }
 }
 
+aspen_core::classify_error!(DocumentError, DocumentError::may_have_committed);
+
 impl From<IndexError> for DocumentError {
     fn from(error: IndexError) -> Self {
         match error {

@@ -166,6 +166,8 @@ impl IndexError {
     }
 }
 
+aspen_core::classify_error!(IndexError, IndexError::may_have_committed);
+
 impl From<UnpackError> for IndexError {
     fn from(error: UnpackError) -> Self {
         Self::Corrupt { detail: error.to_string() }

@@ -65,6 +65,10 @@ impl QueryError {
     }
 }
 
+aspen_core::classify_error!(QueryError, |error| {
+    matches!(error, QueryError::Index(error) if error.may_have_committed())
+});
+
 impl From<TransactionError> for QueryError {
     fn from(error: TransactionError) -> Self {
         match error {

@@ -56,4 +56,6 @@ impl TimeSeriesError {
     }
 }
 
+aspen_core::classify_error!(TimeSeriesError, TimeSeriesError::may_have_committed);
+
 crate::error_conversions::from_invalid_key_and_value!(TimeSeriesError);

@@ -1,11 +1,9 @@
 //! The commands of the etcd keyspace. A transaction's chosen path becomes a list of operations.
 
-use aspen_core::etcd::{
-    Condition, EtcdCommand, KEY_NOT_FOUND, Keys, PERMISSION_DENIED, Step, TxnOutcome,
-};
+use aspen_core::etcd::{Condition, EtcdCommand, Keys, Step, TxnOutcome};
 use aspen_core::{
     DELETE_RANGE_KEYS_MAX, InvalidRequest, Key, KeyValue, LeaseId, Operation, Rejection, Reply,
-    Revision, Value,
+    Revision, Value, wording,
 };
 use bytes::Bytes;
 
@@ -34,7 +32,7 @@ pub(super) fn apply<T: Tables + ?Sized>(
             match tables.leased(lease, usize::MAX)?.iter().all(|it| allowed.contains(it.as_bytes()))
             {
                 true => Ok(super::leases::revoke(tables, lease)?),
-                false => Err(Rejection::Invalid(PERMISSION_DENIED.to_owned()).into()),
+                false => Err(wording::permission_denied().into()),
             }
         }
     };
@@ -157,7 +155,7 @@ fn put<T: Tables + ?Sized>(
     lease: Option<LeaseId>,
 ) -> Result<Operation, Refusal> {
     let current = |with_value| {
-        let missing = || Refusal::from(InvalidRequest::new(KEY_NOT_FOUND));
+        let missing = || Refusal::from(wording::key_not_found());
         get(tables, &key, with_value)?.ok_or_else(missing)
     };
     let value = match value {

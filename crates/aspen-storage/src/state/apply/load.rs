@@ -8,7 +8,7 @@ mod hand_over;
 
 use aspen_core::{
     Access, Command, CommitStep, Key, KeyRange, LEASE_TTL_MS_MAX, LeaseGrant, LeaseId, LoadEntry,
-    LoadId, LoadStep, LockMode, Rejection, Reply, Revision, Span, runtime,
+    LoadId, LoadStep, LockMode, Rejection, Reply, Revision, Span, runtime, wording,
 };
 
 use super::leases::{LeaseEffects, check_count};
@@ -39,10 +39,9 @@ pub(super) fn refuse(group: &GroupState, command: &Command) -> Option<Reply> {
 
 /// Returns the rejection of a write to a shard that `mark` has closed.
 pub(super) fn closed(mark: LeaseId) -> Reply {
-    let detail = "the shard is being restored; it accepts writes when that has ended";
     Reply::Rejected(match LoadId::resize_number(mark) {
         Some(_) => Rejection::Moving,
-        None => Rejection::Invalid(detail.to_owned()),
+        None => wording::restoring(),
     })
 }
 
@@ -118,8 +117,7 @@ fn check_free<T: Tables + ?Sized>(tables: &T, range: &KeyRange) -> Result<(), Re
     // From here on nothing is prepared, so that no lock is ever in the way of a step.
     check_unlocked(tables.group())?;
     if let Some(entry) = tables.scan_latest(range, 1)?.first() {
-        let detail = format!("the shard is not empty: it holds the key {}", entry.key);
-        return Err(Rejection::Invalid(detail).into());
+        return Err(wording::not_empty(&entry.key).into());
     }
     if let Some((revision, lease)) = tables.group().pins.iter().next() {
         let detail = format!(

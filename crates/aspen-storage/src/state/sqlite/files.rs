@@ -8,6 +8,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
 
+use aspen_core::wording;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::state::error::{from_io, sync_parent};
@@ -73,12 +74,7 @@ impl Files {
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => return Ok(file),
                 Err(rustix::io::Errno::WOULDBLOCK) if tries > 0 => pause(),
-                Err(error) => {
-                    return Err(StateError::Incompatible(format!(
-                        "{} is in use by another process or state machine: {error}",
-                        self.dir.display()
-                    )));
-                }
+                Err(error) => return Err(StateError::in_use(&self.dir, error)),
             }
         }
     }
@@ -103,11 +99,10 @@ impl Files {
     pub(super) fn check_damage(&self) -> Result<(), StateError> {
         let path = self.damage_mark();
         match fs::read(&path) {
-            Ok(reason) => Err(StateError::Corrupt(format!(
-                "{} (marked in {})",
-                String::from_utf8_lossy(&reason),
-                path.display()
-            ))),
+            Ok(reason) => {
+                let reason = String::from_utf8_lossy(&reason);
+                Err(StateError::Corrupt(wording::quarantined(&reason, &path)))
+            }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(from_io(&path, &error)),
         }
