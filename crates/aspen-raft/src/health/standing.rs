@@ -46,7 +46,7 @@ impl Standing {
 }
 
 /// Returns whether a node can take over. A transfer cannot be cancelled, so a leader that is about
-/// to be the only voter would leave its group without one.
+/// to be the only voter would leave its group without one until the transfer times out.
 pub(crate) fn can_take_over(replica: &Replica, node: NodeId) -> bool {
     replica.with_metrics(|metrics| {
         let configs = metrics.membership_config.membership().get_joint_config();

@@ -2,7 +2,7 @@
 //!
 //! A follower that has heard from its leader recently has promised to wait for the length of a
 //! lease before it campaigns. Its clock is paused, so that an idle group needs no timer of its own.
-//! So is a leader's: after a failed handover, it leaves the election to its followers.
+//! So is a leader's: after a failed handover, it leaves the election to the other voters, if any.
 
 use std::time::Duration;
 
@@ -33,9 +33,36 @@ pub(crate) fn tick_if_needed(replica: &Replica) {
     let Replica { raft, options, vitals, .. } = replica;
     // A sick node lets the others campaign first.
     let head_start = if vitals.is_ailing() { options.election_time_max() } else { Duration::ZERO };
-    let runs = !raft.is_leader() && !replica.heard.is_within(options.lease() + head_start);
+    let runs = if raft.is_leader() {
+        replica.with_metrics(|metrics| metrics.membership_config.voter_ids().eq([metrics.id]))
+    } else {
+        !replica.heard.is_within(options.lease() + head_start)
+    };
     // Setting it wakes openraft's task, even if nothing changes.
     if raft.runtime_config().is_elect_enabled() != runs {
         raft.runtime_config().elect(runs);
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use aspen_core::{GroupMetrics, GroupRole, NodeId};
+
+    use super::*;
+    use crate::health::standing::resign;
+    use crate::host::tests::lone_leader;
+    use crate::options::RaftOptions;
+
+    /// The successor was removed just after the leader had chosen it.
+    #[tokio::test(start_paused = true)]
+    async fn the_only_voter_leads_again_after_a_failed_handover() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_host, group) = lone_leader(dir.path(), RaftOptions::default()).await;
+        let term = group.term();
+        resign(&group.replica, term.get(), NodeId::new(2));
+        let leads =
+            |metrics: &GroupMetrics| metrics.role == GroupRole::Leader && metrics.term > term;
+        group.wait_metrics(Duration::from_secs(30), leads).await.unwrap();
+        assert!(group.replica.is_leader());
     }
 }
