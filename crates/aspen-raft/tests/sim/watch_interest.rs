@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::{self, JoinHandle};
 use aspen_core::{
-    Command, CommitStep, Consistency, Operation, Proposal, ReadError, Reply, ShardId, Transaction,
+    Command, CommitStep, Consistency, Operation, Proposal, Reply, ShardId, Transaction,
     TransactionId, Value,
 };
 use aspen_raft::RaftOptions;
@@ -117,8 +117,9 @@ async fn time_to_end(dir: PathBuf, is_read: bool, listens: bool) -> Duration {
     let _listener = listens.then(|| cluster.group(leader).listen());
     let finishing = begin_to_finish(&cluster, leader).await;
     if is_read {
-        let met = cluster.try_get(leader, "k", Consistency::Lease).await;
-        assert!(matches!(met, Err(ReadError::LockHeld(_))), "{met:?}");
+        // The read waits for the lock's release.
+        let read = cluster.try_get(leader, "k", Consistency::Lease).await;
+        assert_eq!(read.unwrap().unwrap(), "new");
     }
     let time = finishing.await.unwrap();
     assert_eq!(cluster.get(leader, "k").await.unwrap(), "new");
