@@ -1,7 +1,6 @@
 //! openraft's tokio runtime, without its shortest sleeps.
 
 use std::future::Future;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use openraft::rt::{AsyncRuntime, Instant, OptionalSend};
@@ -11,8 +10,8 @@ use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 /// which would otherwise stall the group until the next timer fires.
 const SLEEP_SKIPPED_MAX: Duration = Duration::from_micros(1);
 
-/// A deadline that has passed.
-static START: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
+/// A deadline this long ago has passed for tokio's timers too, whose clock lags.
+const LONG_AGO: Duration = Duration::from_secs(3600);
 
 /// Everything but [`AsyncRuntime::sleep_until`] is openraft's.
 #[derive(Debug)]
@@ -46,7 +45,7 @@ impl AsyncRuntime for RealRuntime {
 
     fn sleep_until(deadline: TokioInstant) -> Self::Sleep {
         if deadline <= TokioInstant::now() + SLEEP_SKIPPED_MAX {
-            return TokioRuntime::sleep_until(*START);
+            return TokioRuntime::sleep_until(deadline.checked_sub(LONG_AGO).unwrap_or(deadline));
         }
         TokioRuntime::sleep_until(deadline)
     }
@@ -99,6 +98,6 @@ mod tests {
     #[tokio::test]
     async fn a_sleep_of_a_microsecond_is_not_rounded_up() {
         let sleep = RealRuntime::sleep_until(TokioInstant::now() + Duration::from_micros(1));
-        assert_eq!(sleep.deadline(), TokioRuntime::sleep_until(*START).deadline());
+        assert_eq!(futures_util::FutureExt::now_or_never(sleep), Some(()));
     }
 }
