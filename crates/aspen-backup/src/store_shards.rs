@@ -39,7 +39,12 @@ impl std::fmt::Debug for StoreShards {
 impl StoreShards {
     /// The shards of a store.
     pub fn new<S: Participant + Watch + 'static>(store: &ShardedStore<S>) -> Self {
-        let sharded = store.map(|_, shard| -> Arc<dyn StoreShard> { shard.clone() });
+        Self::erased(store.map(|_, shard| -> Arc<dyn StoreShard> { shard.clone() }))
+    }
+
+    /// Not generic, so that callers' crates do not compile the stores again.
+    #[inline(never)]
+    fn erased(sharded: ShardedStore<dyn StoreShard>) -> Self {
         let whole = Arc::new(CrossShardStore::over(&sharded));
         Self {
             sharded,
