@@ -24,6 +24,7 @@ impl Tls {
             chain.ok_or_else(|| io::Error::other("expected a certificate in PEM format"))?;
         let key = PrivateKeyDer::from_pem_slice(key)
             .map_err(|_| io::Error::other("expected an unencrypted private key in PEM format"))?;
+        #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
         let config = ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));

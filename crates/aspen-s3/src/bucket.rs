@@ -50,6 +50,7 @@ impl<T> Drop for Pending<T> {
 impl Bucket {
     pub(crate) fn from_env(name: &str, retry_for: Duration) -> Result<Self, InvalidRequest> {
         // The HTTP client has no cryptography of its own. An error means that there is one already.
+        #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         // Its own retries are silent, and log the bodies of responses.
         let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };

@@ -69,6 +69,7 @@ async fn process_a_relay_may_have_a_certificate_of_a_private_ca() {
     let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let ca_file = dir.path().join("ca.pem");
     std::fs::write(&ca_file, certified.cert.pem()).unwrap();
+    #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
     let provider = rustls::crypto::ring::default_provider().into();
     let tls = rustls::ServerConfig::builder_with_provider(provider);
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();

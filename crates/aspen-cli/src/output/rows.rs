@@ -2,7 +2,7 @@
 
 use aspen_import::{TableOptions, write_row};
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, Table, TableComponent, presets};
+use comfy_table::{ContentArrangement, LineStyle, Table, presets};
 use serde_json::{Map, Value as Json};
 
 use super::{Cell, Output};
@@ -102,7 +102,7 @@ impl Output {
         let mut rows: Vec<Vec<String>> = rows.into_iter().map(shown).collect();
         if self.is_terminal {
             let mut table = Table::new();
-            table.load_preset(presets::NOTHING).set_style(TableComponent::HeaderLines, '─');
+            table.load_style(presets::NOTHING.header_separator(LineStyle::none().fill('─')));
             table.set_content_arrangement(ContentArrangement::Dynamic);
             return self.line(table.set_header(header).add_rows(rows).trim_fmt());
         }

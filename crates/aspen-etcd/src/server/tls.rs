@@ -157,6 +157,7 @@ impl Files {
         let own = chain.first().and_then(|own| Certificate::parse(own));
         let issuers: Vec<_> =
             chain.iter().skip(1).filter_map(|der| Certificate::parse(der)).collect();
+        #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
         let key = CertifiedKey::from_der(chain, key, &crypto::ring::default_provider())
             .map_err(|error| {
                 let key = self.key.display();
@@ -184,6 +185,7 @@ impl Loaded {
             Some(trust) => trust.clone(),
             None => Arc::new(NoClientAuth),
         };
+        #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
         let mut config =
             ServerConfig::builder_with_provider(crypto::ring::default_provider().into())
                 .with_safe_default_protocol_versions()

@@ -18,6 +18,7 @@ static PROVIDER: OnceLock<SdkTracerProvider> = OnceLock::new();
 /// The layer that exports the spans of requests whose callers sample them.
 pub(super) fn layer(url: &str, node: u64) -> Result<impl Layer<Registry> + use<>, ConfigError> {
     // The HTTP client has no cryptography of its own. An error means that there is one already.
+    #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let exporter = SpanExporter::builder().with_http().with_endpoint(url).build();
     let exporter = exporter.map_err(|error| ConfigError::Invalid {

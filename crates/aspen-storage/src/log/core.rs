@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use aspen_core::{GroupId, LogIndex};
 use parking_lot::{Mutex, RwLock};
-use redb::{Database, ReadableDatabase};
+use redb::{Database, ReadableDatabase, ReadableTable};
 use tokio::sync::mpsc::WeakSender;
 
 use super::header::{ENTRIES, FileOwner};

@@ -4,6 +4,8 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 
+use redb::{BackendError, StorageBackend};
+
 /// The storage of the log's bytes: a file, or a simulated disk. Offsets are in bytes from the
 /// start.
 ///
@@ -60,28 +62,28 @@ impl fmt::Debug for RedbRegion {
     }
 }
 
-impl redb::StorageBackend for RedbRegion {
-    fn len(&self) -> io::Result<u64> {
+impl StorageBackend for RedbRegion {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.disk.len_bytes()?.saturating_sub(self.start))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.disk.read(self.start + offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.disk.read(self.start + offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.disk.set_len(self.start + len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.disk.set_len(self.start + len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.disk.sync()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.disk.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.disk.write(self.start + offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.disk.write(self.start + offset, data)?)
     }
 
-    fn close(&self) -> io::Result<()> {
-        self.disk.close()
+    fn close(&self) -> Result<(), BackendError> {
+        Ok(self.disk.close()?)
     }
 }

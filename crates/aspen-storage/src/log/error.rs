@@ -44,15 +44,6 @@ impl LogError {
         }
     }
 
-    /// Another process has the file.
-    pub(super) fn in_use() -> Self {
-        Self::Incompatible(
-            "the file is in use by another process; stop that process, or give this node a \
-             directory of its own"
-                .to_owned(),
-        )
-    }
-
     fn from_io(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {

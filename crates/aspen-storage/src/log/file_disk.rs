@@ -73,8 +73,8 @@ impl FileDisk {
         let len_bytes = self.len_bytes()?;
         to.set_len(len_bytes)?;
         let read = |offset, part: &mut [u8]| self.read(offset, part);
-        copy_in_parts(len_bytes, read, |offset, part| to.write(offset, part))?;
-        to.sync_data()
+        copy_in_parts(len_bytes, read, |offset, part| Ok(to.write(offset, part)?))?;
+        Ok(to.sync_data()?)
     }
 }
 

@@ -1,9 +1,10 @@
 //! The header of the log's file: its format, and the node and cluster that own it.
 
 use aspen_core::{ClusterId, NodeId};
-use redb::{Database, ReadTransaction, TableDefinition, WriteTransaction};
+use redb::{Database, ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::{LogError, row};
+use crate::error_text::with_advice;
 
 /// Entries: sequence → value of [`row::encode_entry`].
 pub(super) const ENTRIES: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("entries");
@@ -19,8 +20,7 @@ const OWNER_KEY: &str = "stamp";
 const PASS_KEY: &str = "journal_pass";
 
 /// An empty log would let the node vote again in terms in which it has voted.
-const LOST: &str = "the file has lost its votes and entries; replace this node: remove it from the \
-                    cluster and join a new one with a new id";
+const LOST: &str = "the file has lost its votes and entries";
 
 /// The format that this program writes, and the newest that it reads.
 pub(super) const FORMAT: u32 = 1;
@@ -63,7 +63,7 @@ pub(super) fn initialize(database: &Database, had_tables: bool) -> Result<(), Lo
     if transaction.list_tables()?.next().is_none() {
         if had_tables {
             transaction.abort()?;
-            return Err(LogError::Corrupt(LOST.to_owned()));
+            return Err(LogError::Corrupt(with_advice(LOST)));
         }
         transaction.open_table(ENTRIES)?;
         transaction.open_table(METADATA)?;
@@ -115,7 +115,8 @@ fn put(transaction: &WriteTransaction, key: &str, body: &[u8]) -> Result<(), Log
 }
 
 fn find(transaction: &ReadTransaction, key: &str) -> Result<Option<Vec<u8>>, LogError> {
-    let Some(value) = transaction.open_table(HEADER)?.get(key)? else { return Ok(None) };
+    let table = transaction.open_table(HEADER)?;
+    let Some(value) = table.get(key)? else { return Ok(None) };
     row::unseal(key.as_bytes(), value.value()).map(|body| Some(body.to_vec()))
 }
 

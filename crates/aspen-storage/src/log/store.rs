@@ -70,14 +70,14 @@ impl RedbLogStore {
         let journal = Journal::open(disk.clone(), options.journal_bytes)?;
         let file = journal.redb_region();
         match journal.is_sealed() {
-            true if file.len()? == 0 => {
+            true if file.len().map_err(std::io::Error::from)? == 0 => {
                 return Err(LogError::Corrupt(
                     "the file is truncated after its journal".to_owned(),
                 ));
             }
             true => {}
             // Its creation was interrupted, and redb refuses to open what was left.
-            false => file.set_len(0)?,
+            false => file.set_len(0).map_err(std::io::Error::from)?,
         }
         let database = guarded(|| Ok(builder(&options).create_with_backend(file)?))?;
         Self::start(database, journal, options, Box::new(move || disk.free_bytes()))

@@ -42,6 +42,7 @@ impl Trust {
             issuers.push(DistinguishedName::in_sequence(issuer));
             entries.push(Entry { encoded, anchor, fields });
         }
+        #[allow(deprecated, reason = "the other provider needs aws-lc, a large C build")]
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
         Ok(Self { entries, issuers, algorithms })
     }

@@ -47,7 +47,7 @@ fn a_request_that_fails_is_counted_by_its_error() {
         (ClientResponse::Control(Err(ControlError::Timeout(late()))), "control retry"),
         (ClientResponse::Propose(Ok(Reply::Rejected(locked))), "write invalid"),
         (overloaded(late()), "write overloaded"),
-        (overloaded(super::HELD_BACK.to_owned()), "write retry"),
+        (overloaded(crate::contention::HELD_BACK.to_owned()), "write retry"),
     ] {
         let (durations, errors) = recorded(response);
         let request = error.split(' ').next().unwrap();

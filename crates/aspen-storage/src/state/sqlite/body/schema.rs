@@ -37,6 +37,7 @@ use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 
 use super::registers::{Registers, has_row};
 use super::sql::from_sql;
+use crate::error_text::with_advice;
 use crate::state::StateError;
 use crate::state::sqlite::checksums::{vfs, wal};
 use crate::state::sqlite::options::StateOptions;
@@ -272,8 +273,5 @@ fn meta<T: rusqlite::types::FromSql>(
 
 /// The error for a file that cannot be used, which says what to do.
 pub(crate) fn foreign(path: &Path, what: &str) -> StateError {
-    StateError::Corrupt(format!(
-        "{}: {what}; replace this node: remove it from the cluster and join a new one with a new id",
-        path.display()
-    ))
+    StateError::Corrupt(with_advice(&format!("{}: {what}", path.display())))
 }

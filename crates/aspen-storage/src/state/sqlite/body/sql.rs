@@ -29,7 +29,7 @@ fn is_failed_sync(error: &rusqlite::Error) -> bool {
 }
 
 fn extended_code(error: &rusqlite::Error) -> Option<std::ffi::c_int> {
-    error.sqlite_error().map(|error| error.extended_code)
+    error.sqlite_error().map(|error| error.extended_code.get())
 }
 
 /// The bytes in a column of a row.

@@ -1,11 +1,11 @@
 //! A cursor of a virtual table, which SQLite moves from row to row.
 
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::sync::Arc;
 
 use aspen_core::{KeyValue, ReadError, Revision, SqlError};
 use rusqlite::Error;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::ValueRef;
 use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::cache::Recording;
@@ -131,10 +131,11 @@ unsafe impl VTabCursor for ShardCursor {
     fn filter(
         &mut self,
         number: c_int,
-        conditions: Option<&str>,
+        conditions: Option<&CStr>,
         values: &Filters<'_>,
     ) -> rusqlite::Result<()> {
-        let conditions = || Condition::named(conditions.unwrap_or_default()).zip(values.iter());
+        let names = conditions.unwrap_or_default().to_string_lossy();
+        let conditions = || Condition::named(&names).zip(values.iter());
         let pushdown = self.session.pushdown;
         let mut lookups = conditions().filter(|(condition, _)| *condition == Condition::Lookup);
         if !lookups.all(|(_, value)| pushdown.is_exact_lookup(value)) {
@@ -161,7 +162,7 @@ unsafe impl VTabCursor for ShardCursor {
 
     fn column(&self, context: &mut Context, column: c_int) -> rusqlite::Result<()> {
         match self.value(column) {
-            Some(value) => context.set_result(ToSqlOutput::Borrowed(value)),
+            Some(value) => context.set_result(value),
             None if matches!(self.row, Some(Row::Counted)) => {
                 let pushdown = Pushdown { counts: false, ..self.session.pushdown };
                 Err(self.session.fail(Failure::Replan(pushdown)))

@@ -189,13 +189,18 @@ impl TablePlan {
 }
 
 /// Chooses how a query that uses columns, or only counts, reads a table.
-pub(super) fn choose(table: Table, info: &mut IndexInfo, pushdown: Pushdown, uses_columns: bool) {
+pub(super) fn choose(
+    table: Table,
+    info: &mut IndexInfo,
+    pushdown: Pushdown,
+    uses_columns: bool,
+) -> rusqlite::Result<()> {
     let conditions = usable(table, info, pushdown);
     for (argument, (place, _)) in (1..).zip(&conditions) {
         info.constraint_usage(*place).set_argv_index(argument);
     }
     let letters: String = conditions.iter().map(|(_, condition)| condition.letter()).collect();
-    info.set_idx_str(&letters);
+    info.set_idx_str(&letters)?;
     let order = order(table, info);
     info.set_order_by_consumed(order.is_some());
     let projection = match info.col_used() {
@@ -205,6 +210,7 @@ pub(super) fn choose(table: Table, info: &mut IndexInfo, pushdown: Pushdown, use
     };
     info.set_idx_num(TablePlan { order: order.unwrap_or_default(), projection }.number());
     estimate(table, info, &conditions);
+    Ok(())
 }
 
 /// The conditions that narrow the rows, with their places. Only those that compare byte by byte.

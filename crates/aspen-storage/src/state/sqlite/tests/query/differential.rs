@@ -7,7 +7,7 @@ use std::sync::Arc;
 use aspen_core::{Key, Operation, ShardId, SqlError, SqlReply, SqlRequest, SqlValue, Value};
 use async_trait::async_trait;
 use rusqlite::Connection;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::ValueRef;
 
 use super::generator::Generator;
 use super::shards::Shards;
@@ -139,15 +139,15 @@ impl Stores {
     }
 }
 
-fn parameter(value: &SqlValue, is_raw: bool) -> ToSqlOutput<'_> {
-    ToSqlOutput::Borrowed(match value {
+fn parameter(value: &SqlValue, is_raw: bool) -> ValueRef<'_> {
+    match value {
         SqlValue::Null => ValueRef::Null,
         SqlValue::Integer(integer) => ValueRef::Integer(*integer),
         SqlValue::Real(real) => ValueRef::Real(*real),
         SqlValue::Text(text) => ValueRef::Text(text.as_bytes()),
         SqlValue::Blob(bytes) if is_raw => ValueRef::Blob(bytes),
         SqlValue::Blob(invalid_utf8) => ValueRef::Text(invalid_utf8),
-    })
+    }
 }
 
 fn value(value: ValueRef<'_>) -> SqlValue {

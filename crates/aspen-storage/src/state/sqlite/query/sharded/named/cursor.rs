@@ -2,13 +2,13 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 use std::sync::Arc;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlValue};
 use rusqlite::Error;
-use rusqlite::fallible_iterator::FallibleIterator;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::fallible_streaming_iterator::FallibleStreamingIterator;
+use rusqlite::types::ValueRef;
 use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::super::cursor::ShardCursor;
@@ -54,7 +54,7 @@ impl NamedSearch {
 
     fn id_list(table: &OpenTable, values: &Filters<'_>) -> rusqlite::Result<Self> {
         let (mut ids, mut keys) = (values.in_values(0)?, BTreeSet::new());
-        while let Some(id) = ids.next()? {
+        while let Some(id) = ids.next()?.map(ValueRef::from) {
             match exact_key(table, id) {
                 Some(key) if keys.len() < ID_LOOKUPS_MAX => keys.insert(key),
                 None if id == ValueRef::Null => continue,
@@ -147,7 +147,7 @@ unsafe impl VTabCursor for NamedCursor {
     fn filter(
         &mut self,
         column: c_int,
-        _: Option<&str>,
+        _: Option<&CStr>,
         values: &Filters<'_>,
     ) -> rusqlite::Result<()> {
         self.search = match (usize::try_from(column), values.iter().next()) {
@@ -171,13 +171,13 @@ unsafe impl VTabCursor for NamedCursor {
     fn column(&self, context: &mut Context, column: c_int) -> rusqlite::Result<()> {
         let Some(entry) = &self.entry else { return Ok(()) };
         let Ok(column) = usize::try_from(column - 1) else {
-            return context.set_result(ToSqlOutput::Borrowed(ValueRef::Blob(entry.key.as_bytes())));
+            return context.set_result(ValueRef::Blob(entry.key.as_bytes()));
         };
         let mut row = self.row.borrow_mut();
         if row.is_empty() {
             *row = self.table.decode(entry)?;
         }
-        context.set_result(ToSqlOutput::Borrowed(value_ref(row.get(column))))
+        context.set_result(value_ref(row.get(column)))
     }
 
     fn rowid(&self) -> rusqlite::Result<i64> {

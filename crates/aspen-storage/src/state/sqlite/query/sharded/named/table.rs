@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use aspen_core::{KeyValue, SqlValue};
@@ -48,12 +49,16 @@ pub(super) fn register(
     views: &mut Views,
     tables: &[Arc<OpenTable>],
 ) -> rusqlite::Result<()> {
-    const MODULE: Module<'_, NamedVTab> = Module::eponymous_only_module().without_rowid();
+    const MODULE: Module<NamedVTab> = Module::eponymous_only_module().without_rowid();
     // A table may be wider than a result.
     let columns_max = connection.set_limit(Limit::SQLITE_LIMIT_COLUMN, i32::MAX)?;
     let length_max = connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, i32::MAX)?;
     for table in tables {
-        connection.create_module(table.name.as_str(), &MODULE, Some(table.clone()))?;
+        connection.create_module(
+            table.name.as_str(),
+            &MODULE,
+            Some(AssertUnwindSafe(table.clone())),
+        )?;
         connection.prepare(&format!("SELECT 1 FROM {}", quote(&table.name)))?;
         views.named.push(table.name.clone());
     }
@@ -74,22 +79,28 @@ struct NamedVTab {
     table: Arc<OpenTable>,
 }
 
+// SAFETY: only `base` is not `Send`. SQLite alone uses it, on the thread that has the connection.
+#[allow(unsafe_code, reason = "SQLite's part of the table has raw pointers")]
+unsafe impl Send for NamedVTab {}
+
 // SAFETY: the struct is `repr(C)` and begins with `sqlite3_vtab`.
 #[allow(unsafe_code, reason = "the trait demands a layout that the compiler cannot check")]
-unsafe impl VTab<'_> for NamedVTab {
-    type Aux = Arc<OpenTable>;
-    type Cursor = NamedCursor;
+unsafe impl VTab for NamedVTab {
+    // A panic ends the query, which alone uses this state.
+    type Aux = AssertUnwindSafe<Arc<OpenTable>>;
+    type Cursor<'a> = NamedCursor;
 
     fn connect(
         _: &mut VTabConnection,
         aux: Option<&Self::Aux>,
-        _module: &[u8],
-        _database: &[u8],
-        _table: &[u8],
-        _arguments: &[&[u8]],
+        _module: &str,
+        _database: &str,
+        _table: &str,
+        _arguments: &[&str],
     ) -> rusqlite::Result<(Cow<'static, CStr>, Self)> {
-        let table =
-            aux.cloned().ok_or_else(|| Error::ModuleError("a table has no rows".to_owned()))?;
+        let table = aux
+            .map(|aux| aux.0.clone())
+            .ok_or_else(|| Error::ModuleError("a table has no rows".to_owned()))?;
         let columns = table.rows.columns().into_iter();
         let columns: String =
             columns.map(|(name, declared)| format!(", {} {declared}", quote(&name))).collect();
@@ -128,7 +139,7 @@ unsafe impl VTab<'_> for NamedVTab {
         Ok(true)
     }
 
-    fn open(&mut self) -> rusqlite::Result<NamedCursor> {
+    fn open(&self) -> rusqlite::Result<NamedCursor> {
         Ok(NamedCursor::new(self.table.clone()))
     }
 }
