@@ -130,6 +130,12 @@ impl<'a> Catalog<'a> {
         }
     }
 
+    /// Returns whether the segments on the way end before the revisions of its base.
+    pub(super) fn ends_before_base(&mut self, reach: &Reach) -> bool {
+        let (last, base) = (reach.segments.clone().next_back(), &reach.state.base.header);
+        last.is_some_and(|last| !includes(&self.scan(last).position, &base.revisions))
+    }
+
     /// Returns the spans of time on the way from a base that have restore points.
     pub(super) fn spans_ms(&mut self, reach: &Reach) -> Vec<std::ops::RangeInclusive<u64>> {
         let mut spans = Vec::new();

@@ -150,6 +150,19 @@ async fn a_damaged_directory_restores_the_requested_state_or_names_the_file() {
     assert!(failed > 0 && restored > failed, "{failed} failed, {restored} restored");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_base_at_the_last_restore_point_does_not_hide_lost_segments() {
+    let (_, directory, _) = recorded().await;
+    let (bases, segments) = (files(directory.path(), "base-"), files(directory.path(), "changes-"));
+    let time_ms: u64 = name(bases.last().unwrap()).split('-').nth(1).unwrap().parse().unwrap();
+    let metrics =
+        format!("aspen_backup_last_time_seconds {}.{:03}", time_ms / 1000, time_ms % 1000);
+    fs::write(directory.path().join("aspen_backup.prom"), metrics).unwrap();
+    segments[1..].iter().for_each(|path| fs::remove_file(path).unwrap());
+    let problems = inspect(directory.path()).unwrap().problems.join("; ");
+    assert!(problems.contains(name(&segments[1])), "{problems}");
+}
+
 #[tokio::test]
 async fn a_damaged_file_is_never_restored() {
     let store = Shards::new(2);
