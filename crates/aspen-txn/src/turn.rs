@@ -34,6 +34,7 @@ pub(crate) struct Turn {
     /// The attempts that have begun in this turn.
     attempts: u32,
     protected: BTreeMap<ShardId, Footprint>,
+    has_lost_protected: bool,
 }
 
 /// Returns the queue for a commit, if its store has one.
@@ -47,11 +48,15 @@ pub(crate) fn queue_of(commit: &Commit) -> Option<(ShardId, &dyn Turns)> {
 }
 
 impl Turn {
-    /// Waits for a turn on the keys of an attempt whose closure ran for `closure_time`.
-    pub(crate) async fn take(commit: &Commit, closure_time: Duration) -> Option<Self> {
+    /// Waits for a turn on the keys of an attempt whose closure ran for `closure_time`. Of two
+    /// protected transactions, the one with the earlier `begun_ms` commits first.
+    pub(crate) async fn take(
+        commit: &Commit,
+        begun_ms: u64,
+        closure_time: Duration,
+    ) -> Option<Self> {
         let (shard, queue) = queue_of(commit)?;
-        let id =
-            TransactionId { begun_ms: runtime::unix_time_ms(), nonce: runtime::random_bytes() };
+        let id = TransactionId { begun_ms, nonce: runtime::random_bytes() };
         let guard = queue.open_claim(id)?;
         let hold = HOLD_BASE + closure_time * HOLD_PER_CLOSURE;
         let hold_ms = u64::try_from(hold.as_millis()).unwrap_or(u64::MAX).min(HOLD_MS_MAX);
@@ -78,6 +83,7 @@ impl Turn {
             prefetched,
             attempts: 0,
             protected: BTreeMap::new(),
+            has_lost_protected: false,
         })
     }
 
@@ -99,7 +105,8 @@ impl Turn {
     /// more that the turn can do.
     pub(crate) async fn escalate(&mut self, lost: &Commit) -> bool {
         if self.is_protected() {
-            return false;
+            // An older protected transaction has probably just committed, so this one is next.
+            return !std::mem::replace(&mut self.has_lost_protected, true);
         }
         self.prefetched = None;
         // An attempt that began before the turn says nothing about other writers.

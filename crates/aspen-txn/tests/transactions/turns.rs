@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use aspen_core::turn::{Claim, ClaimGuard, Grant, Turns};
 use aspen_core::{
     KeyRange, KeyValueStore, MemoryStore, ReadError, ReadReply, ReadRequest, Revision, ScanPage,
-    ScanRequest, ShardId, TransactionId, TransactionOutcome, WriteCommand, WriteError,
+    ScanRequest, ShardId, TransactionId, TransactionOutcome, WriteCommand, WriteError, runtime,
 };
 use aspen_txn::{RunOptions, TransactionError};
 use async_trait::async_trait;
@@ -21,6 +21,7 @@ type Log = Arc<Mutex<Vec<&'static str>>>;
 struct Logging {
     store: MemoryStore,
     log: Log,
+    claims: Arc<Mutex<Vec<TransactionId>>>,
     is_hot: bool,
     waits: u32,
     refuses: bool,
@@ -73,6 +74,10 @@ impl Turns for Logging {
 
     async fn take(&self, claim: Claim) -> Option<Grant> {
         self.log.lock().push("take");
+        self.claims.lock().push(claim.id);
+        while runtime::unix_time_ms() <= claim.id.begun_ms {
+            tokio::task::yield_now().await;
+        }
         let values = if self.is_stale {
             ReadReply { revision: Revision::ZERO, values: vec![None] }
         } else {
@@ -113,7 +118,8 @@ async fn each_loss_brings_a_stronger_remedy_and_no_loss_needs_none() {
         (0, "read write: start+"),
         (1, "read write take write end: 0+"),
         (2, "read write take write protect read write end: 1+"),
-        (3, "read write take write protect read write end read write: 2+"),
+        (3, "read write take write protect read write read write end: 2+"),
+        (4, "read write take write protect read write read write end read write: 3+"),
     ] {
         assert_eq!(append(Logging::default(), losses, 10).await, expected);
     }
@@ -135,4 +141,14 @@ async fn a_run_does_not_depend_on_its_turn() {
     assert_eq!(append(refusing, 1, 10).await, expected);
     let stale = Logging { is_stale: true, ..Logging::default() };
     assert_eq!(append(stale, 1, 10).await, "read write take read write end: 0+");
+}
+
+#[tokio::test]
+async fn a_run_keeps_its_age_in_later_turns() {
+    let store = Logging::default();
+    let claims = store.claims.clone();
+    append(store, 5, 10).await;
+    let [first, second] = claims.lock()[..].try_into().unwrap();
+    assert_eq!(first.begun_ms, second.begun_ms);
+    assert_ne!(first, second);
 }
