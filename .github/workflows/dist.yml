@@ -4,6 +4,9 @@ name: Release artifacts
 on:
   push:
     tags: ["v*"]
+  # Weekly, so that a broken platform shows before a release.
+  schedule:
+    - cron: "0 4 * * 1"
   workflow_dispatch:
 
 permissions:
