@@ -126,6 +126,14 @@ mod tests {
     }
 
     #[test]
+    fn stored_patterns_keep_their_meaning() {
+        for (pattern, text) in [("^[^])]+$", "a"), ("^[]a]$", "a"), (r"\bcafé\b", "café")] {
+            let schema = Schema::compile(&json!({"pattern": pattern})).unwrap();
+            assert_eq!(schema.check(&json!(text)), Ok(()), "{pattern}");
+        }
+    }
+
+    #[test]
     fn a_message_does_not_repeat_the_document() {
         let schema = Schema::compile(&json!({"properties": {"a": {"type": "integer"}}})).unwrap();
         let found = schema.check(&json!({"a": "x".repeat(100_000)})).unwrap_err();
