@@ -130,10 +130,10 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// Returns whether the segments on the way end before the revisions of its base.
-    pub(super) fn ends_before_base(&mut self, reach: &Reach) -> bool {
-        let (last, base) = (reach.segments.clone().next_back(), &reach.state.base.header);
-        last.is_some_and(|last| !includes(&self.scan(last).position, &base.revisions))
+    /// Returns the time of the last cut in the segments.
+    pub(super) fn last_cut_ms(&mut self) -> Option<u64> {
+        let mut places = (0..self.segments.usable.len()).rev();
+        places.find_map(|place| self.scan(place).times_ms.iter().map(|cut| cut.0).max())
     }
 
     /// Returns the spans of time on the way from a base that have restore points.

@@ -54,12 +54,9 @@ fn inspect_chains(directory: &Location) -> Result<Inspection, BackupError> {
     let mut catalog = Catalog::open(FollowDirectory::new(directory), &PastMoment::Latest)?;
     let (mut etcd_spans, mut has_credentials) = (Vec::new(), None);
     let (mut spans, mut problems, mut reached) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    let mut end = (false, 0);
     for base in catalog.admitted_bases() {
         if catalog.base_problem(&base).is_none() {
             let reach = catalog.reach(&base);
-            // A base that is ahead of the segments does not show that their end is there.
-            end = end.max((!catalog.ends_before_base(&reach), reach.state.time_ms));
             let restorable = catalog.spans_ms(&reach);
             if base.header.has_etcd() {
                 etcd_spans.extend(restorable.clone());
@@ -76,7 +73,10 @@ fn inspect_chains(directory: &Location) -> Result<Inspection, BackupError> {
     let first = reached.first().copied().unwrap_or(0);
     let others = (first..catalog.segments.usable.len()).filter(|place| !reached.contains(place));
     problems.extend(others.filter_map(|place| catalog.orphaned(place)));
-    problems.extend(catalog.lost_end(end.1));
+    let end_ms = spans.iter().map(|span| *span.end()).max().unwrap_or(0);
+    // A later base must not hide that the last cuts are lost.
+    let end_ms = catalog.last_cut_ms().map_or(end_ms, |cut_ms| cut_ms.min(end_ms));
+    problems.extend(catalog.lost_end(end_ms));
     problems.extend(catalog.known_problems());
     if spans.is_empty() && problems.is_empty() {
         let detail = format!("{} holds no continuous backup", directory.display());
