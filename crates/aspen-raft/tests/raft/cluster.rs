@@ -227,7 +227,8 @@ impl Cluster {
     /// Has the leader write a snapshot and purge the log before it; returns the last purged index.
     pub(crate) async fn shorten_log(&self) -> Option<LogIndex> {
         let leader = self.leader().await;
-        let applied = self.group(leader).metrics().applied;
+        // The metrics may not show the last acknowledged write yet.
+        let applied = self.group(leader).state().applied().position.map(|position| position.index);
         self.host(leader).trigger_snapshot(GROUP).await.unwrap();
         self.wait(leader, |metrics| metrics.purged >= applied).await;
         applied
