@@ -131,9 +131,13 @@ impl Cluster {
     /// Where a node's log ends. A write may be answered just before the metrics show its entry,
     /// so what is applied counts as well.
     pub(crate) fn end(&self, id: u64) -> Option<LogIndex> {
-        let group = self.group(id);
-        let applied = group.state().applied().position.map(|position| position.index);
-        group.metrics().last_log.max(applied)
+        let applied = self.applied(id);
+        self.group(id).metrics().last_log.max(applied)
+    }
+
+    /// The last applied index, which the metrics may not show yet.
+    pub(crate) fn applied(&self, id: u64) -> Option<LogIndex> {
+        self.group(id).state().applied().position.map(|position| position.index)
     }
 
     /// Starts a node: new, or again on what it has stored.
@@ -227,8 +231,7 @@ impl Cluster {
     /// Has the leader write a snapshot and purge the log before it; returns the last purged index.
     pub(crate) async fn shorten_log(&self) -> Option<LogIndex> {
         let leader = self.leader().await;
-        // The metrics may not show the last acknowledged write yet.
-        let applied = self.group(leader).state().applied().position.map(|position| position.index);
+        let applied = self.applied(leader);
         self.host(leader).trigger_snapshot(GROUP).await.unwrap();
         self.wait(leader, |metrics| metrics.purged >= applied).await;
         applied

@@ -34,7 +34,7 @@ async fn write_incompressible(cluster: &Cluster, count: u64) {
 }
 
 async fn shorten(cluster: &Cluster, leader: u64) {
-    let applied = cluster.group(leader).state().applied().position.map(|position| position.index);
+    let applied = cluster.applied(leader);
     cluster.host(leader).trigger_snapshot(GROUP).await.unwrap();
     cluster.wait(leader, |metrics| metrics.purged >= applied).await;
 }
