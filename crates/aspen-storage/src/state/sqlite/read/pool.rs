@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use aspen_core::{Key, KeyValue, ReadBytes, Revision, ScanPage, ScanRequest, runtime};
+use aspen_core::{Key, KeyRange, KeyValue, ReadBytes, Revision, ScanPage, ScanRequest, runtime};
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 use super::changes::read_changes;
 use super::read_ahead;
-use super::scan::{LazyView, ScanSpec, count, scan};
+use super::scan::{CountStep, LazyView, ScanSpec, count_step, scan};
 use super::view::BodyView;
-use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::body::schema;
 use crate::state::sqlite::close::ConnectionPermit;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::stopped;
@@ -41,6 +41,8 @@ pub(crate) enum ReadJob {
     Keys(KeysJob),
     /// A page at a revision.
     Page(Box<ScanRequest>, Revision, oneshot::Sender<Result<ScanPage, StateError>>),
+    /// The first part of a count.
+    Count(KeyRange, Revision, oneshot::Sender<Result<CountStep, StateError>>),
     /// Changes that the head no longer has.
     Changes(Box<ChangesRequest>, oneshot::Sender<Result<Changes, StateError>>),
     /// Close the connection for good.
@@ -83,6 +85,35 @@ impl ReadPool {
         }
     }
 
+    /// Reads a page. A count takes many jobs, so that it holds up neither the other reads of a
+    /// thread nor checkpoints, and ends when its caller gives up.
+    pub(crate) async fn page(
+        &self,
+        request: &ScanRequest,
+        at: Revision,
+    ) -> Result<ScanPage, StateError> {
+        let mut page = PageBuilder::new(request);
+        if !page.is_count() {
+            return self.ask(|reply| ReadJob::Page(Box::new(request.clone()), at, reply)).await;
+        }
+        let mut rest = Some(request.remaining_range());
+        while let Some(range) = rest {
+            let step = self.ask(|reply| ReadJob::Count(range, at, reply)).await?;
+            page.count(step.keys);
+            rest = step.rest;
+        }
+        Ok(page.finish(at))
+    }
+
+    async fn ask<T>(
+        &self,
+        job: impl FnOnce(oneshot::Sender<Result<T, StateError>>) -> ReadJob,
+    ) -> Result<T, StateError> {
+        let (reply, answer) = oneshot::channel();
+        self.send(job(reply)).await?;
+        answer.await.map_err(|_| stopped())?
+    }
+
     /// Hands a job to the reader with the shortest queue.
     pub(crate) async fn send(&self, job: ReadJob) -> Result<(), StateError> {
         let idlest = self.readers.iter().max_by_key(|reader| reader.capacity());
@@ -103,12 +134,13 @@ struct Reader {
 impl Reader {
     fn step(&mut self, jobs: &mut Vec<ReadJob>) {
         let mut keys = Vec::new();
-        let (mut pages, mut changes) = (Vec::new(), Vec::new());
+        let (mut pages, mut changes, mut counts) = (Vec::new(), Vec::new(), Vec::new());
         for job in jobs.drain(..) {
             match job {
                 ReadJob::Keys(job) => keys.push(job),
                 ReadJob::Page(request, at, reply) => pages.push((request, at, reply)),
                 ReadJob::Changes(request, reply) => changes.push((request, reply)),
+                ReadJob::Count(range, at, reply) => counts.push((range, at, reply)),
                 ReadJob::Disconnect => (self.open, self.permit) = (None, None),
             }
         }
@@ -122,6 +154,10 @@ impl Reader {
         for (request, reply) in changes {
             let changes = self.with_view(|core, view| read_changes(core, view, &request));
             let _ = reply.send(changes);
+        }
+        for (range, at, reply) in counts {
+            let step = self.with_view(|core, view| count_step(&core.head, view, &range, at));
+            let _ = reply.send(step);
         }
     }
 
@@ -137,7 +173,7 @@ impl Reader {
                 let found = read_keys(view, job);
                 for (wanted, _) in job.wanted.iter().zip(&found).filter(|(_, it)| fits_a_block(it))
                 {
-                    read_ahead::around_key(&core.head, view, wanted.key.as_bytes(), wanted.at)?;
+                    read_ahead::around_key(core, view, wanted.key.as_bytes(), wanted.at)?;
                 }
                 answers.push(found);
             }
@@ -177,7 +213,7 @@ impl Reader {
         let (generation, path) = self.core.body();
         if self.open.as_ref().is_none_or(|(open, _)| *open != generation) {
             self.open = None;
-            let connection = schema::open(&path, Role::Reader, &self.core.options)?;
+            let connection = self.core.open_reader(&path)?;
             self.open = Some((generation, connection));
         }
         Ok(())
@@ -232,9 +268,6 @@ fn read_page(
         with_values: page.wants_values(),
         keys: page.keys_wanted(),
     };
-    match page.is_count() {
-        true => page.count(count(&core.head, view, spec)?),
-        false => scan(&core.head, view, spec, &mut |entry| !page.push(entry))?,
-    }
+    scan(&core.head, view, spec, &mut |entry| !page.push(entry))?;
     Ok(page.finish(at))
 }

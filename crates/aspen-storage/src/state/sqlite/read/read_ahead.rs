@@ -12,6 +12,7 @@ use super::scan::LazyView;
 use super::view::{BodyView, range_sql};
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::{blob_of, from_sql, lease_out, revision_out};
+use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::block::{Block, BlockBuilder, RowCounters};
 use crate::state::sqlite::head::layers::Head;
 use crate::state::sqlite::head::memory_reads::PageMiss;
@@ -32,12 +33,15 @@ const PAGE_BLOCKS_MAX: usize = 32;
 
 /// Caches the neighbours of a key that was read at a revision.
 pub(super) fn around_key(
-    head: &RwLock<Head>,
+    core: &StateCore,
     view: &BodyView<'_>,
     key: &[u8],
     at: Revision,
 ) -> Result<(), StateError> {
-    let has_room = head.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
+    let head = &core.head;
+    // Writes to a large body keep making room, by evicting blocks that nobody has read again.
+    let is_churning = core.is_large() && head.read().bytes() > 0;
+    let has_room = !is_churning && head.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
     let is_worth_it = at >= view.revision
         && (has_room || runtime::random_u64().is_multiple_of(READS_PER_EVICTION));
     if is_worth_it { cache_block(head, view, key) } else { Ok(()) }

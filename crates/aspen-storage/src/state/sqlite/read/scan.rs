@@ -89,13 +89,38 @@ pub(crate) fn scan(
     Ok(())
 }
 
-/// Counts the existing keys of a scan. Where the head has no keys and nothing in the body is newer
-/// than the scan's revision, SQLite counts them.
-pub(crate) fn count(
+/// The rows of the body that one step of a count passes. They should fit into a reader's cache.
+const COUNT_STEP_ROWS: u32 = if cfg!(any(test, madsim)) { 64 } else { 4_096 };
+
+pub(crate) struct CountStep {
+    pub(crate) keys: u64,
+    /// What remains to be counted.
+    pub(crate) rest: Option<KeyRange>,
+}
+
+/// Counts the keys at the start of a range.
+pub(crate) fn count_step(
     head: &RwLock<Head>,
     view: &mut LazyView<'_>,
-    spec: ScanSpec,
-) -> Result<u64, StateError> {
+    range: &KeyRange,
+    at: Revision,
+) -> Result<CountStep, StateError> {
+    if range.is_empty() {
+        return Ok(CountStep { keys: 0, rest: None });
+    }
+    let order = ScanOrder::Forward;
+    let parts = head.read().deleted.remainder(range, order, at);
+    let body = view.covering(Revision::ZERO)?;
+    let split = parts.iter().find_map(|part| body.nth_key(part, COUNT_STEP_ROWS).transpose());
+    let (split, mut range) = (split.transpose()?, range.clone());
+    let rest = split.map(|start| KeyRange { end: range.end.replace(start.clone()), start });
+    let spec = ScanSpec { range, order, at, with_values: false, keys: usize::MAX };
+    Ok(CountStep { keys: count(head, view, spec)?, rest })
+}
+
+/// Counts the existing keys of a scan. Where the head has no keys and nothing in the body is newer
+/// than the scan's revision, SQLite counts them.
+fn count(head: &RwLock<Head>, view: &mut LazyView<'_>, spec: ScanSpec) -> Result<u64, StateError> {
     let (chunk, parts) = spec.chunk(&head.read(), &spec.range)?;
     let body = view.covering(chunk.body_revision)?;
     if chunk.entries.is_empty() && chunk.rest.is_none() && body.revision <= spec.at {

@@ -2,7 +2,7 @@
 
 use aspen_core::{Key, KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
-use rusqlite::{CachedStatement, Connection, OptionalExtension, params};
+use rusqlite::{CachedStatement, Connection, OptionalExtension, params, params_from_iter};
 
 use super::pinned::is_pinned;
 use crate::state::sqlite::body::key_state::{COLUMNS, COLUMNS_BARE, Content, StoredVersion};
@@ -28,6 +28,8 @@ pub(crate) struct BodyView<'c> {
     summary: CachedStatement<'c>,
     undo: CachedStatement<'c>,
     large: CachedStatement<'c>,
+    /// A range without rows, so that one lookup serves a run of new keys.
+    gap: Option<KeyRange>,
     /// The last revision in the body.
     pub(crate) revision: Revision,
     /// The oldest revision from which on the body can answer for all.
@@ -50,10 +52,12 @@ impl<'c> BodyView<'c> {
             connection,
             current: prepare(&format!("SELECT {COLUMNS} FROM current WHERE key = ?"))?,
             summary: prepare(
-                "SELECT mod_revision, create_revision, version, lease FROM current WHERE key = ?",
+                "SELECT mod_revision, create_revision, version, lease, key FROM current \
+                 WHERE key >= ? ORDER BY key",
             )?,
             undo: prepare(&format!("SELECT {COLUMNS} FROM undo WHERE revision = ? AND key = ?"))?,
             large: prepare("SELECT value FROM large_value WHERE id = ?")?,
+            gap: None,
             revision: Revision::ZERO,
             horizon: Revision::ZERO,
         };
@@ -100,14 +104,19 @@ impl<'c> BodyView<'c> {
 
     /// A key's row in `current` without its value.
     pub(crate) fn newest_summary(&mut self, key: &[u8]) -> Result<Option<Summary>, StateError> {
-        let row = self.summary.query_row([key], |row| {
-            let version = row.get::<_, i64>(2)?.cast_unsigned();
-            let created = revision_out(row.get(1)?);
-            let live = (version > 0).then_some((version, created));
-            let lease = lease_out(row.get(3)?);
-            Ok(Summary { mod_revision: revision_out(row.get(0)?), live, lease })
-        });
-        row.optional().map_err(from_sql)
+        if self.gap.as_ref().is_some_and(|gap| gap.contains(key)) {
+            return Ok(None);
+        }
+        let mut rows = self.summary.query([key]).map_err(from_sql)?;
+        let end = match rows.next().map_err(from_sql)? {
+            Some(row) if blob_of(row, 4)? == key => {
+                return summary_of(row).map(Some).map_err(from_sql);
+            }
+            Some(next) => Some(Bytes::copy_from_slice(blob_of(next, 4)?)),
+            None => None,
+        };
+        self.gap = Some(KeyRange { start: Bytes::copy_from_slice(key), end });
+        Ok(None)
     }
 
     /// The keys that are attached to a lease in the body's newest state, in order.
@@ -268,6 +277,15 @@ impl<'c> BodyView<'c> {
         Ok(())
     }
 
+    /// Returns the key that follows the first `rows` rows of a range, deleted keys included.
+    pub(crate) fn nth_key(&self, range: &KeyRange, rows: u32) -> Result<Option<Bytes>, StateError> {
+        let sql = format!("{} LIMIT 1 OFFSET {rows}", range_sql(range, ScanOrder::Forward, false));
+        let mut select = self.connection.prepare_cached(&sql).map_err(from_sql)?;
+        let bounds = [&range.start].into_iter().chain(&range.end).map(|bound| &bound[..]);
+        let key = select.query_row(params_from_iter(bounds), |row| row.get::<_, Vec<u8>>(0));
+        Ok(key.optional().map_err(from_sql)?.map(Bytes::from))
+    }
+
     /// How many keys of a range exist in the body's newest state.
     pub(crate) fn count(&mut self, range: &KeyRange) -> Result<u64, StateError> {
         let end = if range.end.is_some() { " AND key < ?" } else { "" };
@@ -280,6 +298,12 @@ impl<'c> BodyView<'c> {
         };
         keys.map(i64::cast_unsigned).map_err(from_sql)
     }
+}
+
+fn summary_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Summary> {
+    let version = row.get::<_, i64>(2)?.cast_unsigned();
+    let live = (version > 0).then_some((version, revision_out(row.get(1)?)));
+    Ok(Summary { mod_revision: revision_out(row.get(0)?), live, lease: lease_out(row.get(3)?) })
 }
 
 pub(super) fn range_sql(range: &KeyRange, order: ScanOrder, with_values: bool) -> String {
