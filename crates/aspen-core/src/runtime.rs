@@ -31,7 +31,7 @@ use real as backend;
 use sim::backend;
 
 #[cfg(all(feature = "replay", not(madsim)))]
-pub use real::replay::replay;
+pub use real::replay::{replay, skew_replay_clock};
 
 /// A channel that holds the latest value. Under simulation, waiters wake in arrival order; with
 /// tokio's own channel, the order differs between runs of the same seed.
@@ -187,6 +187,18 @@ where
     return spawn_blocking(|| real::on_background_thread(work)).await?;
     #[cfg(madsim)]
     spawn_blocking(work).await
+}
+
+/// Runs blocking `work` at the priority of [`spawn_background_worker`], and waits for it. The
+/// calling thread keeps its priority.
+///
+/// # Errors
+/// When the work panicked, or its thread cannot be created.
+pub fn in_background<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    #[cfg(not(madsim))]
+    return real::on_background_thread(work);
+    #[cfg(madsim)]
+    Ok(work())
 }
 
 /// Runs blocking `work` while a separate thread repeats `chore` at an interval, until the work is

@@ -13,7 +13,9 @@ use super::apply::applier::Applier;
 use super::body::schema::Checksums;
 use super::close::OpenConnections;
 use super::files::Files;
+use super::flush::throttle::Throttle;
 use super::head::layers::{FrozenLayer, Head};
+use super::head::limits::MemoryLimits;
 use super::options::StateOptions;
 use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 
@@ -23,6 +25,8 @@ use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 pub(super) struct StateCore {
     pub(super) group: GroupId,
     pub(super) options: StateOptions,
+    /// Override the sizes in `options`. No other lock is taken under this one.
+    pub(super) limits: Mutex<MemoryLimits>,
     pub(super) files: Files,
     pub(super) head: RwLock<Head>,
     pub(super) applier: Mutex<Applier>,
@@ -38,6 +42,8 @@ pub(super) struct StateCore {
     pub(super) leases: LeaseFeed,
     /// Watched by everything that waits for a flush.
     pub(super) progress: watch::Sender<FlushProgress>,
+    /// No other lock is taken under this one, or under `size`.
+    pub(super) throttle: Mutex<Throttle>,
     pub(super) size: Mutex<StateSize>,
     /// The newest complete snapshot.
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
@@ -77,8 +83,13 @@ impl StateCore {
         self.head.read().frozen.clone()
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.head.read().is_full(self.options.head_bytes_max)
+    pub(super) fn wal_bytes(&self) -> u64 {
+        self.throttle.lock().delays.wal_bytes
+    }
+
+    /// Returns whether a query, a snapshot or a check has a connection beside the read pool's.
+    pub(super) fn has_long_reader(&self) -> bool {
+        self.connections.count() > self.options.readers
     }
 
     /// Why nothing is applied or flushed any more.

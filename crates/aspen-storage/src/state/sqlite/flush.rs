@@ -2,6 +2,9 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod flusher;
+mod maintenance;
+mod sizing;
+pub(crate) mod throttle;
 pub(crate) mod timer;
 pub(crate) mod write;
 pub(crate) mod writeback;

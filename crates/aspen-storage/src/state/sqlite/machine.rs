@@ -14,15 +14,15 @@ use tokio::sync::oneshot;
 
 use super::apply::applier::ApplyJob;
 use super::body::lease_rows::count_ttls;
-use super::body::schema::{self, Role};
 use super::flush::flusher::FlushJob;
+use super::flush::throttle;
 use super::read::pool::ReadJob;
 use super::{
     Checksums, DigestScan, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
-    SnapshotFile, SnapshotReader, StateError, StateMachine, StateSize,
+    SnapshotFile, SnapshotReader, StateError, StateMachine, StateSize, WriteDelays,
 };
 
 /// How many times a read of the newest state is tried when compaction overtakes it.
@@ -48,7 +48,7 @@ impl StateMachine for SqliteStateMachine {
     }
 
     async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Vec<Reply>>, StateError> {
-        self.room().await?;
+        throttle::admit(&self.core).await?;
         let entries = match apply::in_memory::try_apply(&self.core, &self.flush, entries) {
             Ok(applied) => return applied,
             Err(entries) => entries,
@@ -91,9 +91,7 @@ impl StateMachine for SqliteStateMachine {
             if let Ok(page) = self.core.head.read().page(&request, revision) {
                 return Ok(page);
             }
-            let (reply, answer) = oneshot::channel();
-            self.pool.send(ReadJob::Page(Box::new(request.clone()), revision, reply)).await?;
-            let page = answer.await.map_err(|_| stopped())?;
+            let page = self.pool.page(&request, revision).await;
             tries += 1;
             if !was_overtaken(at, &page) || tries == READ_TRIES_MAX {
                 return page.map_err(|error| self.core.note_error(error));
@@ -154,7 +152,7 @@ impl StateMachine for SqliteStateMachine {
         let core = self.core.clone();
         let count = move || {
             let _permit = core.connections.permit()?;
-            let connection = schema::open(&core.body().1, Role::Reader, &core.options)?;
+            let connection = core.open_reader(&core.body().1)?;
             count_ttls(&connection, &keys).map_err(|error| core.note_error(error))
         };
         Ok(own + runtime::spawn_blocking(count).await.unwrap_or_else(broken_task)?)
@@ -247,6 +245,10 @@ impl StateMachine for SqliteStateMachine {
         runtime::spawn_blocking(move || files.remove_snapshots()).await.unwrap_or_else(broken_task)
     }
 
+    fn check_files(&self) -> std::io::Result<()> {
+        self.core.files.held.check()
+    }
+
     fn damage(&self) -> Option<String> {
         self.core.damage.get().cloned()
     }
@@ -323,7 +325,8 @@ impl StateMachine for SqliteStateMachine {
         let snapshot = self.core.snapshot.lock().clone();
         let check = move || {
             let _permit = core.connections.permit()?;
-            let mut faults = body::integrity::check_database(&core.body().1)?;
+            let mut faults =
+                core.files.held.checked(|| body::integrity::check_database(&core.body().1))?;
             faults.extend(leases);
             let verified = snapshot.map(|file| SnapshotReader::verify(&file.path));
             faults.extend(verified.and_then(Result::err).map(|error| error.to_string()));
@@ -334,6 +337,10 @@ impl StateMachine for SqliteStateMachine {
 
     fn head_bytes(&self) -> usize {
         self.core.head.read().bytes()
+    }
+
+    fn write_delays(&self) -> WriteDelays {
+        self.core.throttle.lock().delays
     }
 
     async fn close(&self) -> Result<(), StateError> {

@@ -34,6 +34,8 @@ pub(crate) use self::memory::Versions;
 pub use self::sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 
 use self::stop::StopSignal;
+use super::checksums::page::PAGE_BYTES;
+use super::flush::checkpoint::CHECKPOINT_PAGES;
 use super::{FlushJob, SqliteStateMachine, stopped};
 use crate::state::StateError;
 
@@ -47,6 +49,10 @@ const SQL_WAITING_MAX: usize = 32;
 /// How long past its time limit a query that is inside one long function is still awaited. Then the
 /// caller gets a timeout; the thread stays occupied until the function returns.
 const SQL_GRACE: Duration = Duration::from_millis(500);
+
+/// Queries that overlap would keep the write-ahead log from ever restarting. From this length on,
+/// a new one waits for the running ones and for a checkpoint.
+const OVERDUE_WAL_BYTES: u64 = (2 * CHECKPOINT_PAGES * PAGE_BYTES) as u64;
 
 /// The limits on running and waiting queries.
 #[derive(Debug)]
@@ -125,7 +131,12 @@ impl SqliteStateMachine {
         stop: StopSignal,
     ) -> Result<SqlReply, SqlError> {
         let wanted = self.flushed_for(request.consistency).await.map_err(ReadError::from)?;
-        let core = self.core.clone();
+        if self.core.wal_bytes() >= OVERDUE_WAL_BYTES {
+            let _alone = self.query_gate.write().await;
+            // The flush thread reports a failure, which need not affect the query.
+            let _ = self.ask_flush(FlushJob::Checkpoint).await;
+        }
+        let (_running, core) = (self.query_gate.read().await, self.core.clone());
         let work = move || {
             let _permit = permit;
             run::run(&core, &request, wanted, &stop)

@@ -145,15 +145,18 @@ impl Applier {
             self.transactions.extend(transactions);
             self.parts.extend(self.group.transactions.take_parts());
         }
-        let full = head.active.bytes() >= core.options.head_bytes_max;
-        (full || runtime::buggify("state-freeze-early")) && self.freeze(&mut head).is_some()
+        let fill = core.fill(&head.active);
+        let is_due = core.throttle.lock().is_due(fill);
+        (is_due || runtime::buggify("state-freeze-early")) && self.freeze(core, &mut head).is_some()
     }
 
     /// Moves the active layer to the frozen place, if that is free and there is anything to move.
-    pub(crate) fn freeze(&mut self, head: &mut Head) -> Option<Arc<FrozenLayer>> {
+    pub(crate) fn freeze(&mut self, core: &StateCore, head: &mut Head) -> Option<Arc<FrozenLayer>> {
         if head.frozen.is_some() || self.failed.is_some() || head.flushed == self.applied {
             return None;
         }
+        let fill = core.fill(&head.active);
+        core.throttle.lock().note_frozen(fill, runtime::now());
         let frozen = Arc::new(FrozenLayer {
             layer: std::mem::take(&mut head.active),
             registers: head.registers.clone(),

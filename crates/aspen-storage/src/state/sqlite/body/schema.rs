@@ -79,7 +79,7 @@ pub(crate) const INLINE_BYTES_MAX: usize = 900;
 
 /// How long a connection waits for another of this process; only opening and recovering a
 /// database ever make it wait.
-const BUSY_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+pub(crate) const BUSY_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,7 +216,7 @@ pub(crate) fn checkpoint_on_close(connection: &Connection) -> Result<(), StateEr
 
 /// The length that the write-ahead log file may keep after a checkpoint, in bytes: space to
 /// overwrite. More spares growing the file; less gives the space back.
-pub(crate) const WAL_BYTES_KEPT: usize = 64 * 1024 * 1024;
+pub(crate) const WAL_BYTES_KEPT: usize = 256 * 1024 * 1024;
 
 /// Checks that the database is a state of this group, in a format that this program reads; returns
 /// the format.

@@ -23,7 +23,7 @@ pub(super) const HEADER_BYTES: usize = 32;
 /// Page number, database size if the frame commits, two salts and two checksums.
 pub(super) const FRAME_HEADER_BYTES: usize = 24;
 
-pub(super) const FRAME_BYTES: usize = FRAME_HEADER_BYTES + PAGE_BYTES;
+pub(crate) const FRAME_BYTES: usize = FRAME_HEADER_BYTES + PAGE_BYTES;
 
 /// The magic of a log whose checksums read little-endian words. The next number means big-endian.
 const MAGIC: u32 = 0x377f_0682;

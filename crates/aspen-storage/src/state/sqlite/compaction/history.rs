@@ -5,11 +5,14 @@ use rusqlite::{Connection, params};
 
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::sql::{from_sql, revision_in, revision_out};
-use crate::state::sqlite::flush::write::in_transaction;
+use crate::state::sqlite::flush::write::{in_transaction, without_sync};
 use crate::state::{PinTable, StateError};
 
 /// Rows that one transaction removes: few enough that a flush never waits long behind it.
 pub(crate) const CHUNK_ROWS: u32 = 4096;
+
+/// The same for large values, whose pages are read when they are freed.
+pub(crate) const CHUNK_BYTES: usize = 16 * 1024 * 1024;
 
 /// An undo row to be removed, and what goes with it.
 struct Expired {
@@ -17,6 +20,7 @@ struct Expired {
     key: Vec<u8>,
     deletes: bool,
     large: Option<i64>,
+    large_bytes: usize,
     /// A pin reads what the row keeps.
     is_pinned: bool,
 }
@@ -30,7 +34,8 @@ pub(crate) fn compact_chunk(
     let expired = expired(connection, horizon, pins)?;
     let Some(last) = expired.last() else { return Ok(false) };
     unsynced(connection, || remove(connection, &expired, last))?;
-    Ok(expired.len() == CHUNK_ROWS as usize)
+    let bytes: usize = expired.iter().map(|row| row.large_bytes).sum();
+    Ok(expired.len() == CHUNK_ROWS as usize || bytes >= CHUNK_BYTES)
 }
 
 /// Runs work in a transaction that is not synced: losing it in a crash loses nothing.
@@ -38,10 +43,8 @@ pub(crate) fn unsynced(
     connection: &Connection,
     work: impl FnOnce() -> Result<(), StateError>,
 ) -> Result<(), StateError> {
-    connection.pragma_update(None, "synchronous", "NORMAL").map_err(from_sql)?;
-    let done = in_transaction(connection, work);
+    let done = without_sync(connection, || in_transaction(connection, work));
     FaultPoint::CompactCommitted.reach();
-    connection.pragma_update(None, "synchronous", "FULL").map_err(from_sql)?;
     done
 }
 
@@ -52,7 +55,8 @@ fn expired(
 ) -> Result<Vec<Expired>, StateError> {
     let mut select = connection
         .prepare_cached(
-            "SELECT revision, key, deletes, large, mod_revision, version FROM undo \
+            "SELECT revision, key, deletes, large, mod_revision, version, \
+             ifnull((SELECT length(value) FROM large_value WHERE id = large), 0) FROM undo \
              WHERE revision <= ? ORDER BY revision, key LIMIT ?",
         )
         .map_err(from_sql)?;
@@ -65,10 +69,20 @@ fn expired(
             key: row.get(1)?,
             deletes: row.get(2)?,
             large: row.get(3)?,
+            large_bytes: row.get::<_, u32>(6)? as usize,
             is_pinned: existed && is_read(),
         })
     });
-    rows.and_then(Iterator::collect).map_err(from_sql)
+    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    for row in rows.map_err(from_sql)? {
+        let row = row.map_err(from_sql)?;
+        bytes += row.large_bytes;
+        chunk.push(row);
+        if bytes >= CHUNK_BYTES {
+            break;
+        }
+    }
+    Ok(chunk)
 }
 
 fn remove(connection: &Connection, expired: &[Expired], last: &Expired) -> Result<(), StateError> {

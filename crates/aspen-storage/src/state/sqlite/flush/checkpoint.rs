@@ -1,16 +1,16 @@
 //! Checkpoints: copying SQLite's write-ahead log (WAL) into the database file.
 
 use std::path::Path;
+use std::time::Duration;
 
 use rusqlite::Connection;
 
 use crate::state::StateError;
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::schema::WAL_BYTES_KEPT;
+use crate::state::sqlite::body::schema::{BUSY_WAIT, WAL_BYTES_KEPT};
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::checksums::page::PAGE_BYTES;
 use crate::state::sqlite::checksums::wal;
-use crate::state::sqlite::head::layers::FrozenLayer;
 
 /// Pages in the write-ahead log that are worth a checkpoint: 128 MB. More lets a page that changes
 /// again and again be copied once; fewer keep the log short, and with it opening after a crash.
@@ -23,31 +23,36 @@ const QUIET_WAL_PAGES: usize = if cfg!(any(test, madsim)) { 32 } else { 2_048 };
 /// A group is quiet if it writes fewer pages in a flush interval.
 pub(crate) const QUIET_FLUSH_PAGES: usize = QUIET_WAL_PAGES / 8;
 
-/// Undo rows that share a page, roughly; they are appended.
-const UNDO_ROWS_PER_PAGE: usize = 8;
+/// A reader may hold the log until it is as long as the database, or this long if that is more.
+pub(crate) const HELD_WAL_BYTES_MIN: u64 = if cfg!(test) { 8 << 20 } else { 1 << 30 };
 
-/// How many pages a flush wrote, at most: every key on a page of its own, as far as the database
-/// has pages, or the size of large values.
-pub(crate) fn pages_written(
-    writer: &Connection,
-    frozen: &FrozenLayer,
-) -> Result<usize, StateError> {
-    let pages: u32 =
-        writer.pragma_query_value(None, "page_count", |row| row.get(0)).map_err(from_sql)?;
-    let keys = frozen.layer.keys.len().min(pages as usize);
-    Ok(keys.max(frozen.layer.bytes() / PAGE_BYTES) + frozen.layer.changes() / UNDO_ROWS_PER_PAGE)
+/// How long one attempt waits for a reader. SQLite waits for a particular read lock, which a stream
+/// of new readers can hold for ever; the next attempt sees that they are no obstacle.
+const READER_WAIT: Duration = Duration::from_millis(10);
+
+/// How many attempts wait for ordinary reads to end.
+const ATTEMPTS_MAX: usize = 200;
+
+/// Returns the number of pages in the write-ahead log.
+pub(crate) fn wal_pages(writer: &Connection) -> Result<usize, StateError> {
+    let pages = writer.query_row("PRAGMA wal_checkpoint(NOOP)", [], |row| row.get::<_, i64>(1));
+    Ok(usize::try_from(pages.map_err(from_sql)?).unwrap_or(0))
 }
 
-/// Copies the write-ahead log into the database, as far as no reader needs the old pages; returns
-/// whether all of it was copied.
-pub(crate) fn checkpoint(writer: &Connection) -> Result<bool, StateError> {
+/// Copies the write-ahead log into the database so that it can restart. Returns `false` if a reader
+/// still needs the log. Readers are never blocked.
+pub(crate) fn checkpoint(writer: &Connection, waits: bool) -> Result<bool, StateError> {
     FaultPoint::CheckpointBegun.reach();
     wal::seal(writer)?;
-    let copied = writer.query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
-        Ok(row.get::<_, i64>(1)? == row.get::<_, i64>(2)?)
-    });
+    // A simulated node has one thread, so no reader could end meanwhile.
+    let (wait, attempts) =
+        if waits && !cfg!(madsim) { (READER_WAIT, ATTEMPTS_MAX) } else { (Duration::ZERO, 1) };
+    writer.busy_timeout(wait).map_err(from_sql)?;
+    let is_busy = |_| writer.query_row("PRAGMA wal_checkpoint(RESTART)", [], |row| row.get(0));
+    let ended = (0..attempts).map(is_busy).find(|is_busy| !matches!(is_busy, Ok(true)));
+    writer.busy_timeout(BUSY_WAIT).map_err(from_sql)?;
     FaultPoint::CheckpointDone.reach();
-    copied.map_err(from_sql)
+    Ok(ended.transpose().map_err(from_sql)?.is_some())
 }
 
 /// Returns whether the write-ahead log's file is longer than a quiet group needs.
@@ -56,13 +61,13 @@ pub(crate) fn is_wal_long(database: &Path) -> bool {
     file.is_ok_and(|file| file.len() > (QUIET_WAL_PAGES * PAGE_BYTES) as u64)
 }
 
-/// Truncates the write-ahead log after a complete checkpoint, unless a reader still uses it. SQLite
-/// does that in the commit that restarts the log. A truncating checkpoint would wait for readers.
-pub(crate) fn shrink_wal(writer: &Connection) -> Result<(), StateError> {
+/// Restarts the write-ahead log after a complete checkpoint, with a commit. If it `shrinks`, the
+/// file keeps no space for later flushes.
+pub(crate) fn restart_wal(writer: &Connection, shrinks: bool) -> Result<(), StateError> {
     let keep = |bytes: usize| {
         writer.execute_batch(&format!("PRAGMA journal_size_limit = {bytes}")).map_err(from_sql)
     };
-    keep(0)?;
+    keep(if shrinks { 0 } else { WAL_BYTES_KEPT })?;
     let committed = wal::unseal(writer);
     committed.and(keep(WAL_BYTES_KEPT))
 }

@@ -3,24 +3,21 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use aspen_core::Key;
+use aspen_core::{Key, runtime};
 use parking_lot::RwLockWriteGuard;
 use rusqlite::Connection;
 use tokio::sync::oneshot;
 
-use super::checkpoint::{
-    CHECKPOINT_PAGES, QUIET_FLUSH_PAGES, checkpoint, is_wal_long, pages_written, shrink_wal,
-};
+use super::checkpoint::{QUIET_FLUSH_PAGES, checkpoint, wal_pages};
+use super::maintenance::{Maintenance, chunks_owed};
+use super::sizing::{next_weight_max, weight};
+use super::throttle::Activity;
 use super::write::write_frozen;
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
-use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::keep_log_on_close;
-use crate::state::sqlite::checksums::wal;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
-use crate::state::sqlite::compaction::history::compact_chunk;
-use crate::state::sqlite::compaction::vacuum::{size_of_body, vacuum_chunk};
+use crate::state::sqlite::compaction::vacuum::size_of_body;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::digest::Scanner;
 use crate::state::sqlite::head::layers::FrozenLayer;
@@ -36,6 +33,8 @@ pub(crate) enum FlushJob {
     Due,
     /// Make everything applied so far durable.
     Barrier(oneshot::Sender<Result<AppliedState, StateError>>),
+    /// Run a checkpoint if one is due.
+    Checkpoint(oneshot::Sender<Result<(), StateError>>),
     /// Replace the state by a snapshot.
     Install(PathBuf, oneshot::Sender<Result<AppliedState, StateError>>),
     /// Fix the state for a digest. The caller applies nothing until `frozen` is signalled.
@@ -45,10 +44,6 @@ pub(crate) enum FlushJob {
     /// Flush and stop.
     Close(oneshot::Sender<Result<(), StateError>>),
 }
-
-/// How many chunks of each kind of maintenance follow one flush at most: enough to keep up with any
-/// writer, and bounded so that the next flush does not wait.
-const CHUNKS_PER_FLUSH_MAX: usize = 64;
 
 /// Keys that are cached under one acquisition of the lock: few, because others wait for it.
 const WARM_BATCH_KEYS: usize = 64;
@@ -60,9 +55,9 @@ pub(crate) struct Flusher {
     writer: Option<Connection>,
     /// `None` with it, or when the files cannot be opened twice: then other syncs wait longer.
     writeback: Option<Writeback>,
-    /// Pages written to the write-ahead log since the last checkpoint, at most.
-    wal_pages: usize,
-    /// The same since the timer last asked for a flush.
+    /// Chunks of maintenance that must precede the next job.
+    chunks_owed: usize,
+    /// Pages that flushes have written since the timer last asked for one.
     recent_pages: usize,
     /// Removes what was kept for pins that have ended.
     pin_cleanup: PinCleanup,
@@ -75,7 +70,7 @@ impl Flusher {
             core: Arc::downgrade(core),
             writer,
             writeback,
-            wal_pages: 0,
+            chunks_owed: 0,
             recent_pages: 0,
             pin_cleanup: PinCleanup::new(),
         }
@@ -85,13 +80,21 @@ impl Flusher {
     pub(crate) fn step(&mut self, jobs: &mut Vec<FlushJob>) {
         // The state machine is gone; the log holds what the body does not.
         let Some(core) = self.core.upgrade() else { return };
+        // A thread cannot get its priority back, so the choice is made for each step.
+        let is_urgent = core.is_large() || core.throttle.lock().is_urgent();
+        if is_urgent || runtime::in_background(|| self.run_all(&core, jobs)).is_err() {
+            self.run_all(&core, jobs);
+        }
+    }
+
+    fn run_all(&mut self, core: &StateCore, jobs: &mut Vec<FlushJob>) {
         let is_due = jobs.iter().any(|job| matches!(job, FlushJob::Due));
         for job in jobs.drain(..) {
-            self.run(&core, job);
+            self.run(core, job);
         }
         let is_quiet = is_due && std::mem::take(&mut self.recent_pages) < QUIET_FLUSH_PAGES;
-        let has_more = self.maintain(&core, is_quiet).unwrap_or_else(|error| {
-            self.failed(&core, "state maintenance failed", &error);
+        let has_more = self.maintain(core, is_quiet).unwrap_or_else(|error| {
+            self.failed(core, "state maintenance failed", &error);
             true
         });
         if has_more {
@@ -111,6 +114,13 @@ impl Flusher {
                     result = it.flush_all(core).map(|()| core.head.read().flushed.clone());
                     result.clone().map(|_| ())
                 });
+                let _ = reply.send(result);
+            }
+            FlushJob::Checkpoint(reply) => {
+                let result = self.maintenance(core).and_then(|work| work.keep_wal_short());
+                if let Err(error) = &result {
+                    self.failed(core, "checkpoint failed", error);
+                }
                 let _ = reply.send(result);
             }
             FlushJob::Install(path, reply) => {
@@ -176,27 +186,21 @@ impl Flusher {
         let mut applier = core.applier.lock();
         applier.check_running()?;
         // Does nothing if the apply thread has frozen the rest meanwhile.
-        applier.freeze(&mut core.head.write());
+        applier.freeze(core, &mut core.head.write());
         Ok(())
     }
 
     /// Writes one frozen layer and releases it. After a failure it is kept for the next try.
     fn flush(&mut self, core: &StateCore, frozen: Arc<FrozenLayer>) -> Result<(), StateError> {
-        core.check_sound()?;
-        let writer = self.writer.as_ref().ok_or_else(|| core.why_stopped())?;
-        // Warm versions are those of the body until the layer has reached it.
-        let known = |key: &Key| core.head.read().warm.get(key).cloned();
-        self.spread(|| write_frozen(writer, &frozen, &known))?;
-        FaultPoint::FlushCommitted.reach();
-        let pages = pages_written(writer, &frozen)?;
-        self.wal_pages += pages;
-        self.recent_pages += pages;
+        self.recent_pages += self.write(core, &frozen)?;
+        self.chunks_owed += chunks_owed(&frozen.layer);
         keep_warm(core, &frozen);
         let layer = {
             let mut head = core.head.write();
             // The body first, the head second: a reader finds every change in one of them.
             head.flushed = frozen.registers.applied.clone();
             head.body_revision = frozen.registers.revision;
+            core.throttle.lock().note_flushed(runtime::now());
             head.frozen.take()
         };
         core.announce(false);
@@ -206,50 +210,48 @@ impl Flusher {
         Ok(())
     }
 
-    /// Removes what the horizon has passed, frees its space and copies the write-ahead log into the
-    /// database; returns whether there may be more to do.
-    fn maintain(&mut self, core: &StateCore, is_quiet: bool) -> Result<bool, StateError> {
-        let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
-        let Registers { horizon, pins, .. } = Registers::load(writer)?;
-        let compacted = in_chunks(core, || compact_chunk(writer, horizon, &pins))?
-            | in_chunks(core, || ended_leases::compact_chunk(writer, horizon, &pins))?;
-        let cleaned = in_chunks(core, || self.pin_cleanup.chunk(writer, &pins))?;
-        let mut freed = 0;
-        in_chunks(core, || {
-            let pages = vacuum_chunk(writer)?;
-            freed += pages;
-            // The write-ahead log must not grow by as much as is freed.
-            Ok(pages > 0 && self.wal_pages + freed < CHECKPOINT_PAGES)
-        })?;
-        if freed > 0 {
-            // The file is as long as before until all of the log is copied.
-            self.wal_pages = CHECKPOINT_PAGES.max(self.wal_pages + freed);
+    /// Makes a layer durable, and returns the number of pages that this wrote.
+    fn write(&self, core: &StateCore, frozen: &FrozenLayer) -> Result<usize, StateError> {
+        let maintenance = self.maintenance(core)?;
+        maintenance.keep_wal_short()?;
+        core.throttle.lock().activity = Activity::Flush;
+        let (writer, before) = (maintenance.writer, wal_pages(maintenance.writer)?);
+        // Warm versions are those of the body until the layer has reached it.
+        let known = |key: &Key| core.head.read().warm.get(key).cloned();
+        let write = || write_frozen(writer, frozen, &known);
+        match &self.writeback {
+            Some(writeback) => writeback.commit(writer, frozen.layer.bytes(), write)?,
+            None => write()?,
         }
-        *core.size.lock() = size_of_body(writer)?;
-        let (has_more, is_long) = (compacted || cleaned || freed > 0, is_wal_long(&core.body().1));
-        let shrinks = is_quiet && is_long && !has_more;
-        if (shrinks || self.wal_pages >= CHECKPOINT_PAGES) && self.spread(|| checkpoint(writer))? {
-            self.wal_pages = 0;
-            if shrinks {
-                shrink_wal(writer)?;
-            }
-        }
-        Ok(has_more || is_long || self.wal_pages >= CHECKPOINT_PAGES)
+        FaultPoint::FlushCommitted.reach();
+        let (pages, size) = (wal_pages(writer)?.saturating_sub(before), size_of_body(writer)?);
+        *core.size.lock() = size;
+        let mut throttle = core.throttle.lock();
+        throttle.weight_max = next_weight_max(throttle.weight_max, weight(&frozen.layer), pages);
+        Ok(pages)
     }
 
-    /// Runs work that writes much data, with gradual writeback.
-    fn spread<T>(&self, work: impl FnOnce() -> T) -> T {
-        match &self.writeback {
-            Some(writeback) => writeback.spread(work),
-            None => work(),
-        }
+    fn maintenance<'a>(&'a self, core: &'a StateCore) -> Result<Maintenance<'a>, StateError> {
+        core.check_sound()?;
+        let writer = self.writer.as_ref().ok_or_else(|| core.why_stopped())?;
+        Ok(Maintenance { core, writer, writeback: self.writeback.as_ref() })
+    }
+
+    /// Returns whether there may be more to do.
+    fn maintain(&mut self, core: &StateCore, is_quiet: bool) -> Result<bool, StateError> {
+        let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
+        let maintenance = Maintenance { core, writer, writeback: self.writeback.as_ref() };
+        maintenance.run(&mut self.pin_cleanup, std::mem::take(&mut self.chunks_owed), is_quiet)
     }
 
     /// Flushes and stops. A damaged state is marked instead, and its files stay as they are.
     fn close(&mut self, core: &StateCore) -> Result<(), StateError> {
-        // The last connection to close runs a checkpoint.
-        let flushed =
-            self.flush_all(core).and_then(|()| self.writer.iter().try_for_each(wal::seal));
+        // The last connection to close may be the host's, whose checkpoint writes no checksums.
+        let copy_wal = |writer| match checkpoint(writer, false) {
+            Ok(_) | Err(StateError::DiskFull(_)) => Ok(()),
+            Err(error) => Err(error),
+        };
+        let flushed = self.flush_all(core).and_then(|()| self.writer.iter().try_for_each(copy_wal));
         if let Err(error) = &flushed {
             self.failed(core, "the last flush failed", error);
         }
@@ -295,20 +297,6 @@ impl Flusher {
         drop(applier);
         self.end(core, why);
     }
-}
-
-/// Does one chunk of work after another until there is none left, or writers wait for the next
-/// flush; returns whether its limit was reached first.
-fn in_chunks(
-    core: &StateCore,
-    mut chunk: impl FnMut() -> Result<bool, StateError>,
-) -> Result<bool, StateError> {
-    for _ in 0..CHUNKS_PER_FLUSH_MAX {
-        if core.is_full() || !chunk()? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 /// Caches the layer's newest versions. They are shadowed by the layer until it is released. The

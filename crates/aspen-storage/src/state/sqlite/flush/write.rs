@@ -21,9 +21,9 @@ const UNDO_ROWS_MAX: usize = 128 * 1024;
 /// Returns a key's newest version in the body if it is in memory, to spare the lookup.
 pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
 
-/// Writes a layer, its registers and sessions in one transaction, on stable storage when it
-/// returns. A failure leaves the body as it was; a layer that is there already is skipped: written
-/// twice, its undo history would lead back to itself.
+/// Writes a layer, its registers and sessions in one transaction. A failure leaves the body as it
+/// was; a layer that is there already is skipped: written twice, its undo history would lead back
+/// to itself.
 pub(crate) fn write_frozen(
     connection: &Connection,
     frozen: &FrozenLayer,
@@ -58,6 +58,17 @@ pub(crate) fn in_transaction<T>(
         let _ = run("ROLLBACK");
     }
     result
+}
+
+/// Runs work whose commits are not synced.
+pub(crate) fn without_sync(
+    connection: &Connection,
+    work: impl FnOnce() -> Result<(), StateError>,
+) -> Result<(), StateError> {
+    connection.pragma_update(None, "synchronous", "NORMAL").map_err(from_sql)?;
+    let done = work();
+    connection.pragma_update(None, "synchronous", "FULL").map_err(from_sql)?;
+    done
 }
 
 fn write_layer(

@@ -5,7 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use aspen_core::runtime;
+use rusqlite::Connection;
 
+use super::checkpoint::wal_pages;
+use super::write::without_sync;
+use crate::early_writeback::write_back;
 use crate::state::StateError;
 use crate::state::error::from_io;
 use crate::state::sqlite::checksums::wal;
@@ -13,6 +17,12 @@ use crate::state::sqlite::checksums::wal;
 /// The interval between syncs. Shorter spreads the writes better; longer spares syncs, which others
 /// wait for too.
 const SYNC_EVERY: Duration = Duration::from_millis(5);
+
+/// Fewer changes fit into the writer's cache. Less in unit tests, which write little.
+const LARGE_TRANSACTION_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 512 * 1024 };
+
+/// How much of the log is written back at a time.
+const STEP_BYTES: usize = 2 * 1024 * 1024;
 
 /// The database's file and its write-ahead log.
 ///
@@ -38,6 +48,29 @@ impl Writeback {
     /// Runs work that writes much, and syncs meanwhile what it has written.
     pub(crate) fn spread<T>(&self, work: impl FnOnce() -> T) -> T {
         runtime::beside(SYNC_EVERY, || self.sync(), work)
+    }
+
+    /// Runs a transaction with `bytes` of changes, which is durable when this returns.
+    ///
+    /// When a transaction outgrows its cache, SQLite revises all of its frames in the commit.
+    /// Syncing meanwhile would write each frame twice, so a large one is written back afterwards.
+    pub(crate) fn commit(
+        &self,
+        writer: &Connection,
+        bytes: usize,
+        transaction: impl FnOnce() -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        if bytes < LARGE_TRANSACTION_BYTES || !cfg!(target_os = "linux") {
+            return self.spread(transaction);
+        }
+        let wal_bytes = || wal_pages(writer).map(|pages| pages as u64 * wal::FRAME_BYTES as u64);
+        let start = wal_bytes()?;
+        without_sync(writer, transaction)?;
+        for offset in (start..wal_bytes()?).step_by(STEP_BYTES) {
+            write_back(&self.log, offset..offset + STEP_BYTES as u64);
+        }
+        // This commit syncs the log.
+        wal::unseal(writer)
     }
 
     /// A failure is ignored here: the sync that must make the data durable reports it again.

@@ -1,0 +1,130 @@
+//! The flush thread's work between flushes: compaction, the vacuum and checkpoints.
+
+use rusqlite::Connection;
+
+use super::checkpoint::{
+    CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN, checkpoint, is_wal_long, restart_wal, wal_pages,
+};
+use super::throttle::Activity;
+use super::writeback::Writeback;
+use crate::state::StateError;
+use crate::state::sqlite::body::ended_leases;
+use crate::state::sqlite::body::registers::Registers;
+use crate::state::sqlite::checksums::wal::FRAME_BYTES;
+use crate::state::sqlite::compaction::ended_pins::PinCleanup;
+use crate::state::sqlite::compaction::history::{CHUNK_BYTES, CHUNK_ROWS, compact_chunk};
+use crate::state::sqlite::compaction::vacuum::{size_of_body, vacuum_chunk};
+use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::head::layers::Layer;
+
+/// How many more chunks of each kind follow a flush while no other flush waits.
+const SPARE_CHUNKS_MAX: usize = 64;
+
+/// Returns how many chunks must follow a layer's flush even if writers wait. They remove more than
+/// the layer has added, so a backlog shrinks under any load.
+pub(super) fn chunks_owed(layer: &Layer) -> usize {
+    2 * layer.changes() / CHUNK_ROWS as usize + 2 * layer.bytes() / CHUNK_BYTES + 1
+}
+
+pub(super) struct Maintenance<'a> {
+    pub(super) core: &'a StateCore,
+    pub(super) writer: &'a Connection,
+    pub(super) writeback: Option<&'a Writeback>,
+}
+
+impl Maintenance<'_> {
+    /// Removes what the horizon has passed and frees its space. Returns whether there may be more
+    /// to do.
+    pub(super) fn run(
+        &self,
+        pin_cleanup: &mut PinCleanup,
+        owed: usize,
+        is_quiet: bool,
+    ) -> Result<bool, StateError> {
+        let Self { core, writer, .. } = *self;
+        if !self.has_room()? {
+            return Ok(true);
+        }
+        let Registers { horizon, pins, .. } = Registers::load(writer)?;
+        let has_more = self.in_chunks(owed, || compact_chunk(writer, horizon, &pins))?
+            | self.in_chunks(owed, || ended_leases::compact_chunk(writer, horizon, &pins))?
+            | self.in_chunks(owed, || pin_cleanup.chunk(writer, &pins))?
+            | self.in_chunks(0, || Ok(vacuum_chunk(writer)? > 0))?;
+        let size = size_of_body(writer)?;
+        *core.size.lock() = size;
+        let database = core.body().1;
+        // The file keeps its length until a checkpoint.
+        let is_oversized = database.metadata().is_ok_and(|file| file.len() > size.total_bytes);
+        let is_long = is_wal_long(&database);
+        let shrinks = is_quiet && is_long && !has_more;
+        if shrinks || is_oversized {
+            self.restart_wal(shrinks)?;
+        }
+        Ok(has_more || is_long || is_oversized)
+    }
+
+    /// The second half of a log that a reader holds is left to writers.
+    fn has_room(&self) -> Result<bool, StateError> {
+        self.keep_wal_short()?;
+        Ok(self.core.throttle.lock().held_wal < 0.5)
+    }
+
+    /// Runs a checkpoint if one is due.
+    pub(super) fn keep_wal_short(&self) -> Result<(), StateError> {
+        let pages = wal_pages(self.writer)?;
+        if pages >= CHECKPOINT_PAGES {
+            return self.restart_wal(false);
+        }
+        self.note_wal(pages, false);
+        Ok(())
+    }
+
+    fn restart_wal(&self, shrinks: bool) -> Result<(), StateError> {
+        self.core.throttle.lock().activity = Activity::Checkpoint;
+        let copy = || checkpoint(self.writer, !self.core.has_long_reader());
+        let is_copied = match self.writeback.map_or_else(copy, |writeback| writeback.spread(copy)) {
+            // Flushes and compaction may still fit into the log's file, and make room.
+            Err(error @ StateError::DiskFull(_)) => {
+                tracing::warn!(%error, group = %self.core.group, "checkpoint failed; will retry");
+                false
+            }
+            result => result?,
+        };
+        if is_copied {
+            restart_wal(self.writer, shrinks)?;
+        }
+        self.note_wal(wal_pages(self.writer)?, !is_copied);
+        Ok(())
+    }
+
+    fn note_wal(&self, pages: usize, is_held: bool) {
+        let bytes = pages as u64 * FRAME_BYTES as u64;
+        // Unlike the state's size, the file does not grow while the log is held.
+        let file = is_held.then(|| self.core.body().1.metadata().map_or(0, |file| file.len()));
+        let mut throttle = self.core.throttle.lock();
+        throttle.delays.wal_bytes = bytes;
+        throttle.held_wal =
+            file.map_or(0.0, |file| bytes as f64 / file.max(HELD_WAL_BYTES_MIN) as f64);
+    }
+
+    /// Does `owed` chunks of work, and more while no flush waits. Returns whether any may be left.
+    fn in_chunks(
+        &self,
+        owed: usize,
+        mut chunk: impl FnMut() -> Result<bool, StateError>,
+    ) -> Result<bool, StateError> {
+        for done in 0..owed + SPARE_CHUNKS_MAX {
+            if done >= owed && self.core.frozen().is_some() {
+                break;
+            }
+            self.core.throttle.lock().activity = Activity::Compaction;
+            if !chunk()? {
+                return Ok(false);
+            }
+            if !self.has_room()? {
+                break;
+            }
+        }
+        Ok(true)
+    }
+}

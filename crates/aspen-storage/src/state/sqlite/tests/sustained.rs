@@ -1,0 +1,116 @@
+//! Tests of disk use under writes that never pause.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::{Consistency, Revision, SqlRequest, runtime};
+
+use super::support::{GROUP, compact, entry, options, put, transaction};
+use crate::state::sqlite::body::schema::{self, Role};
+use crate::state::sqlite::checksums::wal::{self, FRAME_BYTES};
+use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN};
+use crate::state::sqlite::read::view::BodyView;
+use crate::state::{Checksums, SqliteStateMachine, StateMachine, StateOptions};
+
+const KEYS: u32 = 4_000;
+
+/// In a real node, four times the checkpoint threshold are 512 MB.
+const WAL_BYTES_MAX: u64 = (4 * CHECKPOINT_PAGES * FRAME_BYTES) as u64;
+
+/// Opens a large state whose write-ahead log is empty.
+async fn loaded(dir: &std::path::Path, flush_interval_ms: u64) -> Arc<SqliteStateMachine> {
+    let options = StateOptions { head_bytes_max: 1 << 20, flush_interval_ms, ..options() };
+    let open = || SqliteStateMachine::open_with(dir, GROUP, options.clone(), Checksums::On);
+    let (machine, value) = (open().unwrap(), "v".repeat(500));
+    let load = (0..KEYS).map(|number| transaction(vec![put(number, &value)])).collect();
+    machine.apply(vec![entry(1, load)]).await.unwrap();
+    machine.close().await.unwrap();
+    open().unwrap()
+}
+
+/// Overwrites scattered keys and keeps a short history. Returns the log's greatest length.
+async fn overwrite(machine: &SqliteStateMachine, indexes: Range<u32>) -> u64 {
+    let (value, mut longest) = ("w".repeat(500), 0);
+    for index in indexes {
+        let puts = (0..4).map(|step| put((index * 4 + step) * 997 % KEYS, &value)).collect();
+        let horizon = Revision::new(machine.revision().get() - 50);
+        let proposals = vec![transaction(puts), compact(horizon)];
+        machine.apply(vec![entry(index.into(), proposals)]).await.unwrap();
+        longest = longest.max(wal_bytes(machine));
+    }
+    longest
+}
+
+fn wal_bytes(machine: &SqliteStateMachine) -> u64 {
+    wal::path_of(&machine.core.body().1).metadata().unwrap().len()
+}
+
+#[tokio::test]
+async fn the_write_ahead_log_stays_short_while_reads_overlap() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = loaded(dir.path(), 5_000).await;
+    let connect = || schema::open(&machine.core.body().1, Role::Reader, &options()).unwrap();
+    let (connections, mut view) = ([connect(), connect()], None);
+    let read = async {
+        for connection in connections.iter().cycle() {
+            view.replace(BodyView::begin(connection).unwrap());
+            runtime::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::select! {
+        longest = overwrite(&machine, 2..400) => assert!(longest < WAL_BYTES_MAX, "{longest}"),
+        () = read => {}
+    }
+}
+
+#[tokio::test]
+async fn compaction_keeps_up_with_a_writer_that_is_faster_than_flushes() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = loaded(dir.path(), 5_000).await;
+    let before = machine.size().total_bytes;
+    overwrite(&machine, 2..1_000).await;
+    // Without compaction, the history would be as large as the keys.
+    assert!(machine.size().total_bytes < before * 5 / 4, "{:?} after {before}", machine.size());
+}
+
+#[tokio::test]
+async fn writes_wait_at_the_limit_of_a_held_log_and_resume_when_the_reader_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = loaded(dir.path(), 20).await;
+    let mut reader = machine.begin_digest().await.unwrap();
+    assert_eq!(reader.step().await.unwrap(), None);
+    let value = "v".repeat(1_000_000);
+    let write = async {
+        for index in 2..20 {
+            let entry = entry(index, vec![transaction(vec![put(index as u32, &value)])]);
+            machine.apply(vec![entry]).await.unwrap();
+        }
+    };
+    let read = async {
+        let pause = || runtime::sleep(Duration::from_millis(10));
+        while machine.write_delays().wal_bytes < HELD_WAL_BYTES_MIN {
+            pause().await;
+        }
+        let waited = machine.write_delays().checkpoint + Duration::from_millis(300);
+        while machine.write_delays().checkpoint < waited {
+            pause().await;
+        }
+        assert!(wal_bytes(&machine) < 2 * HELD_WAL_BYTES_MIN);
+        drop(reader);
+    };
+    runtime::timeout(Duration::from_secs(60), async { tokio::join!(write, read) }).await.unwrap();
+}
+
+#[tokio::test]
+async fn queries_that_overlap_let_the_log_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = loaded(dir.path(), 5_000).await;
+    let request = SqlRequest::new("SELECT sum(length(hex(value))) FROM kv");
+    let request = SqlRequest { consistency: Consistency::Stale, ..request };
+    let query = || async { while machine.sql(request.clone()).await.unwrap().rows.len() == 1 {} };
+    tokio::select! {
+        longest = overwrite(&machine, 2..800) => assert!(longest < HELD_WAL_BYTES_MIN, "{longest}"),
+        _ = async { tokio::join!(query(), query(), query()) } => panic!("a wrong answer"),
+    }
+}
