@@ -20,6 +20,7 @@ mod snapshot;
 mod sqlite;
 mod tables;
 mod transactions;
+mod write_delays;
 
 pub use changes::{Change, Changes, ChangesRequest};
 pub use error::StateError;
@@ -42,10 +43,11 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemorySql, NamedTable,
+    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, NamedTable,
     QueriedShards, READERS_MAX, ReadSnapshot, STATE_FORMAT, ShardedSql, SqliteStateMachine,
     StateDigest, StateOptions, StateRebuild, StoredPosition, check_dir, check_state, is_disputed,
     stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};
+pub use write_delays::WriteDelays;

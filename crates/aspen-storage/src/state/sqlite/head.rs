@@ -7,4 +7,5 @@ pub(crate) mod cache;
 pub(super) mod chunk;
 pub(super) mod deleted_ranges;
 pub(crate) mod layers;
+pub(super) mod limits;
 pub(super) mod memory_reads;

@@ -58,6 +58,8 @@ pub(crate) struct VersionCache<K> {
     old: Map<K>,
     evicted: Option<hash_map::IntoIter<Key, K>>,
     young_bytes: usize,
+    /// An upper bound: removals are not subtracted.
+    old_bytes: usize,
     bytes_max: usize,
 }
 
@@ -65,7 +67,14 @@ impl<K: CacheEntry> VersionCache<K> {
     /// An empty cache of at most `bytes_max` bytes; 0 keeps nothing.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let (young, old) = (Map::default(), Map::default());
-        Self { young, old, evicted: None, young_bytes: 0, bytes_max }
+        Self { young, old, evicted: None, young_bytes: 0, old_bytes: 0, bytes_max }
+    }
+
+    /// Changes the limit. A cache that exceeds it is emptied, and returns its contents.
+    pub(super) fn resize(&mut self, bytes_max: usize) -> Option<Self> {
+        self.bytes_max = bytes_max;
+        let is_too_large = self.young_bytes.max(self.old_bytes) > bytes_max / 2;
+        is_too_large.then(|| std::mem::replace(self, Self::new(bytes_max)))
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<&K> {
@@ -105,7 +114,7 @@ impl<K: CacheEntry> VersionCache<K> {
         let young = Map::with_capacity_and_hasher(self.young.len(), RandomState::default());
         let old = std::mem::replace(&mut self.young, young);
         self.evicted = Some(std::mem::replace(&mut self.old, old).into_iter());
-        self.young_bytes = 0;
+        self.old_bytes = std::mem::take(&mut self.young_bytes);
     }
 
     /// Frees two of the evicted entries.
@@ -174,6 +183,14 @@ mod tests {
         let kept = warm.young.values().chain(warm.old.values());
         let bytes: usize = kept.map(|version| version.entry_bytes(5)).sum();
         assert!(bytes <= 20_000, "{bytes}");
+    }
+
+    #[test]
+    fn a_resize_empties_only_a_cache_that_is_too_large() {
+        let mut warm = VersionCache::<Version>::new(2_000);
+        (0..4).for_each(|number| warm.insert(key(number), version(1, 100)));
+        assert!(warm.resize(1_800).is_none() && warm.get(&key(0)).is_some());
+        assert!(warm.resize(1_000).is_some() && warm.get(&key(0)).is_none());
     }
 
     #[test]

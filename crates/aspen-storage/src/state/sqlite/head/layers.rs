@@ -15,10 +15,11 @@ use super::block::Block;
 use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use super::deleted_ranges::DeletedRanges;
+use super::limits::MemoryLimits;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
-    AppliedState, LeaseTerms, Live, LockTable, Session, StateError, StateOptions, Summary,
-    TransactionState, Version,
+    AppliedState, LeaseTerms, Live, LockTable, Session, StateError, Summary, TransactionState,
+    Version,
 };
 
 /// The memory that a version takes beside its bytes: nodes, counters, allocations. Measured
@@ -63,6 +64,8 @@ pub(crate) struct Layer {
     /// Each lease with the keys whose newest version here is attached to it.
     leased: BTreeMap<LeaseId, BTreeSet<Key>>,
     bytes: usize,
+    /// How many of the keys did not exist before this layer.
+    pub(crate) created_keys: usize,
 }
 
 impl Layer {
@@ -85,6 +88,8 @@ impl Layer {
             self.hashes.insert(self.hash(&key));
             match self.keys.entry(key) {
                 MapEntry::Vacant(entry) => {
+                    let is_created = version.live.as_ref().is_some_and(|live| live.version == 1);
+                    self.created_keys += usize::from(is_created);
                     entry.insert(Chain { older: Vec::new(), newest: version });
                 }
                 MapEntry::Occupied(mut entry) => {
@@ -226,7 +231,7 @@ pub(crate) struct Head {
     pub(crate) blocks: BlockCache,
     pub(crate) deleted: DeletedRanges,
     /// What the blocks and the layers may take together, in bytes.
-    shared_bytes_max: usize,
+    pub(super) shared_bytes_max: usize,
     /// What readers may see: changes above its revision belong to an entry being applied.
     pub(crate) registers: Registers,
     /// The locks of transactions over several shards, as of the registers.
@@ -248,16 +253,16 @@ impl Head {
         registers: Registers,
         locks: LockTable,
         generation: u64,
-        options: &StateOptions,
+        limits: MemoryLimits,
     ) -> Self {
         Self {
             active: Layer::default(),
             frozen: None,
-            warm: VersionCache::new(options.warm_bytes_max),
-            summaries: VersionCache::new(options.summary_bytes_max),
+            warm: VersionCache::new(limits.warm_bytes),
+            summaries: VersionCache::new(limits.summary_bytes),
             blocks: BlockCache::default(),
             deleted: DeletedRanges::default(),
-            shared_bytes_max: options.head_bytes_max.saturating_mul(3),
+            shared_bytes_max: limits.shared_bytes,
             flushed: registers.applied.clone(),
             body_revision: registers.revision,
             loaded: Revision::ZERO,
@@ -286,11 +291,6 @@ impl Head {
     /// Bytes of both layers.
     pub(crate) fn bytes(&self) -> usize {
         self.active.bytes + self.frozen.as_ref().map_or(0, |frozen| frozen.layer.bytes)
-    }
-
-    /// Whether writers must wait for the flush.
-    pub(crate) fn is_full(&self, layer_bytes_max: usize) -> bool {
-        self.frozen.is_some() && self.active.bytes >= layer_bytes_max
     }
 
     /// A key's newest version at or below a revision; `None` when only the body knows.

@@ -6,7 +6,7 @@ use super::support::{
     GROUP, Work, apply_model, compare, entry, key, options, put, some_revision, transaction,
 };
 use crate::state::sqlite::{SqliteStateMachine, StateOptions};
-use crate::state::{MemoryTables, StateMachine};
+use crate::state::{MemoryLimits, MemoryTables, StateMachine};
 
 /// Without the cache of single keys, which would answer in the blocks' place.
 fn open(dir: &tempfile::TempDir) -> std::sync::Arc<SqliteStateMachine> {
@@ -61,6 +61,27 @@ async fn neighbours_are_read_ahead_within_a_bound() {
         assert!(machine.core.head.read().blocks.bytes() <= 3 * options().head_bytes_max);
     }
     assert_eq!(machine.read_in_memory(&neighbours, None), None);
+}
+
+#[tokio::test]
+async fn the_caches_follow_new_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(&dir);
+    machine.set_memory_limits(MemoryLimits::within(64 << 20, 1 << 20));
+    let puts = (0..10_000).map(|number| put(number, &"v".repeat(500))).collect();
+    machine.apply(vec![entry(1, vec![transaction(puts)])]).await.unwrap();
+    machine.flush().await.unwrap();
+    for first in (0..9_900).step_by(100) {
+        let range = KeyRange::half_open(key(first).into_bytes(), key(first + 100).into_bytes());
+        machine.scan(ScanRequest::new(range), None).await.unwrap();
+    }
+    let cached =
+        || (0..10_000).filter_map(|number| machine.read_in_memory(&[key(number)], None)).count();
+    assert!(machine.core.head.read().blocks.bytes() > 9_900 * 500);
+    assert_eq!((cached(), machine.core.head_bytes_max()), (10_000, 1 << 20));
+    machine.set_memory_limits(MemoryLimits::within(500_000, 1 << 20));
+    assert!(cached() < 1_000);
+    assert_eq!(machine.core.head_bytes_max(), 125_000);
 }
 
 #[tokio::test]
