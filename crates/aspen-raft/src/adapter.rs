@@ -6,6 +6,7 @@ pub(crate) mod apply_backlog;
 pub(crate) mod conformance;
 pub(crate) mod durability;
 pub(crate) mod entry_cache;
+pub(crate) mod entry_memory;
 pub(crate) mod log;
 pub(crate) mod log_end;
 pub(crate) mod network;

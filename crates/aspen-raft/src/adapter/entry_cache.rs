@@ -14,13 +14,26 @@ pub(crate) struct EntryCache {
     entries: VecDeque<RaftEntry>,
     len_bytes: usize,
     bytes_max: usize,
+    share_bytes: usize,
     /// The index after the last entry that is durable.
     durable_end: u64,
 }
 
 impl EntryCache {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: VecDeque::new(), len_bytes: 0, bytes_max, durable_end: 0 }
+        Self {
+            entries: VecDeque::new(),
+            len_bytes: 0,
+            bytes_max,
+            share_bytes: bytes_max,
+            durable_end: 0,
+        }
+    }
+
+    /// Also bounds the cache by the group's share of the node's memory.
+    pub(crate) fn set_share(&mut self, bytes: usize) {
+        self.share_bytes = bytes.min(self.bytes_max);
+        self.set_durable(self.durable_end);
     }
 
     /// Adds entries that the log takes next.
@@ -39,7 +52,7 @@ impl EntryCache {
     /// Everything before `end` is durable now; drops the oldest of it to stay within the bound.
     pub(crate) fn set_durable(&mut self, end: u64) {
         self.durable_end = self.durable_end.max(end);
-        while self.len_bytes > self.bytes_max && self.front_is_durable() {
+        while self.len_bytes > self.share_bytes && self.front_is_durable() {
             self.pop_front();
         }
     }

@@ -18,6 +18,7 @@ use crate::adapter::append_queue::{AppendQueue, QueuedAppends};
 use crate::adapter::apply_backlog::ApplyBacklog;
 use crate::adapter::durability::Durability;
 use crate::adapter::entry_cache::{EntryCache, fitting};
+use crate::adapter::entry_memory::{EntryMemory, EntryShare};
 use crate::adapter::log_end::{LogEnd, end_of};
 use crate::adapter::types::{LogId, RaftEntry, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireVote};
@@ -43,6 +44,7 @@ pub(crate) struct LogAdapter {
     acks: Arc<AcksByFollower>,
     /// `None` unless openraft applies the entries.
     backlog: Option<Arc<ApplyBacklog>>,
+    _share: Option<Arc<EntryShare>>,
     holds_off_votes: bool,
     /// This node; `None` waits for every append.
     node: Option<NodeId>,
@@ -62,6 +64,7 @@ impl LogAdapter {
             queue: Arc::default(),
             acks: Arc::default(),
             backlog: None,
+            _share: None,
             holds_off_votes: true,
             node: None,
             overlaps: false,
@@ -86,6 +89,12 @@ impl LogAdapter {
     /// Passes the entries for `apply` through `backlog`.
     pub(crate) fn with_backlog(self, backlog: Arc<ApplyBacklog>) -> Self {
         Self { backlog: Some(backlog), ..self }
+    }
+
+    /// Keeps the cache and the backlog within a share of `memory`.
+    pub(crate) fn within(self, memory: &EntryMemory) -> Self {
+        let share = memory.join(self.cache.clone(), self.backlog.clone().unwrap_or_default());
+        Self { _share: Some(Arc::new(share)), ..self }
     }
 
     /// Hides that the stored vote has elected a leader, whose lease openraft would renew at the
