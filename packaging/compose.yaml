@@ -9,7 +9,9 @@ x-node: &node
     ASPEN_COOKIE: ${ASPEN_COOKIE:?set it to a random text, or write it into packaging/.env}
     ASPEN_DISCOVER: lan
     ASPEN_REPLACE_LOST: "true"
-    ASPEN_OPS_LISTEN: 0.0.0.0:9800
+    # The default is a quarter of the machine, which these nodes share.
+    ASPEN_MEMORY_BYTES_MAX: "268435456"
+    ASPEN_OPS_LISTEN: "[::]:9800"
     ASPEN_OPS_PUBLIC: "true"
     # Automatic backups; see docs/backups.md.
     # ASPEN_BACKUP_TO: s3://bucket/aspen

@@ -60,9 +60,11 @@ spec:
                 fieldRef: {fieldPath: metadata.namespace}
             - {name: ASPEN_COOKIE_FILE, value: /secrets/cookie}
             - {name: ASPEN_REPLACE_LOST, value: "true"}
+            # Half of the request below. Without it or a memory limit, the default follows the whole host.
+            - {name: ASPEN_MEMORY_BYTES_MAX, value: "268435456"}
             # As long as the startup probe allows.
             - {name: ASPEN_JOIN_TIMEOUT_MS, value: "3600000"}
-            - {name: ASPEN_OPS_LISTEN, value: "0.0.0.0:9800"}
+            - {name: ASPEN_OPS_LISTEN, value: "[::]:9800"}
             - {name: ASPEN_OPS_PUBLIC, value: "true"}
             # Automatic backups; see docs/backups.md. The secret holds the AWS_ variables.
             # - {name: ASPEN_BACKUP_TO, value: "s3://bucket/aspen"}

@@ -76,6 +76,10 @@ impl NodeProcess {
         for name in names.filter(|name| name.to_string_lossy().starts_with("ASPEN_")) {
             command.env_remove(name);
         }
+        if self.program.is_none() {
+            // Many nodes share this machine. Earlier releases do not have the setting.
+            command.env("ASPEN_MEMORY_BYTES_MAX", (256 << 20).to_string());
+        }
         sync_delay::preload(&mut command, &self.directory);
         let child = command
             .args(&self.arguments)

@@ -30,6 +30,9 @@ use crate::{Aspen, Error, Result};
 /// The most nodes of a test cluster, which is the highest replication factor.
 const TEST_NODES_MAX: u64 = 5;
 
+/// The memory budget of each node, since many tests run at once.
+const NODE_MEMORY_BYTES: usize = 128 * 1024 * 1024;
+
 /// The pause between two checks of the cluster's state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -70,7 +73,8 @@ impl TestCluster {
         for id in 1..=nodes {
             let firewall = Firewall::default();
             let builder = NodeBuilder::new(id, path.join(id.to_string()));
-            let builder = builder.cookie(&cookie).firewall(&firewall);
+            let builder =
+                builder.cookie(&cookie).firewall(&firewall).memory_bytes_max(NODE_MEMORY_BYTES);
             let builder = match id {
                 1 => builder.bootstrap().shards(shards).replication(if nodes > 3 { 5 } else { 3 }),
                 _ => builder.join(&cluster.ticket),

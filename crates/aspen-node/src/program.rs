@@ -91,7 +91,7 @@ fn options(flags: &Flags) -> Result<NodeOptions, Failure> {
     let layers = layers.environment(environment())?.texts("flag", settings)?;
     // Logging is not set up yet: its settings are among these.
     layers.warnings().iter().for_each(|warning| eprintln!("aspen-node: {warning}"));
-    Ok(layers.build_options()?)
+    Ok(layers.sized_for_machine().build_options()?)
 }
 
 /// Variables that are not Unicode are not settings of Aspen.

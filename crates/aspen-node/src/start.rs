@@ -7,6 +7,8 @@ mod discovery;
 mod etcd;
 mod ignored_settings;
 mod init;
+pub(crate) mod lost_files;
+mod memory;
 mod network;
 mod peer_files;
 mod restricted;
@@ -24,7 +26,6 @@ use aspen_raft::RaftOptions;
 use aspen_sharding::placement::Zone;
 use aspen_storage::{RedbLogStore, StateError};
 use futures_util::future::BoxFuture;
-use tokio::net::TcpListener;
 
 use crate::compose::{
     self, ComposedNode, DiskLimits, DiskProbe, GroupSource, Links, OpenNode, PeerSink,
@@ -39,6 +40,7 @@ use crate::tasks::save_ticket;
 use crate::{Config, NodeBuilder, NodeOptions, StartError, backup_job, ops, recovery};
 
 pub use init::init_cluster;
+use memory::NodeMemory;
 use peer_files::PeerFiles;
 pub use restricted::Firewall;
 pub(crate) use restricted::{NetworkMode, RestrictedNet};
@@ -64,6 +66,7 @@ pub(crate) struct Started {
     net: Option<Arc<NodeNet>>,
     filtered: Option<Arc<RestrictedNet>>,
     running: Option<Arc<Running>>,
+    backup: Option<aspen_backup::BackupPlan>,
     #[cfg(feature = "etcd")]
     etcd: Option<Arc<aspen_etcd::server::Server>>,
 }
@@ -102,6 +105,7 @@ impl Started {
             net: None,
             filtered: None,
             running: None,
+            backup: None,
             #[cfg(feature = "etcd")]
             etcd: None,
         })
@@ -120,7 +124,8 @@ impl Started {
         )
         .await?;
         let backup_to = backup_job::destination(&self.open).await?;
-        let storage = Storage::open(&self.dir, self.config.head_bytes_max).await?;
+        let memory = NodeMemory::new(self.open.memory_bytes_max, self.config.head_bytes_max);
+        let storage = Storage::open(&self.dir, memory).await?;
         let storage = self.storage.insert(Arc::new(storage)).clone();
         let log = storage.log();
         let is_back = self.dir.identity().cluster.is_some();
@@ -164,7 +169,7 @@ impl Started {
             self.etcd = Some(listeners.serve(&node, &monitor));
         }
         node.start_tasks(files.map(|files| files as Arc<dyn PeerSink>));
-        backup_to.inspect(|destination| backup_job::start(&node, destination, &self.open));
+        self.backup = backup_to.map(|to| backup_job::start(&node, &to, &self.open));
         node.start_task(ignored_settings::warn(node.core().clone(), self.config.clone()));
         #[cfg(feature = "discovery")]
         self.net.iter().for_each(|net| discovery::announce(&self.config, net.clone(), &node));
@@ -269,7 +274,7 @@ impl Started {
         monitor: Arc<ops::Monitor>,
     ) -> Result<(), StartError> {
         let Some(address) = self.config.ops_listen else { return Ok(()) };
-        let listener = TcpListener::bind(address).await;
+        let listener = network::listen_tcp(address).await;
         let listener =
             listener.map_err(|error| StartError::Ops { address, detail: error.to_string() })?;
         let route = move |path: String| -> BoxFuture<'static, _> {
@@ -296,6 +301,14 @@ impl Started {
         if runtime::timeout(limit, server.drain()).await.is_err() {
             tracing::warn!(?limit, "closing the connections of etcd clients that have not left");
         }
+        self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
+    }
+
+    /// Lets a continuous backup catch up, within a third of the time that is left for the stop.
+    pub(crate) async fn flush_backup(&mut self) {
+        let Some(plan) = self.backup.take() else { return };
+        let (began, limit) = (runtime::now(), Duration::from_millis(self.config.drain_ms / 3));
+        backup_job::flush(&plan, limit).await;
         self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
     }
 

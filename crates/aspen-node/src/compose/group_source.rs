@@ -51,6 +51,12 @@ pub trait GroupSource: Send + Sync + 'static {
         None
     }
 
+    /// Returns how many bytes of log entries all groups together may keep in memory. By default,
+    /// only each group has a limit.
+    fn entry_bytes_max(&self) -> Option<usize> {
+        None
+    }
+
     /// Gives checksums to the states that are created from now on.
     fn enable_checksums(&self) {}
 

@@ -87,6 +87,9 @@ impl OpenNode {
     pub async fn open(settings: Settings, parts: Parts) -> Result<Self, OpenError> {
         let Parts { links, transport, log, source, disk } = parts;
         let host = RaftHost::new(links.record().id, transport.clone(), settings.raft.clone());
+        if let Some(bytes_max) = source.entry_bytes_max() {
+            host.limit_entry_memory(bytes_max);
+        }
         let running = Arc::new(Running::new(host));
         match open_groups(&running.host, &log, &*source).await {
             Ok(meta) => {
@@ -177,6 +180,7 @@ impl OpenNode {
             certificate_problem: Mutex::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
+            lost_files: Default::default(),
         };
         core.host.groups().iter().for_each(|group| core.proposals.begin(group.id()));
         Ok(ComposedNode::new(core, self.running, self.settings.disk_check_every))

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::machine_memory::default_budget;
 use super::settings::Setting;
 use super::{Config, ConfigError, Kind, NodeOptions, OPEN_NAMES, OpenSettings, SETTINGS};
 
@@ -32,6 +33,9 @@ const LISTS: [&str; 3] = ["advertise", "peer", "lookup_dht"];
 
 /// Settings whose host name is resolved once, when it is read.
 const LISTENERS: [&str; 2] = ["listen", "ops_listen"];
+
+/// The default of `head_bytes_max` in a server with a memory budget.
+const SERVER_HEAD_BYTES: i64 = 48 * 1024 * 1024;
 
 /// Layers of settings; each overrides the ones before it.
 #[derive(Clone, Debug, Default)]
@@ -91,6 +95,19 @@ impl Layers {
         settings: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, ConfigError> {
         settings.into_iter().try_fold(self, |layers, (name, text)| layers.text(origin, name, text))
+    }
+
+    /// Sizes the node for its machine or container, unless the layers so far have sized it.
+    #[must_use]
+    pub fn sized_for_machine(mut self) -> Self {
+        if !self.merged.contains_key("head_bytes_max") {
+            let default = || Value::Integer(default_budget(1).unwrap_or(0) as i64);
+            let budget = self.merged.entry("memory_bytes_max").or_insert_with(default);
+            if budget.as_integer() != Some(0) {
+                self.merged.insert("head_bytes_max".to_owned(), SERVER_HEAD_BYTES.into());
+            }
+        }
+        self
     }
 
     /// Warnings about variables that were ignored.

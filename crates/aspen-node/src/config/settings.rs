@@ -323,10 +323,20 @@ frozen {
 }
 // New settings go here. Each gets a method of the same name on `NodeBuilder`.
 open {
+    /// The memory for all memtables and caches of the node, in bytes: at least 64 MiB, or 0 to size
+    /// them by `head_bytes_max`. More memory speeds up large stores. The default is 0 in an
+    /// embedded node or if `head_bytes_max` is set, and otherwise a quarter of the machine's or the
+    /// container's memory.
+    memory_bytes_max: usize = 0, Integer;
     /// How long the cluster waits after the last member is upgraded before it finishes the upgrade,
     /// in milliseconds (0: never). The longest value of any member applies. Nodes can be downgraded
     /// until then; new features become available afterwards.
     upgrade_finish_after_ms: u64 = upgrade::FINISH_AFTER_DEFAULT.as_millis() as u64, Integer;
+    /// How long a request or a join waits for a connection to another node, in milliseconds.
+    connect_timeout_ms: u64 = 1_000, Integer;
+    /// How long a connection to this node may be silent before it is closed, in milliseconds. A
+    /// longer timeout survives longer stalls, but detects a dead peer later.
+    idle_timeout_ms: u64 = 1_000, Integer;
     /// How often the replicas of each group that this node leads are compared, in milliseconds (0:
     /// never). A comparison also reads all stored data, so it finds damage that no request meets.
     verify_every_ms: u64 = crate::integrity::VERIFY_EVERY_DEFAULT.as_millis() as u64, Integer;

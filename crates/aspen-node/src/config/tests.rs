@@ -341,3 +341,18 @@ fn lists_can_be_arrays_and_addresses_can_be_names() {
     assert_eq!(from_file(&config.to_toml().unwrap()), Ok(config));
     assert!(from_file("advertise = [7400]").unwrap_err().contains("string in quotes"));
 }
+
+#[test]
+fn a_server_follows_its_machine_unless_a_setting_sizes_it() {
+    let sizes = |settings: &[(&str, &str)]| {
+        let layers = Layers::new().texts("flag", settings.iter().copied()).unwrap();
+        let NodeOptions { config, open } = layers.sized_for_machine().build_options().unwrap();
+        open.validate().map(|()| (open.memory_bytes_max, config.head_bytes_max))
+    };
+    assert_eq!(sizes(&[]).unwrap().0, super::machine_memory::default_budget(1).unwrap_or(0));
+    assert_eq!(sizes(&[("head_bytes_max", "1048576")]).unwrap(), (0, 1 << 20));
+    assert_eq!(sizes(&[("memory_bytes_max", "0")]).unwrap(), (0, 24 << 20));
+    assert_eq!(sizes(&[("memory_bytes_max", "1073741824")]).unwrap(), (1 << 30, 48 << 20));
+    let error = sizes(&[("memory_bytes_max", "512")]).unwrap_err().to_string();
+    assert!(error.contains("memory_bytes_max") && error.contains("67108864"), "{error}");
+}

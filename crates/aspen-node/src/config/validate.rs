@@ -6,6 +6,7 @@ use std::path::Path;
 use aspen_core::is_host_and_port;
 use aspen_sharding::ShardCount;
 
+use super::machine_memory::MEMORY_BYTES_MIN;
 use super::{Config, ConfigError, DiscoverSetting, OpenSettings, ReachSetting, list_items};
 use crate::compose::Founding;
 
@@ -266,6 +267,18 @@ impl OpenSettings {
                 "etcd_listen_client_urls",
                 "needs the `etcd` feature",
             ));
+        }
+        if (1..MEMORY_BYTES_MIN).contains(&self.memory_bytes_max) {
+            let detail = format!("must be 0, or at least {MEMORY_BYTES_MIN} (MEMORY_BYTES_MIN)");
+            return Err(ConfigError::invalid("memory_bytes_max", detail));
+        }
+        for (name, ms) in [
+            ("connect_timeout_ms", self.connect_timeout_ms),
+            ("idle_timeout_ms", self.idle_timeout_ms),
+        ] {
+            if !(500..=60_000).contains(&ms) {
+                return Err(ConfigError::invalid(name, "must be between 500 and 60000"));
+            }
         }
         crate::backup_job::validate(self)?;
         if self.secondary_cookie.is_some() && self.secondary_cookie_file.is_some() {

@@ -14,11 +14,19 @@ pub(crate) fn state_options(group: GroupId, head_bytes_max: usize, shards: usize
     let default = StateOptions::default();
     if group == GroupId::META {
         let head_bytes_max = head_bytes_max.min(META_HEAD_BYTES);
-        return StateOptions { head_bytes_max, readers: 1, ..default };
+        return StateOptions {
+            head_bytes_max,
+            readers: 1,
+            warm_bytes_max: META_HEAD_BYTES,
+            summary_bytes_max: META_HEAD_BYTES / 4,
+            writer_cache_bytes: META_HEAD_BYTES,
+            reader_cache_bytes: META_HEAD_BYTES / 4,
+            ..default
+        };
     }
     // The etcd keyspace gets no smaller when the shards get more.
     let shards = if group == GroupId::ETCD { 1 } else { shards };
-    let share = |whole: usize| whole * FULL_SHARDS / shards.max(FULL_SHARDS);
+    let share = |whole: usize| whole.saturating_mul(FULL_SHARDS) / shards.max(FULL_SHARDS);
     StateOptions {
         head_bytes_max: share(head_bytes_max).max(HEAD_BYTES_MIN.min(head_bytes_max)),
         readers: share(default.readers).max(1),
@@ -31,6 +39,15 @@ pub(crate) fn state_options(group: GroupId, head_bytes_max: usize, shards: usize
             / FULL_SHARDS as u64,
         ..default
     }
+}
+
+/// Counts the shards of a group's generation: the others are gone after a resize.
+pub(crate) fn sibling_count<'a>(
+    group: GroupId,
+    held: impl IntoIterator<Item = &'a GroupId>,
+) -> usize {
+    let shards = held.into_iter().filter(|other| ![GroupId::META, GroupId::ETCD].contains(other));
+    shards.filter(|other| other.generation() == group.generation()).count()
 }
 
 #[cfg(test)]

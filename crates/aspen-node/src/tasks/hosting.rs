@@ -11,6 +11,7 @@ use aspen_sharding::ShardPlacement;
 use super::idle_period::IdlePeriod;
 use crate::compose::open_group;
 use crate::core::Core;
+use crate::data_dir::sibling_count;
 use crate::peers::remote::members_of;
 use crate::registry::{GroupEra, Registry};
 use crate::{etcd, integrity};
@@ -73,7 +74,7 @@ async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<Grou
     let placed = placed_here(core, &latest);
     for group in missing.into_iter().filter(|group| placed.contains(group)) {
         integrity::enable_for_new_states(core, &latest).await;
-        if open(core, group, placed.len()).await {
+        if open(core, group, sibling_count(group, &placed)).await {
             core.proposals.begin(group);
         } else {
             later.insert(group, runtime::now() + OPEN_AGAIN_AFTER);
