@@ -25,9 +25,15 @@ pub(super) fn key(args: &BenchArgs, number: u64) -> Result<Key, CliError> {
     Key::new(key_bytes(args, number)).map_err(|error| CliError::Invalid(error.to_string()))
 }
 
-/// Every key that is loaded.
-pub(super) fn all(args: &BenchArgs) -> KeyRange {
-    KeyRange::half_open(key_bytes(args, 0), key_bytes(args, args.keys))
+/// The last `count` keys that are loaded.
+pub(super) fn last(args: &BenchArgs, count: u64) -> KeyRange {
+    KeyRange::half_open(key_bytes(args, args.keys - count), key_bytes(args, args.keys))
+}
+
+/// An unused key, which sorts after the loaded ones and which `--watches` covers.
+pub(super) fn fresh(random: &mut Random) -> Result<Key, CliError> {
+    Key::new(format!("kt{:016x}", random.next()))
+        .map_err(|error| CliError::Invalid(error.to_string()))
 }
 
 /// The number of a random key.

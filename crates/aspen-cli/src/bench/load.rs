@@ -18,7 +18,10 @@ const BATCH_BYTES: u64 = 128 * 1024;
 /// How many batches are in flight.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// Loads the keys that the store lacks at the end of the sequence.
+/// The most keys in a batch.
+const BATCH_KEYS: u64 = 1_000;
+
+/// Loads the keys unless the last ones are present: counting all of them would be a long read.
 pub(super) async fn load_missing(
     store: &Arc<dyn Target>,
     args: &BenchArgs,
@@ -29,10 +32,14 @@ pub(super) async fn load_missing(
     if args.workload == Workload::Queue {
         return queue::load(store, args, &mut Random::new()).await;
     }
-    let all = ScanRequest::new(keys::all(args));
-    let count = ScanRequest { projection: Projection::CountOnly, ..all };
-    let present = store.scan(count).await?.count;
-    if present < args.keys {
+    if args.workload == Workload::Churn {
+        queue::load(store, args, &mut Random::new()).await?;
+    }
+    // A load that has reached the last key can have gaps only in the batches that were in flight.
+    let expected = args.keys.min(BATCH_KEYS * IN_FLIGHT_MAX as u64);
+    let last = ScanRequest::new(keys::last(args, expected));
+    if store.scan(ScanRequest { projection: Projection::CountOnly, ..last }).await?.count < expected
+    {
         eprintln!("aspen: loading {} keys", args.keys);
         load(store, args, 0).await?;
     }
@@ -46,7 +53,7 @@ pub(super) async fn load(
     args: &BenchArgs,
     first: u64,
 ) -> Result<Measured, CliError> {
-    let batch_keys = (BATCH_BYTES / u64::from(args.value_bytes.max(64))).clamp(1, 1_000);
+    let batch_keys = (BATCH_BYTES / u64::from(args.value_bytes.max(64))).clamp(1, BATCH_KEYS);
     let (mut random, mut measured) = (Random::new(), Measured::new());
     let started = runtime::now();
     let mut running = VecDeque::new();

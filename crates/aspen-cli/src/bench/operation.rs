@@ -12,6 +12,9 @@ use super::{Target, keys, queue, series, transaction};
 use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
 
+/// How long the expiring keys of `churn` live.
+const CHURN_TTL_MS: u64 = 30_000;
+
 /// The outcome of an operation that did not fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -49,6 +52,7 @@ pub(super) async fn run(
         Workload::Load | Workload::Watch | Workload::IndexVsScan | Workload::TsIngest => {
             put(store, key, value(random, args)?).await
         }
+        Workload::Churn => put_short_lived(store, args, random).await,
         Workload::Put2 => put_two(store, args, random).await,
         Workload::GetLinearizable | Workload::YcsbC => {
             get(store, key, Consistency::Linearizable).await
@@ -59,12 +63,20 @@ pub(super) async fn run(
     }
 }
 
-/// Replaces a share of the operations of a mixed workload by reads.
+/// Replaces a share of the operations of a mixed workload by those of others.
 pub(super) fn choose(workload: Workload, random: &mut Random) -> Workload {
     let reads_percent = match workload {
         Workload::YcsbA | Workload::YcsbF => 50,
         Workload::Mixed => 80,
         Workload::YcsbB => 95,
+        Workload::Churn => {
+            return match random.below(10) {
+                0 => Workload::Scan100,
+                1 => Workload::Queue,
+                2 | 3 => Workload::Churn,
+                _ => choose(Workload::Mixed, random),
+            };
+        }
         _ => return workload,
     };
     if random.below(100) < reads_percent { Workload::GetLinearizable } else { workload }
@@ -72,6 +84,23 @@ pub(super) fn choose(workload: Workload, random: &mut Random) -> Workload {
 
 async fn put(store: &dyn KeyValueStore, key: Key, value: Value) -> Result<Outcome, CliError> {
     store.set(key, value).await?;
+    Ok(Outcome::Done)
+}
+
+/// Sets a new key, and either deletes it or lets it expire.
+async fn put_short_lived(
+    store: &dyn KeyValueStore,
+    args: &BenchArgs,
+    random: &mut Random,
+) -> Result<Outcome, CliError> {
+    let (key, value) = (keys::fresh(random)?, value(random, args)?);
+    if random.below(2) == 0 {
+        let operations = vec![Operation::PutTtl { key, value, ttl_ms: CHURN_TTL_MS }];
+        store.write(WriteCommand::Batch { operations }).await?;
+    } else {
+        store.set(key.clone(), value).await?;
+        store.delete(key).await?;
+    }
     Ok(Outcome::Done)
 }
 

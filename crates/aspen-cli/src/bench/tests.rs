@@ -277,3 +277,16 @@ async fn the_queue_keeps_its_backlog() {
         assert_eq!((status.ready, status.in_flight), (queue::BACKLOG, 0));
     }
 }
+
+#[tokio::test]
+async fn churn_leaves_only_keys_that_expire() {
+    let store: Arc<dyn Target> = Arc::new(MemoryStore::new());
+    let (args, mut random) = (args(Workload::Churn), random::Random::new());
+    load::load_missing(&store, &args).await.unwrap();
+    for _ in 0..300 {
+        operation::run(&store, &args, &mut random).await.unwrap();
+    }
+    let fresh = aspen_core::ScanRequest::new(aspen_core::KeyRange::prefix("kt"));
+    let left = store.scan(fresh).await.unwrap().entries;
+    assert!(!left.is_empty() && left.iter().all(|entry| entry.lease.is_some()));
+}

@@ -45,6 +45,9 @@ pub(crate) enum Workload {
     YcsbF,
     /// Send a message to a shared queue with a backlog of 256, then receive and acknowledge one.
     Queue,
+    /// 60% `mixed`, and 10% each: `scan-100`, `queue`, a new key that expires after 30 s, and a new
+    /// key that is deleted at once. The amount of live data stays constant.
+    Churn,
     /// Set a key that no other client writes, and wait for a watch to report the change.
     Watch,
     /// Load records, then compare finding them by scan and by index. Uses one client and prints one
