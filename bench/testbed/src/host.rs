@@ -22,6 +22,8 @@ const TUNSETOFFLOAD: Opcode = opcode::write::<u32>(b'T', 208);
 /// `TUN_F_CSUM | TUN_F_TSO4 | TUN_F_USO4 | TUN_F_USO6`: checksums and segmentation are offloaded,
 /// as with a real network card. Otherwise the router's cost per packet would bound bulk transfers.
 const OFFLOADS: usize = 0x63;
+/// `TUN_F_CSUM` alone, so that a faulty link loses and paces single packets, not batches.
+const CHECKSUM_OFFLOAD: usize = 0x01;
 
 /// `struct ifreq`, as `TUNSETIFF` uses it.
 #[repr(C, align(8))]
@@ -39,7 +41,7 @@ pub struct Host {
 
 impl Host {
     /// Creates a host and its device, and moves the calling thread into it.
-    pub fn create(number: u8) -> io::Result<(Self, File)> {
+    pub fn create(number: u8, has_faults: bool) -> io::Result<(Self, File)> {
         // SAFETY: only unsharing the file descriptor table is unsafe.
         unsafe { unshare_unsafe(UnshareFlags::NEWNET) }?;
         let namespace = File::open("/proc/thread-self/ns/net")?;
@@ -49,8 +51,9 @@ impl Host {
         let mut request = InterfaceRequest { name, flags: TUN_FLAGS, padding: [0; 22] };
         // SAFETY: the request has the layout of the `struct ifreq` that this opcode takes.
         unsafe { ioctl(&device, Updater::<TUNSETIFF, _>::new(&mut request)) }?;
+        let offloads = if has_faults { CHECKSUM_OFFLOAD } else { OFFLOADS };
         // SAFETY: this opcode takes its flags as an integer.
-        unsafe { ioctl(&device, IntegerSetter::<TUNSETOFFLOAD>::new_usize(OFFLOADS)) }?;
+        unsafe { ioctl(&device, IntegerSetter::<TUNSETOFFLOAD>::new_usize(offloads)) }?;
         let address = Ipv4Addr::new(SUBNET[0], SUBNET[1], SUBNET[2], number);
         ip(&format!("address add {address}/24 dev tun0"))?;
         ip("link set tun0 up txqueuelen 10000")?;

@@ -1,4 +1,4 @@
-//! Forwards IPv4 packets between the hosts after a fixed delay.
+//! Forwards IPv4 packets between the hosts through their uplinks, and after a fixed delay.
 //!
 //! It runs in user space because many virtual machines' kernels lack netem.
 
@@ -7,12 +7,14 @@ use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::num::NonZeroU64;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::host::{OFFLOAD_HEADER_BYTES, SUBNET};
+use crate::link::{LinkFaults, Uplink};
 
 /// With offloads, several segments travel as one packet.
 const PACKET_BYTES_MAX: usize = OFFLOAD_HEADER_BYTES + 64 * 1024;
@@ -36,10 +38,15 @@ pub fn prioritize() -> io::Result<()> {
 }
 
 /// Routes until a device fails. `devices[n - 1]` belongs to host `n`.
-pub fn run(devices: &[File], delay: Duration) -> io::Result<Infallible> {
+pub fn run(
+    devices: &[File],
+    delay: Duration,
+    faults: &OnceLock<LinkFaults>,
+) -> io::Result<Infallible> {
     prioritize()?;
     let mut polled: Vec<_> = devices.iter().map(|it| PollFd::new(it, PollFlags::IN)).collect();
     let mut queue = VecDeque::<Packet<'_>>::new();
+    let mut links: Vec<_> = (0..devices.len()).map(Uplink::new).collect();
     let mut buffer = [0; PACKET_BYTES_MAX];
     loop {
         let wait = queue.front().map(|next| next.due.saturating_duration_since(Instant::now()));
@@ -47,12 +54,18 @@ pub fn run(devices: &[File], delay: Duration) -> io::Result<Infallible> {
             Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        for (mut device, _) in devices.iter().zip(&polled).filter(|it| !it.1.revents().is_empty()) {
+        let faults = faults.get().copied().unwrap_or_default();
+        let hosts = devices.iter().zip(&mut links).zip(&polled);
+        for ((mut device, link), _) in hosts.filter(|(_, polled)| !polled.revents().is_empty()) {
             while let Ok(len) = device.read(&mut buffer) {
                 let destination = destination(&buffer[..len], devices);
-                if let Some(destination) = destination.filter(|_| queue.len() < QUEUE_PACKETS_MAX) {
-                    let (due, bytes) = (Instant::now() + delay, buffer[..len].to_vec());
-                    queue.push_back(Packet { due, destination, bytes });
+                if let Some(destination) = destination.filter(|_| queue.len() < QUEUE_PACKETS_MAX)
+                    && let Some(sent) =
+                        link.send(len - OFFLOAD_HEADER_BYTES, Instant::now(), faults)
+                {
+                    let (due, bytes) = (sent + delay, buffer[..len].to_vec());
+                    let place = queue.partition_point(|queued| queued.due <= due);
+                    queue.insert(place, Packet { due, destination, bytes });
                 }
             }
         }

@@ -91,6 +91,7 @@ pub(super) fn bench(
         command.args(load.rate.map(|rate| format!("--rate={rate}")));
         command.args(load.client_options.flags());
     }
+    command.args((workload == "churn").then_some("--watches=16"));
     output_within(&mut command, limit)
 }
 

@@ -32,6 +32,11 @@ impl ClientOptions {
         flags.into_iter().flatten().collect()
     }
 
+    /// Makes no warm-up the default.
+    pub(super) fn without_warm_up(self) -> Self {
+        Self { warm_up: self.warm_up.or(Some(0)), ..self }
+    }
+
     /// Returns the time that `--warm-up` adds to a driver's time limit.
     pub(super) fn extra_time(self) -> Duration {
         Duration::from_secs(self.warm_up.unwrap_or(0))
@@ -42,16 +47,17 @@ impl ClientOptions {
         let (has_clients, picks_keys) = match measurement {
             Measurement::Clients(Workload::IndexVsScan)
             | Measurement::Restart
+            | Measurement::CatchUp
             | Measurement::Transfer
             | Measurement::LongScan => (false, false),
             Measurement::Clients(workload) => (true, workload.picks_keys()),
             Measurement::Etcd(..) => (true, false),
-            Measurement::Scaling => (true, true),
+            Measurement::Scaling | Measurement::Sustained => (true, true),
         };
         if !has_clients && !self.flags().is_empty() {
             return Err(Failure::new(
                 "--processes, --distribution and --warm-up do not apply to `restart`, \
-                 `index-vs-scan` or `transfer`",
+                 `index-vs-scan`, `catch-up` or `transfer`",
             ));
         }
         if !picks_keys && self.distribution.is_some() {

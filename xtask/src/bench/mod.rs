@@ -1,6 +1,8 @@
 //! `cargo xtask bench`: measurements of Aspen, and of a peer on the same machine in the same run.
 
+mod alone;
 mod aspen;
+mod catch_up;
 mod client_options;
 mod etcd;
 mod free_port;
@@ -19,11 +21,14 @@ mod row;
 mod rows;
 mod scaling;
 mod scratch;
+mod subject;
+mod sustained;
 mod table;
 mod testbed;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod usage;
 mod workload;
 
 pub(crate) use guard::build as build_commit;
@@ -36,7 +41,7 @@ use peer::{Driver, Peer};
 use report::Report;
 use std::path::PathBuf;
 use std::time::Duration;
-use testbed::Testbed;
+use testbed::{LinkOptions, Testbed};
 use workload::{Measurement, Workload};
 
 const CLIENTS_DEFAULT: [u64; 4] = [1, 16, 64, 256];
@@ -51,11 +56,18 @@ pub(crate) struct BenchArguments {
     /// How many clients, each with one request in flight; one row for each of the numbers given.
     #[arg(long, value_delimiter = ',', default_values_t = CLIENTS_DEFAULT)]
     #[arg(default_values_if("guard", IsPresent, ["1", "64"]))]
+    #[arg(default_value_if("workload", "sustained", "256"))]
     clients: Vec<u64>,
+    /// The windows of `sustained`, each of --seconds (default: put:12,mixed,get-linearizable:2).
+    /// That run defaults to 256 clients, 30 seconds and 5,000,000 keys.
+    #[arg(long, value_name = "WORKLOAD[:COUNT]", value_delimiter = ',')]
+    #[arg(value_parser = sustained::parse_windows)]
+    windows: Vec<(Workload, u16)>,
     #[command(flatten)]
     client_options: ClientOptions,
     /// Compare the working tree with this commit, and fail when an operation has become dearer.
     /// Unless told otherwise: puts, gets and scans with 1 and 64 clients, for 5 s in each turn.
+    /// A directory with built programs can stand for the commit.
     #[arg(long, value_name = "COMMIT", num_args = 0..=1, default_missing_value = "main")]
     #[arg(conflicts_with_all = ["peer", "json"])]
     guard: Option<String>,
@@ -77,12 +89,19 @@ pub(crate) struct BenchArguments {
     /// milliseconds between any two. Needs Linux and root.
     #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
     rtt: Option<Duration>,
+    #[command(flatten)]
+    link: LinkOptions,
+    /// The `memory_bytes_max` of each of Aspen's nodes, in MiB (default: a quarter of the machine
+    /// for all together). 0, the default with --guard, gives the caches of an embedded node.
+    #[arg(long, value_name = "MIB", default_value_if("guard", IsPresent, "0"))]
+    memory_mib: Option<u32>,
     /// Add this many milliseconds to every sync of every node. Needs Linux 5.19 and root.
     #[arg(long, value_name = "MS", value_parser = testbed::parse_delay)]
     sync_delay: Option<Duration>,
     /// How long each row is measured. Longer evens out background work; 5 is enough for a look.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     #[arg(default_value_if("guard", IsPresent, "5"))]
+    #[arg(default_value_if("workload", "sustained", "30"))]
     seconds: u64,
     /// How often each row is measured. The table shows medians, and the range of the ratios.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
@@ -90,6 +109,7 @@ pub(crate) struct BenchArguments {
     runs: u16,
     /// How many keys are loaded before and picked from.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(default_value_if("workload", "sustained", "5000000"))]
     keys: u64,
     /// How many neighbouring keys share a partition, and so a shard, of Aspen. From 100 on a scan
     /// asks one shard; with as many as there are keys all are in one.
@@ -105,7 +125,7 @@ pub(crate) struct BenchArguments {
     #[arg(long, value_enum)]
     peer: Option<Peer>,
     /// Drive Aspen through its gateway, with the same etcd client as the peer.
-    #[arg(long, value_enum, requires = "peer", conflicts_with = "partition_keys")]
+    #[arg(long, value_enum, conflicts_with_all = ["rate", "processes", "guard", "partition_keys"])]
     protocol: Option<Protocol>,
     /// With --protocol: keep this many watches of other keys open.
     #[arg(long, default_value_t = 0, requires = "protocol")]
@@ -114,6 +134,10 @@ pub(crate) struct BenchArguments {
     /// longer to build.
     #[arg(long)]
     dist: bool,
+    /// Measure the `aspen` and `aspen-node` in this directory instead of building them. A peer's
+    /// driver, such as `peer-etcd`, is also taken from there if it exists.
+    #[arg(long, value_name = "DIR", conflicts_with = "dist")]
+    programs: Option<PathBuf>,
     /// Append one JSON object per row to this file.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -126,7 +150,7 @@ pub(crate) struct BenchArguments {
 /// A protocol of Aspen's gateway.
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum Protocol {
-    /// etcd's gRPC API. Needs --peer etcd.
+    /// etcd's gRPC API. Needs --peer etcd, except in `sustained` and `catch-up`.
     Etcd,
 }
 
@@ -151,6 +175,7 @@ struct Load {
 pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     arguments.check_cluster()?;
     arguments.check_peer()?;
+    alone::check(arguments)?;
     for measurement in &arguments.workload {
         arguments.client_options.check(*measurement)?;
     }
@@ -159,6 +184,9 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
     let testbed = &arguments.testbed()?;
     let (clients, runs) = (&arguments.clients, arguments.runs);
     let plan = Plan { workloads: &workloads, clients, runs, load, testbed };
+    if alone::is_selected(arguments) {
+        return alone::measure(arguments, plan);
+    }
     if arguments.protocol.is_some() {
         return gateway::measure(arguments, plan);
     }
@@ -172,7 +200,8 @@ pub(crate) fn run(arguments: &BenchArguments) -> Outcome {
                  `long-scan`",
             ));
         }
-        let base = guard::build(commit, arguments.profile())?;
+        let base = Binaries::prebuilt(commit.as_ref())
+            .or_else(|_| guard::build(commit, arguments.profile()))?;
         return guard::compare(&BenchRun::prepare(arguments)?, &base, plan, arguments.margin);
     }
     let mut run = BenchRun::prepare(arguments)?;
@@ -215,15 +244,30 @@ impl BenchRun {
     /// Builds everything first, so that no compiler runs beside a measurement.
     fn prepare(arguments: &BenchArguments) -> Outcome<Self> {
         let interrupt = Interrupt::install()?;
-        let peer = arguments.peer.map(Driver::build).transpose()?;
+        if arguments.peer == Some(Peer::Etcd) {
+            crate::exec::require("etcd", "most distributions have a package; use 3.5.30 or later")?;
+        }
+        let programs = arguments.programs.as_deref();
+        let driver = |peer| {
+            programs
+                .and_then(|dir| Driver::prebuilt(peer, dir))
+                .map_or_else(|| Driver::build(peer), Ok)
+        };
+        let peer = arguments.peer.or(arguments.protocol.map(|Protocol::Etcd| Peer::Etcd));
+        let peer = peer.map(driver).transpose()?;
         // Otherwise every commit would rebuild the programs.
         crate::exec::set_for_cargo("ASPEN_BUILD_COMMIT", "");
-        let binaries = Binaries::build(arguments.profile())?;
+        let binaries =
+            programs.map_or_else(|| Binaries::build(arguments.profile()), Binaries::prebuilt)?;
         // The build's dirty pages would be written during the first rows.
         crate::exec::run(&mut std::process::Command::new("sync"))?;
         let scratch = arguments.scratch();
         let report = Report::new(arguments.json.clone());
         Ok(Self { binaries, peer, scratch, report, interrupt })
+    }
+
+    fn driver(&self) -> Outcome<&Driver> {
+        self.peer.as_ref().ok_or_else(|| Failure::new("this measurement needs --peer etcd"))
     }
 
     fn rows(&mut self, plan: Plan<'_>) -> Outcome {
@@ -306,23 +350,24 @@ impl BenchArguments {
     }
 
     fn testbed(&self) -> Outcome<Testbed> {
-        if self.rtt.is_none() && self.sync_delay.is_none() {
-            return Ok(Testbed::default());
-        }
-        let others = self
-            .workload
-            .iter()
-            .filter(|it| {
-                matches!(it, Measurement::Transfer | Measurement::LongScan | Measurement::Etcd(..))
-            })
-            .count();
-        if self.rows().len() + others < self.workload.len() {
-            let refusal =
-                "--rtt and --sync-delay do not apply to `restart`, `index-vs-scan` or `scaling`";
-            return Err(Failure::new(refusal));
+        let is_slow = self.rtt.or(self.sync_delay).is_some() || self.link != LinkOptions::default();
+        let local = [
+            Measurement::Restart,
+            Measurement::Clients(Workload::IndexVsScan),
+            Measurement::Scaling,
+        ];
+        let has_memory = self.memory_mib.is_some() && self.guard.is_none();
+        if (is_slow || has_memory) && local.iter().any(|local| self.workload.contains(local)) {
+            return Err(Failure::new(
+                "--rtt, --loss, --bandwidth, --sync-delay and --memory-mib do not apply to \
+                 `restart`, `index-vs-scan` or `scaling`",
+            ));
         }
         let (rtt, sync_delay) = (self.rtt.unwrap_or_default(), self.sync_delay.unwrap_or_default());
-        Testbed::start(self.nodes, rtt, sync_delay, &self.scratch())
+        let start = || Testbed::start(self.nodes, rtt, self.link, sync_delay, &self.scratch());
+        let mut testbed = if is_slow { start()? } else { Testbed::default() };
+        testbed.hosts.memory_bytes = self.memory_mib.map(|mib| (mib as usize) << 20);
+        Ok(testbed)
     }
 
     fn load(&self) -> Load {
@@ -337,6 +382,8 @@ impl BenchArguments {
             Measurement::Clients(Workload::IndexVsScan)
             | Measurement::Etcd(..)
             | Measurement::LongScan
+            | Measurement::CatchUp
+            | Measurement::Sustained
             | Measurement::Restart
             | Measurement::Scaling
             | Measurement::Transfer => None,

@@ -5,7 +5,7 @@ use super::rows::measure_row;
 use super::scratch::Scratch;
 use super::workload::Workload;
 use super::{Load, etcd, free_port::free_ports, hiqlite, measuring};
-use crate::cluster::{Hosts, kill};
+use crate::cluster::Hosts;
 use crate::exec::{cargo, output_within, require, run};
 use crate::failure::{Failure, Outcome};
 use std::fs::File;
@@ -39,12 +39,13 @@ impl Peer {
     /// Returns whether its driver has the same workload, under the same name.
     pub(super) fn has(self, workload: Workload) -> bool {
         use Workload::{
-            GetLinearizable, IndexVsScan, Put, Put2, Queue, TsIngest, TsRollup, TxnLong,
+            Churn, GetLinearizable, IndexVsScan, Put, Put2, Queue, TsIngest, TsRollup, TxnLong,
         };
         match self {
-            Self::Etcd => {
-                !matches!(workload, Put2 | TxnLong | Queue | IndexVsScan | TsIngest | TsRollup)
-            }
+            Self::Etcd => !matches!(
+                workload,
+                Churn | Put2 | TxnLong | Queue | IndexVsScan | TsIngest | TsRollup
+            ),
             Self::Hiqlite => matches!(workload, Put | GetLinearizable),
         }
     }
@@ -60,7 +61,6 @@ impl Driver {
     /// Builds it, or says what is missing.
     pub(super) fn build(peer: Peer) -> Outcome<Self> {
         if peer == Peer::Etcd {
-            require("etcd", "most distributions have a package; use 3.5.30 or later")?;
             require("protoc", "Debian's protobuf-compiler and libprotobuf-dev provide it")?;
         }
         let name = format!("peer-{}", peer.name());
@@ -69,6 +69,12 @@ impl Driver {
         let mut build = cargo(["build", "--release", "--locked", "--manifest-path"]);
         run(build.arg(package.join("Cargo.toml")).arg("--target-dir").arg(&target))?;
         Ok(Self { peer, program: target.join("release").join(name) })
+    }
+
+    /// Returns the driver in `dir`, if there is one.
+    pub(super) fn prebuilt(peer: Peer, dir: &Path) -> Option<Self> {
+        let program = dir.join(format!("peer-{}", peer.name()));
+        program.is_file().then_some(Self { peer, program })
     }
 
     /// Runs one task of the driver against `cluster` and returns its output.
@@ -100,7 +106,7 @@ impl Driver {
 pub(super) struct Cluster {
     server: PathBuf,
     members: Vec<Member>,
-    endpoints: Vec<String>,
+    pub(super) endpoints: Vec<String>,
     hosts: Hosts,
 }
 
@@ -112,8 +118,14 @@ struct Member {
 }
 
 impl Cluster {
-    /// Starts `nodes` members below `dir`.
-    pub(super) fn start(driver: &Driver, dir: &Path, nodes: u64, hosts: &Hosts) -> Outcome<Self> {
+    /// Starts `nodes` members below `dir`. `flags` override the usual ones.
+    pub(super) fn start(
+        driver: &Driver,
+        dir: &Path,
+        nodes: u64,
+        hosts: &Hosts,
+        flags: &[&str],
+    ) -> Outcome<Self> {
         let count = usize::try_from(nodes).unwrap_or(usize::MAX);
         let ports = free_ports(count * 2)?;
         let (server, scheme) = match driver.peer {
@@ -126,10 +138,11 @@ impl Cluster {
         let mut cluster =
             Self { server, members: Vec::new(), endpoints: clients.to_vec(), hosts: hosts.clone() };
         for member in 0..count {
-            let arguments = match driver.peer {
+            let mut arguments = match driver.peer {
                 Peer::Etcd => etcd::member_arguments(dir, member, clients, peers),
                 Peer::Hiqlite => hiqlite::member_arguments(dir, member, clients, peers),
             };
+            arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
             let log = dir.join(format!("n{member}.log"));
             let process =
                 start_member(hosts.on_node(member as u64 + 1, &cluster.server), &arguments, &log)?;
@@ -154,14 +167,22 @@ impl Cluster {
 
     /// Starts every member again on its data.
     pub(super) fn start_again(&mut self) -> Outcome {
-        for (node, member) in (1..).zip(&mut self.members) {
-            let server = self.hosts.on_node(node, &self.server);
-            member.process = start_member(server, &member.arguments, &member.log)?;
-        }
+        (1..=self.members.len() as u64).try_for_each(|node| self.restart_member(node))
+    }
+
+    /// Kills one member. They count from 1.
+    pub(super) fn crash_member(&mut self, node: u64) {
+        end(&mut self.members[node as usize - 1].process);
+    }
+
+    pub(super) fn restart_member(&mut self, node: u64) -> Outcome {
+        let member = &mut self.members[node as usize - 1];
+        let server = self.hosts.on_node(node, &self.server);
+        member.process = start_member(server, &member.arguments, &member.log)?;
         Ok(())
     }
 
-    fn pids(&self) -> Vec<u32> {
+    pub(super) fn pids(&self) -> Vec<u32> {
         self.members.iter().map(|member| member.process.id()).collect()
     }
 }
@@ -173,7 +194,7 @@ impl Drop for Cluster {
 }
 
 fn end(process: &mut Child) {
-    let _ = kill(process.id());
+    let _ = process.kill();
     let _ = process.wait();
 }
 
@@ -211,7 +232,7 @@ impl<'d> MeasuredPeer<'d> {
     ) -> Outcome<Self> {
         let name = driver.peer.name();
         let scratch = Scratch::create(scratch, name)?;
-        let cluster = Cluster::start(driver, scratch.path(), load.nodes, hosts)?;
+        let cluster = Cluster::start(driver, scratch.path(), load.nodes, hosts, &[])?;
         cluster.wait_until_serving(driver, load).map_err(|cause| measuring(name, cause))?;
         let loaded = driver.run(&cluster, "load", 1, load, LOADS_WITHIN);
         loaded.map_err(|cause| measuring(name, cause))?;

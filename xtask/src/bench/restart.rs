@@ -109,7 +109,7 @@ pub(super) fn measure_etcd(
     interrupt.check()?;
     let scratch = Scratch::create(scratch, "etcd-restart")?;
     let load = load_of(value_bytes);
-    let mut cluster = Cluster::start(driver, scratch.path(), 1, &Hosts::default())?;
+    let mut cluster = Cluster::start(driver, scratch.path(), 1, &Hosts::default(), &[])?;
     cluster.wait_until_serving(driver, load).map_err(|cause| measuring("etcd", cause))?;
     driver
         .run(&cluster, "load", LOADERS, load, LOADS_WITHIN)

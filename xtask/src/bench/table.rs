@@ -99,7 +99,7 @@ fn attempts(row: &Row) -> String {
     row.attempts_per_commit.map_or_else(|| "-".to_string(), |attempts| format!("{attempts:.2}"))
 }
 
-fn ms(us: u64) -> String {
+pub(super) fn ms(us: u64) -> String {
     format!("{}.{:02}", us / 1000, us % 1000 / 10)
 }
 

@@ -15,12 +15,24 @@ use std::time::Duration;
 const DELAY_MS_MAX: f64 = 400.0;
 const SYNC_PROBE_WITHIN: Duration = Duration::from_secs(60);
 
+/// The faults of the network besides its delay.
+#[derive(Clone, Copy, Default, PartialEq, clap::Args)]
+pub(super) struct LinkOptions {
+    /// Drop this percentage of the packets in each direction, at random. Needs Linux and root.
+    #[arg(long, value_name = "PERCENT", value_parser = parse_loss)]
+    loss: Option<f64>,
+    /// Limit what each node, and the clients together, send, in Mbit/s. Needs Linux and root.
+    #[arg(long, value_name = "MBIT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    bandwidth: Option<u32>,
+}
+
 /// The hosts that both systems run on. By default, loopback and this machine's disk.
 #[derive(Default)]
 pub(super) struct Testbed {
     pub(super) hosts: Hosts,
     /// The measured time of a bare round trip and of a bare sync, in microseconds.
     bare_us: Option<(u64, u64)>,
+    link: LinkOptions,
     /// It exits when its input is closed, so it cannot outlive this process.
     _router: Option<Child>,
 }
@@ -30,6 +42,7 @@ impl Testbed {
     pub(super) fn start(
         nodes: u64,
         rtt: Duration,
+        link: LinkOptions,
         sync_delay: Duration,
         scratch: &Path,
     ) -> Outcome<Self> {
@@ -37,6 +50,7 @@ impl Testbed {
         let program = build()?;
         let mut router = Command::new(&program)
             .args(["route", &(nodes + 1).to_string(), &rtt.as_micros().to_string()])
+            .args([link.loss.unwrap_or(0.0).to_string(), link.bandwidth.unwrap_or(0).to_string()])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -47,10 +61,11 @@ impl Testbed {
             Failure::new("cannot create network namespaces; this needs root, `ip` and /dev/net/tun")
         })?;
         let slow_sync = slow_sync(&program, sync_delay);
-        let hosts = Hosts { namespaces: words.map(String::from).collect(), slow_sync };
+        let hosts =
+            Hosts { namespaces: words.map(String::from).collect(), slow_sync, memory_bytes: None };
         let sync_us = measure_sync(&hosts, &program, scratch)?;
         eprintln!("a bare round trip takes {rtt_us} µs, and a bare sync {sync_us} µs");
-        Ok(Self { hosts, bare_us: Some((rtt_us, sync_us)), _router: Some(router) })
+        Ok(Self { hosts, bare_us: Some((rtt_us, sync_us)), link, _router: Some(router) })
     }
 
     /// Adds the conditions to a row, and the lowest latency that they allow its workload.
@@ -58,6 +73,8 @@ impl Testbed {
         let Some((rtt_us, sync_us)) = self.bare_us else { return row };
         row.other.insert("rtt_us".to_owned(), rtt_us.into());
         row.other.insert("sync_us".to_owned(), sync_us.into());
+        row.other.extend(self.link.loss.map(|loss| ("loss_percent".to_owned(), loss.into())));
+        row.other.extend(self.link.bandwidth.map(|mbit| ("mbit_per_s".to_owned(), mbit.into())));
         // From the client to the leader, and from there to a follower.
         let read_us = if row.nodes > 1 { 2 * rtt_us } else { rtt_us };
         let write_us = read_us + sync_us;
@@ -99,6 +116,11 @@ pub(super) fn parse_delay(text: &str) -> Result<Duration, String> {
         Ok(ms) if (0.0..=DELAY_MS_MAX).contains(&ms) => Ok(Duration::from_secs_f64(ms / 1e3)),
         _ => Err(format!("expected 0 to {DELAY_MS_MAX} milliseconds, such as 0.5 or 10ms")),
     }
+}
+
+fn parse_loss(text: &str) -> Result<f64, &'static str> {
+    let percent = text.trim_end_matches('%').parse().ok();
+    percent.filter(|percent| (0.0..=50.0).contains(percent)).ok_or("expected 0 to 50 percent")
 }
 
 #[cfg(test)]

@@ -28,6 +28,39 @@ fn plan(testbed: &Testbed) -> Plan<'_> {
     Plan { workloads, clients: &[1, 4], runs: 1, load: LOAD, testbed }
 }
 
+fn parse(options: &str) -> Result<BenchArguments, clap::Error> {
+    let command = BenchArguments::augment_args(clap::Command::new("bench").no_binary_name(true));
+    BenchArguments::from_arg_matches(&command.try_get_matches_from(options.split(' '))?)
+}
+
+#[test]
+fn the_guard_and_the_sustained_run_have_their_own_defaults() {
+    let memory = |options| parse(options).unwrap().testbed().unwrap().hosts.memory_bytes;
+    assert_eq!(["--guard", "--workload put"].map(memory), [Some(0), None]);
+    let run = parse("--workload sustained").unwrap();
+    assert_eq!((run.keys, run.seconds, run.clients), (5_000_000, 30, vec![256]));
+}
+
+#[test]
+fn a_long_run_refuses_unusable_options_before_it_starts() {
+    let accepts = |options: &str| {
+        parse(&format!("--workload {options}"))
+            .is_ok_and(|parsed| super::alone::check(&parsed).is_ok())
+    };
+    assert!(accepts("sustained --protocol etcd") && accepts("catch-up --peer etcd --loss 1%"));
+    for options in [
+        "put --windows put",
+        "put --protocol etcd",
+        "put --loss 100",
+        "sustained,put",
+        "sustained --clients 1,2",
+        "sustained --peer etcd --windows churn",
+        "catch-up --nodes 1",
+    ] {
+        assert!(!accepts(options), "{options}");
+    }
+}
+
 #[test]
 fn every_pair_is_measured_and_appended_to_the_file() {
     let fixture = Fixture::new("bench", NODE);
@@ -79,10 +112,7 @@ fn etcd_is_measured() {
 #[test]
 fn comparisons_that_only_etcd_allows_are_refused_for_hiqlite() {
     let accepts = |peer: &str, options: &str| {
-        let line = format!("bench --workload put --peer {peer} {options}");
-        let command = BenchArguments::augment_args(clap::Command::new("bench"));
-        let matches = command.try_get_matches_from(line.split(' '));
-        let arguments = matches.and_then(|matches| BenchArguments::from_arg_matches(&matches));
+        let arguments = parse(&format!("--workload put --peer {peer} {options}"));
         arguments.is_ok_and(|arguments| arguments.check_peer().is_ok())
     };
     for options in ["--protocol etcd", "--workload restart", "--sync-delay 5"] {
@@ -98,7 +128,7 @@ fn rows_on_a_slow_network_have_their_limits() {
     let mut report = Report::new(None);
     let interrupt = Interrupt::install().unwrap();
     let (binaries, dir, delay) = (fixture.binaries(), fixture.dir(), Duration::from_millis(1));
-    let testbed = Testbed::start(LOAD.nodes, delay, delay, dir).unwrap();
+    let testbed = Testbed::start(LOAD.nodes, delay, Default::default(), delay, dir).unwrap();
     rows::measure(&binaries, None, dir, plan(&testbed), &mut report, &interrupt).unwrap();
     let [put, _, scan, _] = report.rows() else { panic!("{:?}", report.rows()) };
     let bare_us = |name: &str| put.other[name].as_u64().unwrap();

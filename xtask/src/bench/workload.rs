@@ -26,14 +26,24 @@ pub(super) enum Measurement {
     Transfer,
     /// A scan of all keys over one shard and over many.
     LongScan,
+    /// A load and many windows without a pause.
+    Sustained,
+    /// The return of a follower.
+    CatchUp,
 }
 
 /// Every measurement, in the order of the help text. Keys are loaded before each, so that loading
 /// them is none.
 static ALL: LazyLock<Vec<Measurement>> = LazyLock::new(|| {
     let workloads = Workload::value_variants().iter().filter(|it| **it != Workload::Load);
-    let own =
-        [Measurement::Restart, Measurement::Scaling, Measurement::Transfer, Measurement::LongScan];
+    let own = [
+        Measurement::Restart,
+        Measurement::Scaling,
+        Measurement::Transfer,
+        Measurement::LongScan,
+        Measurement::Sustained,
+        Measurement::CatchUp,
+    ];
     let etcd = [
         Measurement::Etcd("update", "Kubernetes' update transaction (--protocol etcd)"),
         Measurement::Etcd("kubernetes", "Update a key that three watches follow (--protocol etcd)"),
@@ -53,7 +63,11 @@ impl ValueEnum for Measurement {
         let scaling = "Put keys on 3 to 12 nodes, and project their capacity on separate machines";
         let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
         let long_scan = "Compare a scan of all keys over --shards (default: 16) and over one shard";
+        let sustained = "Load the keys and run --windows, with memory, disk use and leader changes";
+        let catch_up = "Time how long a restarted follower takes to apply --keys missed keys";
         match self {
+            Self::Sustained => Some(PossibleValue::new("sustained").help(sustained)),
+            Self::CatchUp => Some(PossibleValue::new("catch-up").help(catch_up)),
             Self::Clients(workload) => workload.to_possible_value(),
             Self::Etcd(name, help) => Some(PossibleValue::new(name).help(*help)),
             Self::Restart => Some(PossibleValue::new("restart").help(restart)),

@@ -83,6 +83,15 @@ impl Binaries {
         Ok(linked)
     }
 
+    /// Returns the programs in `dir`, or names a missing one.
+    pub(crate) fn prebuilt(dir: &Path) -> Outcome<Self> {
+        let binaries = Self::in_directory(dir);
+        match [&binaries.node, &binaries.cli].iter().find(|program| !program.is_file()) {
+            Some(missing) => Err(Failure::new(format!("{} does not exist", missing.display()))),
+            None => Ok(binaries),
+        }
+    }
+
     /// The programs in `directory`, which were built before.
     pub(crate) fn in_directory(directory: &Path) -> Self {
         Self { node: directory.join("aspen-node"), cli: directory.join("aspen") }

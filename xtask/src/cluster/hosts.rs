@@ -4,13 +4,15 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The network and the disks of a cluster. By default, those of this machine.
+/// The network, disks and memory of a cluster. By default, those of this machine.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts {
     /// One namespace for each node and a last one for the clients; empty on loopback.
     pub(crate) namespaces: Vec<String>,
     /// The words before a node's program that slow down its syncs.
     pub(crate) slow_sync: Vec<String>,
+    /// The `memory_bytes_max` of each node. By default, the nodes divide that of one server.
+    pub(crate) memory_bytes: Option<usize>,
 }
 
 impl Hosts {
@@ -62,7 +64,7 @@ mod tests {
         let program = Path::new("program");
         assert_eq!(printable(&Hosts::default().on_node(1, program)), "program");
         let namespaces = ["a", "b", "c"].map(String::from).to_vec();
-        let hosts = Hosts { namespaces, slow_sync: vec!["slow".to_owned()] };
+        let hosts = Hosts { namespaces, slow_sync: vec!["slow".to_owned()], memory_bytes: None };
         assert_eq!(printable(&hosts.on_node(2, program)), "nsenter --net=b slow program");
         assert_eq!(printable(&hosts.on_client(program)), "nsenter --net=c program");
     }

@@ -14,6 +14,10 @@ pub(crate) struct Layout {
     pub(crate) hosts: Hosts,
     /// The URL of each node's etcd gateway; empty without gateways.
     pub(crate) etcd_urls: Vec<String>,
+    /// The address of each node's metrics; empty if they are not served.
+    pub(crate) ops_addresses: Vec<String>,
+    /// Further flags for every node.
+    pub(crate) node_flags: &'static [&'static str],
 }
 
 impl Layout {
@@ -25,6 +29,8 @@ impl Layout {
             dir: dir.canonicalize().unwrap_or(dir),
             hosts: Hosts::default(),
             etcd_urls: Vec::new(),
+            ops_addresses: Vec::new(),
+            node_flags: &[],
         })
     }
 

@@ -12,6 +12,8 @@ mod identity;
 mod interrupt;
 mod launch;
 mod layout;
+#[path = "../../../crates/aspen-node/src/config/machine_memory.rs"]
+mod machine_memory;
 mod next_steps;
 mod node_command;
 mod running;

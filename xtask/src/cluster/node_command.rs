@@ -1,6 +1,7 @@
 //! The command line of one node, saved for restarts.
 
 use super::identity::is_running;
+use super::machine_memory::default_budget;
 use super::{Binaries, cookie, layout::Layout};
 use crate::failure::{Failure, Outcome};
 use serde::{Deserialize, Serialize};
@@ -12,12 +13,16 @@ use std::process::{Child, Stdio};
 /// The node that starts a new cluster; all others join it.
 const FIRST_NODE: u64 = 1;
 
+/// A variable rather than a flag, because releases without the setting ignore it.
+const MEMORY_VARIABLE: &str = "ASPEN_MEMORY_BYTES_MAX";
+
 /// A node's program and arguments. The cookie is not among them: arguments are readable by every
 /// user of the machine.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct NodeCommand {
     pub(crate) program: PathBuf,
     pub(crate) arguments: Vec<String>,
+    memory_bytes: Option<usize>,
 }
 
 impl NodeCommand {
@@ -27,6 +32,7 @@ impl NodeCommand {
         binaries: &Binaries,
         layout: &Layout,
         node: u64,
+        nodes: u64,
         shards: Option<u16>,
     ) -> Self {
         let (id, dir) = (node.to_string(), layout.node_marker(node));
@@ -41,6 +47,10 @@ impl NodeCommand {
             arguments
                 .extend((!layout.hosts.is_loopback()).then_some("--etcd-allow-unauthenticated"));
         }
+        if let Some(address) = layout.ops_addresses.get((node - FIRST_NODE) as usize) {
+            arguments.extend(["--ops-listen", address]);
+        }
+        arguments.extend(layout.node_flags);
         let first_ticket = layout.node_ticket(FIRST_NODE).display().to_string();
         let shards = shards.map(|count| count.to_string());
         if node == FIRST_NODE {
@@ -50,7 +60,8 @@ impl NodeCommand {
             arguments.extend(["--join-file", &first_ticket]);
         }
         let arguments = arguments.into_iter().map(String::from).collect();
-        Self { program: binaries.node.clone(), arguments }
+        let memory_bytes = layout.hosts.memory_bytes.or_else(|| memory_share(nodes));
+        Self { program: binaries.node.clone(), arguments, memory_bytes }
     }
 
     /// The command that the node was last started with.
@@ -73,6 +84,7 @@ impl NodeCommand {
             .on_node(node, &self.program)
             .args(&self.arguments)
             .env("ASPEN_COOKIE", cookie::load(layout)?)
+            .envs(self.memory_bytes.map(|bytes| (MEMORY_VARIABLE, bytes.to_string())))
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(errors)
@@ -85,6 +97,15 @@ impl NodeCommand {
         write(&layout.command_file(node), &json)?;
         wait_until_identifiable(&mut child, &layout.node_marker(node));
         Ok(child)
+    }
+}
+
+/// Divides a server's default memory among the nodes, unless the environment sizes them.
+fn memory_share(nodes: u64) -> Option<usize> {
+    match std::env::var(MEMORY_VARIABLE) {
+        Ok(bytes) => bytes.parse().ok(),
+        Err(_) if std::env::var_os("ASPEN_HEAD_BYTES_MAX").is_some() => None,
+        Err(_) => default_budget(nodes as usize),
     }
 }
 

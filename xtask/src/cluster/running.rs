@@ -45,7 +45,7 @@ impl Running {
 
     /// Starts one node that does not run.
     pub(crate) fn start_node(&mut self, node: u64) -> Outcome {
-        let command = NodeCommand::new(&self.binaries, &self.layout, node, self.shards);
+        let command = NodeCommand::new(&self.binaries, &self.layout, node, self.nodes, self.shards);
         self.children.push(command.start(&self.layout, node)?);
         Ok(())
     }

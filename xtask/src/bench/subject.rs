@@ -1,0 +1,190 @@
+//! A cluster of Aspen or etcd that is measured alone, and observed through its nodes' metrics.
+
+use super::aspen::bench;
+use super::free_port::free_ports;
+use super::peer::Cluster;
+use super::scratch::Scratch;
+use super::{BenchRun, Load};
+use crate::cluster::{Client, Hosts, Layout, Running, kill};
+use crate::exec::{output_within, require};
+use crate::failure::{Failure, Outcome};
+use std::path::Path;
+use std::time::Duration;
+
+/// The limit of a task beyond its own seconds. Loading may be long.
+const TASK_WITHIN: Duration = Duration::from_secs(4 * 3600);
+const METRICS_WITHIN: Duration = Duration::from_secs(15);
+
+/// A system, with the client that drives it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum System {
+    Aspen,
+    /// Aspen's etcd keyspace.
+    Gateway,
+    Etcd,
+}
+
+impl System {
+    pub(super) fn name(self) -> &'static str {
+        if self == Self::Etcd { "etcd" } else { "aspen" }
+    }
+}
+
+/// A metric that both systems have.
+#[derive(Clone, Copy)]
+pub(super) enum NodeMetric {
+    LeaderChanges,
+    GroupsLed,
+    AppliedEntries,
+}
+
+enum Servers {
+    Aspen(Box<Running>, Client),
+    Etcd(Cluster),
+}
+
+/// A running cluster. Its nodes count from 1.
+pub(super) struct Subject<'a> {
+    // Dropped in this order: the nodes, then their files.
+    servers: Servers,
+    scratch: Scratch,
+    pub(super) system: System,
+    run: &'a BenchRun,
+    hosts: &'a Hosts,
+    load: Load,
+    /// The node that was killed.
+    down: Option<u64>,
+}
+
+impl<'a> Subject<'a> {
+    /// Starts an empty cluster. Every system compacts its history after five minutes.
+    pub(super) fn start(
+        run: &'a BenchRun,
+        system: System,
+        load: Load,
+        hosts: &'a Hosts,
+    ) -> Outcome<Self> {
+        require("curl", "it reads the nodes' metrics")?;
+        let scratch = Scratch::create(&run.scratch, system.name())?;
+        let servers = if system == System::Etcd {
+            let flags = ["--auto-compaction-retention=5m", "--quota-backend-bytes=68719476736"];
+            let cluster = Cluster::start(run.driver()?, scratch.path(), load.nodes, hosts, &flags)?;
+            cluster.wait_until_serving(run.driver()?, load)?;
+            Servers::Etcd(cluster)
+        } else {
+            let mut ports = free_ports(2 * load.nodes as usize)?.into_iter();
+            let mut layout = Layout::at(scratch.path())?.on(hosts);
+            let ops_ports = ports.by_ref().take(load.nodes as usize);
+            layout.ops_addresses = ops_ports.map(|port| format!("127.0.0.1:{port}")).collect();
+            if system == System::Gateway {
+                layout = layout.with_etcd(ports);
+                layout.node_flags = &["--etcd-auto-compaction-retention=5m"];
+            }
+            let mut running = Running::start(&layout, &run.binaries, load.nodes, load.shards)?;
+            let client = running.wait_until_serving(&run.interrupt)?;
+            Servers::Aspen(Box::new(running), client)
+        };
+        let subject = Self { servers, scratch, system, run, hosts, load, down: None };
+        if system == System::Gateway {
+            subject.drive("probe", 1)?;
+        }
+        Ok(subject)
+    }
+
+    /// Runs a workload and returns the driver's output.
+    pub(super) fn drive(&self, workload: &str, clients: u64) -> Outcome<String> {
+        self.run.interrupt.check()?;
+        let (load, limit) = (self.load, TASK_WITHIN + self.load.duration());
+        let mut endpoints = match &self.servers {
+            Servers::Aspen(_, client) if self.system == System::Aspen => {
+                return bench(client, workload, clients, load, limit);
+            }
+            Servers::Aspen(running, _) => running.layout.etcd_urls.clone(),
+            Servers::Etcd(cluster) => cluster.endpoints.clone(),
+        };
+        if let Some(node) = self.down {
+            endpoints.remove(node as usize - 1);
+        }
+        let mut command = self.run.driver()?.command(self.hosts, &endpoints, workload);
+        output_within(
+            command.args(load.arguments(clients)).args(load.client_options.flags()),
+            limit,
+        )
+    }
+
+    pub(super) fn pids(&self) -> Vec<u32> {
+        match &self.servers {
+            Servers::Aspen(running, _) => {
+                running.layout.running().into_iter().map(|(_, pid)| pid).collect()
+            }
+            Servers::Etcd(cluster) => cluster.pids(),
+        }
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.scratch.path()
+    }
+
+    /// Adds up a metric over a node's groups. Returns `None` if the node does not answer.
+    pub(super) fn metric(&self, node: u64, metric: NodeMetric) -> Option<u64> {
+        let (of_aspen, of_etcd) = match metric {
+            NodeMetric::LeaderChanges => {
+                ("aspen_raft_leader_changes_total", "etcd_server_leader_changes_seen_total")
+            }
+            NodeMetric::GroupsLed => ("aspen_raft_groups_led", "etcd_server_is_leader"),
+            NodeMetric::AppliedEntries => {
+                ("aspen_group_applied_index", "etcd_server_proposals_applied_total")
+            }
+        };
+        let (addresses, name) = match &self.servers {
+            Servers::Aspen(running, _) => (&running.layout.ops_addresses, of_aspen),
+            Servers::Etcd(cluster) => (&cluster.endpoints, of_etcd),
+        };
+        // On the node's own host, so that a slow network does not delay the answer.
+        let mut curl = self.hosts.on_node(node, Path::new("curl"));
+        curl.args(["--silent", "--noproxy", "*"])
+            .arg(format!("{}/metrics", addresses[node as usize - 1]));
+        sum_of(name, &output_within(&mut curl, METRICS_WITHIN).ok()?)
+    }
+
+    pub(super) fn kill(&mut self, node: u64) -> Outcome {
+        match &mut self.servers {
+            Servers::Aspen(running, _) => {
+                let pid = running.layout.running_pid(node);
+                let pid = pid.ok_or_else(|| Failure::new(format!("node {node} has ended")))?;
+                kill(pid)?;
+                running.wait_for_exit(pid)?;
+            }
+            Servers::Etcd(cluster) => cluster.crash_member(node),
+        }
+        self.down = Some(node);
+        Ok(())
+    }
+
+    pub(super) fn restart(&mut self, node: u64) -> Outcome {
+        self.down = None;
+        match &mut self.servers {
+            Servers::Aspen(running, _) => running.start_node(node),
+            Servers::Etcd(cluster) => cluster.restart_member(node),
+        }
+    }
+}
+
+/// Leaves out the meta group, which holds none of the keys.
+fn sum_of(name: &str, metrics: &str) -> Option<u64> {
+    let samples = metrics.lines().filter_map(|line| line.strip_prefix(name));
+    let samples = samples.filter(|rest| rest.starts_with([' ', '{']) && !rest.contains("\"meta\""));
+    let values = samples.filter_map(|rest| rest.rsplit_once(' ')?.1.parse::<f64>().ok());
+    values.map(|value| value as u64).reduce(|sum, value| sum + value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_is_added_up_over_the_groups_with_keys() {
+        let text = "# HELP a 1\na{group=\"meta\"} 7\na{group=\"etcd\"} 2\na 1e+06\nab 4\n";
+        assert_eq!(["a", "b"].map(|name| sum_of(name, text)), [Some(1_000_002), None]);
+    }
+}
