@@ -54,6 +54,8 @@ mod early_writeback;
 #[doc(hidden)]
 pub mod error_text;
 pub mod log;
+#[doc(hidden)]
+pub mod own_files;
 pub mod state;
 mod sync_mark;
 

@@ -9,7 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
-use aspen_storage::state::{Checksums, CopyId, DigestScan, StateSize};
+use aspen_storage::state::{Checksums, CopyId, DigestScan, StateSize, WriteDelays};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -261,6 +261,10 @@ impl StateMachine for ObservedState {
         self.inner.confirm_copy(copy).await
     }
 
+    fn check_files(&self) -> std::io::Result<()> {
+        self.inner.check_files()
+    }
+
     fn is_disputed(&self) -> bool {
         self.inner.is_disputed()
     }
@@ -297,6 +301,10 @@ impl StateMachine for ObservedState {
 
     async fn check_integrity(&self) -> Result<Vec<String>, StateError> {
         self.inner.check_integrity().await
+    }
+
+    fn write_delays(&self) -> WriteDelays {
+        self.inner.write_delays()
     }
 
     fn head_bytes(&self) -> usize {

@@ -10,6 +10,7 @@ use redb::StorageBackend;
 
 use super::journal::Journal;
 use super::{LogDisk, LogError};
+use crate::own_files::{absolute, reserve_standard_streams};
 use crate::sync_mark::{SyncMark, copy_in_parts};
 
 /// The first bytes of redb's files. The log of an earlier version is such a file, without a
@@ -29,6 +30,7 @@ impl FileDisk {
     /// # Errors
     /// [`LogError::Incompatible`] when another process has it; those of the file system.
     pub(super) fn open(path: &Path, journal_bytes: usize) -> Result<Arc<Self>, LogError> {
+        let path = &absolute(path);
         let building = path.with_extension("new");
         match std::fs::remove_file(&building) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
@@ -57,6 +59,7 @@ impl FileDisk {
     }
 
     fn locked(path: &Path) -> Result<Self, LogError> {
+        reserve_standard_streams();
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {

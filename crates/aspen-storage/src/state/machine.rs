@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::changes::{Changes, ChangesRequest};
+use super::write_delays::WriteDelays;
 use super::{Checksums, DigestScan, LeaseFeed, LeaseTerms, StateError};
 
 /// A place in the log, with consensus' own encoding of it (term and leader inside).
@@ -284,6 +285,15 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Checks that the state's open files are still the ones that a restart would find. The log
+    /// must not be purged otherwise. Blocks on the file system.
+    ///
+    /// # Errors
+    /// Names a file that was moved, removed or replaced.
+    fn check_files(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Returns the damage that was found, from memory. A damaged state fails every request with
     /// [`StateError::Corrupt`], and once it is closed it must be rebuilt.
     fn damage(&self) -> Option<String> {
@@ -354,6 +364,11 @@ pub trait StateMachine: Send + Sync + 'static {
 
     /// Bytes of recent changes that only memory and the log hold.
     fn head_bytes(&self) -> usize;
+
+    /// Returns how long [`StateMachine::apply`] has been delayed since the state was opened.
+    fn write_delays(&self) -> WriteDelays {
+        WriteDelays::default()
+    }
 
     /// Flushes and stops the background work; further calls fail with `Stopped`.
     async fn close(&self) -> Result<(), StateError>;

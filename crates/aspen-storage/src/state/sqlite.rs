@@ -6,7 +6,7 @@
 //!   (`flusher`, `write`) moves it into the body in one large key-sorted transaction, together with
 //!   the applied position, while a new head fills. A change costs the body far less there than in a
 //!   transaction of its own: neighbouring keys share a page, and a key that changed often is
-//!   written once.
+//!   written once. Writers that are faster than flushes are slowed (`throttle`).
 //! * After a crash the body is at the position of its last flush, and the log is replayed from
 //!   there. The log may be purged up to [`super::StateMachine::flushed`], never further: a flush is
 //!   on stable storage when it is counted.
@@ -28,10 +28,12 @@ mod checksums;
 mod close;
 mod compaction;
 mod core;
+mod database_lock;
 mod digest;
 mod files;
 mod flush;
 mod head;
+mod held_files;
 mod machine;
 mod open;
 mod options;
@@ -52,6 +54,7 @@ pub use body::integrity::{check_dir, check_state, is_disputed};
 pub use body::schema::{Checksums, STATE_FORMAT};
 pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};
+pub use head::limits::MemoryLimits;
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub(crate) use query::Versions;
 pub use query::{MemorySql, NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
@@ -72,6 +75,8 @@ pub struct SqliteStateMachine {
     flush: mpsc::Sender<FlushJob>,
     pool: ReadPool,
     queries: QueryPermits,
+    /// Shared by running queries, and taken exclusively for an overdue checkpoint.
+    query_gate: tokio::sync::RwLock<()>,
     /// One snapshot is built or installed at a time.
     snapshots: tokio::sync::Mutex<()>,
     incoming: AtomicU64,
@@ -114,16 +119,15 @@ impl SqliteStateMachine {
     ) -> Self {
         let snapshots = tokio::sync::Mutex::new(());
         let (queries, incoming) = (QueryPermits::default(), AtomicU64::new(0));
-        Self { core, apply, flush, pool, queries, snapshots, incoming }
-    }
-
-    /// Waits until the head has room.
-    async fn room(&self) -> Result<(), StateError> {
-        let mut progress = self.core.progress.subscribe();
-        let woken = progress.wait_for(|now| now.closed || !self.core.is_full()).await;
-        match woken {
-            Ok(now) if !now.closed => Ok(()),
-            _ => Err(self.core.why_stopped()),
+        Self {
+            core,
+            apply,
+            flush,
+            pool,
+            queries,
+            query_gate: Default::default(),
+            snapshots,
+            incoming,
         }
     }
 

@@ -8,6 +8,7 @@ use super::{
     FORMAT_WITHOUT_PARTS, MAGIC, SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_HEADER_BYTES_MAX,
     SNAPSHOT_ROW_BYTES_MAX, SnapshotHeader,
 };
+use crate::own_files::create_file;
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::{AppliedState, SnapshotFile, StateError};
@@ -52,7 +53,7 @@ impl SnapshotWriter {
         format: u32,
     ) -> Result<Self, StateError> {
         let partial = partial_path(path);
-        let file = File::create(&partial).map_err(|error| from_io(&partial, &error))?;
+        let file = create_file(&partial).map_err(|error| from_io(&partial, &error))?;
         let mut writer = Self {
             file,
             path: path.to_owned(),

@@ -33,6 +33,10 @@ impl OpenConnections {
         self.0.clone().try_acquire_owned().map_err(|_| stopped())
     }
 
+    pub(super) fn count(&self) -> usize {
+        CONNECTION_PERMITS as usize - self.0.available_permits()
+    }
+
     /// Runs `disconnect`, and returns whether all connections closed in time. New ones are refused
     /// afterwards in either case.
     async fn drain(&self, disconnect: impl Future<Output = ()>, timeout: Duration) -> bool {
@@ -57,7 +61,9 @@ impl SqliteStateMachine {
             return Ok(());
         }
         let unlock = move || {
+            let database_lock = core.files.held.release_database();
             core.applier.lock().disconnect()?;
+            drop(database_lock);
             core.lock.lock().take();
             Ok(())
         };

@@ -13,9 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
 use super::body::registers::load_sessions;
-use super::body::schema::{self, Role};
 use super::body::sql::from_sql;
-use super::checksums::wal;
 use super::close::ConnectionPermit;
 use super::core::StateCore;
 use super::{broken_task, stopped};
@@ -26,8 +24,8 @@ const STEP_BYTES: usize = 512 * 1024;
 
 /// A scan should stop pausing once the write-ahead log is as long as the database, within these
 /// limits. The log cannot be checkpointed while the scan reads.
-const URGENT_WAL_BYTES_MIN: u64 = schema::WAL_BYTES_KEPT as u64 * 3 / 2;
-const URGENT_WAL_BYTES_MAX: u64 = 512 * 1024 * 1024;
+const URGENT_WAL_BYTES_MIN: u64 = 96 * 1024 * 1024;
+const URGENT_WAL_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// A digest of a replica's state. Replicas that have applied the same entries have the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -124,7 +122,7 @@ impl Scanner {
     /// Fixes the state that the body has now.
     pub(super) fn begin(core: &StateCore) -> Result<Self, StateError> {
         let _permit = core.connections.permit()?;
-        let connection = schema::open(&core.body().1, Role::Reader, &core.options)?;
+        let connection = core.open_reader(&core.body().1)?;
         connection.execute_batch("BEGIN").map_err(from_sql)?;
         let horizon = connection.query_row("SELECT horizon FROM register", [], |row| row.get(0));
         let horizon = horizon.map_err(from_sql)?;
@@ -221,10 +219,9 @@ impl DigestScan {
             // Ends the scan of a state that is closing.
             drop(core.connections.permit()?);
             let digest = scanner.step().map_err(|error| core.note_error(error))?;
-            let wal = std::fs::metadata(wal::path_of(&core.body().1));
             let limit =
                 core.size.lock().total_bytes.clamp(URGENT_WAL_BYTES_MIN, URGENT_WAL_BYTES_MAX);
-            let is_urgent = wal.is_ok_and(|wal| wal.len() >= limit);
+            let is_urgent = core.wal_bytes() >= limit;
             Ok((digest.is_none().then_some(scanner), is_urgent, digest))
         };
         let digest;

@@ -7,10 +7,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use aspen_core::wording;
 use rustix::fs::{FlockOperation, flock};
 
+use super::held_files::HeldFiles;
+use crate::own_files::{absolute, reserve_standard_streams};
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::{SnapshotFile, SnapshotReader, StateError};
@@ -27,11 +30,12 @@ const LOCK_WAIT_MS: u64 = 50;
 #[derive(Clone, Debug)]
 pub(super) struct Files {
     dir: PathBuf,
+    pub(super) held: Arc<HeldFiles>,
 }
 
 impl Files {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned() }
+        Self { dir: absolute(dir), held: Arc::default() }
     }
 
     pub(super) fn database(&self, generation: u64) -> PathBuf {
@@ -67,12 +71,13 @@ impl Files {
     /// because a predecessor in this process may be about to release it.
     pub(super) fn lock(&self, mut tries: u32) -> Result<File, StateError> {
         let path = self.dir.join("state.lock");
+        reserve_standard_streams();
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| from_io(&path, &error))?;
         loop {
             tries = tries.saturating_sub(1);
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => return Ok(file),
+                Ok(()) => return self.held.hold_directory(&self.dir).map(|()| file),
                 Err(rustix::io::Errno::WOULDBLOCK) if tries > 0 => pause(),
                 Err(error) => return Err(StateError::in_use(&self.dir, error)),
             }
@@ -90,6 +95,7 @@ impl Files {
 
     /// Keeps the state from being opened again until it is rebuilt.
     pub(super) fn mark_damage(&self, reason: &str) -> Result<(), StateError> {
+        self.held.require()?;
         let path = self.damage_mark();
         fs::write(&path, reason).map_err(|error| from_io(&path, &error))?;
         sync_parent(&path)
@@ -119,6 +125,7 @@ impl Files {
 
     /// Records that the state comes from another replica, before it does.
     pub(super) fn mark_copy(&self) -> Result<(), StateError> {
+        self.held.require()?;
         create_mark(&self.copy_mark())
     }
 
@@ -127,6 +134,7 @@ impl Files {
     }
 
     pub(super) fn clear_copy(&self) -> Result<(), StateError> {
+        self.held.require()?;
         remove(&self.copy_mark())
     }
 
@@ -139,6 +147,7 @@ impl Files {
     }
 
     pub(super) fn set_disputed(&self, is_disputed: bool) -> Result<(), StateError> {
+        self.held.require()?;
         let path = self.dispute_mark();
         match is_disputed {
             true => create_mark(&path),
@@ -155,6 +164,12 @@ impl Files {
             path.push(suffix);
             let path = Path::new(&path);
             write_again(path).map_err(|error| from_io(path, &error))?;
+        }
+        // A process that was killed may have committed a flush without syncing it.
+        let log = super::checksums::wal::path_of(&database);
+        if let Ok(file) = File::open(&log) {
+            let synced = file.sync_data().inspect_err(|_| self.sync_mark().set_bad());
+            synced.map_err(|error| from_io(&log, &error))?;
         }
         self.sync_mark().set_good();
         Ok(())
@@ -187,6 +202,7 @@ impl Files {
 
     /// Removes one generation's files.
     pub(super) fn remove_database(&self, generation: u64) -> Result<(), StateError> {
+        self.held.require()?;
         let path = self.database(generation);
         for suffix in ["", "-wal", "-shm"] {
             let mut file = path.as_os_str().to_owned();
@@ -211,6 +227,7 @@ impl Files {
 
     /// Removes every complete snapshot but one. A reader that has one open keeps reading it.
     pub(super) fn remove_other_snapshots(&self, keep: &Path) -> Result<(), StateError> {
+        self.held.require()?;
         for name in self.snapshot_names()? {
             let path = self.snapshots().join(name);
             if path != keep {
@@ -257,7 +274,7 @@ pub(super) fn remove(path: &Path) -> Result<(), StateError> {
 }
 
 /// Waits a moment on the opening thread: opening is blocking as a whole.
-fn pause() {
+pub(super) fn pause() {
     let nothing = parking_lot::Mutex::new(());
     let wait = std::time::Duration::from_millis(LOCK_WAIT_MS);
     let _ = parking_lot::Condvar::new().wait_for(&mut nothing.lock(), wait);

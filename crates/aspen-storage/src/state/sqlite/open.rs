@@ -21,6 +21,7 @@ use super::core::{FlushProgress, StateCore};
 use super::files::{Files, LOCK_TRIES};
 use super::flush::checkpoint::is_wal_long;
 use super::flush::flusher::Flusher;
+use super::flush::throttle::Throttle;
 use super::flush::timer;
 use super::head::layers::Head;
 use super::read::pool::ReadPool;
@@ -60,6 +61,7 @@ pub(super) fn open(
     let path = files.database(generation);
     let (writer, registers) = open_database(&path, group, &options)?;
     let reader = schema::open(&path, Role::Reader, &options)?;
+    files.held.hold_database(&path)?;
     let group_state = group_state(&writer, &registers)?;
     schema::checkpoint_on_close(&writer)?;
     let locks = group_state.transactions.locks().clone();
@@ -68,9 +70,10 @@ pub(super) fn open(
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
-    let head = Head::new(registers, locks, generation, &options);
+    let head = Head::new(registers, locks, generation, (&options).into());
     let core = Arc::new(StateCore {
         group,
+        limits: Mutex::new((&options).into()),
         options,
         is_copy: AtomicBool::new(files.is_copy()),
         is_disputed: AtomicBool::new(files.is_disputed()),
@@ -86,6 +89,7 @@ pub(super) fn open(
             dirty: is_wal_long(&path),
             ..FlushProgress::default()
         }),
+        throttle: Mutex::new(Throttle::new()),
         size: Mutex::new(size_of_body(&writer)?),
         snapshot: Mutex::new(snapshot),
         connections: OpenConnections::new(),
@@ -136,7 +140,7 @@ fn open_database(
 fn start(core: Arc<StateCore>, writer: Connection) -> Result<Arc<SqliteStateMachine>, StateError> {
     let thread = |error: std::io::Error| StateError::Io(format!("state thread: {error}"));
     let mut flusher = Flusher::new(&core, writer);
-    let flush = runtime::spawn_background_worker("state-flush", FLUSH_QUEUE_MAX, 1, move |jobs| {
+    let flush = runtime::spawn_worker("state-flush", FLUSH_QUEUE_MAX, 1, move |jobs| {
         flusher.step(jobs);
     })
     .map_err(thread)?;

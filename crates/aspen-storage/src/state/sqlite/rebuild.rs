@@ -7,7 +7,7 @@ use aspen_core::GroupId;
 
 use super::body::schema::Checksums;
 use super::files::{Files, LOCK_TRIES, remove};
-use super::snapshot::install::load;
+use super::snapshot::install::{became_disputed, load};
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::{AppliedState, StateError};
@@ -45,13 +45,17 @@ impl StateRebuild {
     /// Verifies the snapshot and makes it the state, atomically. Then removes the damaged files.
     ///
     /// # Errors
-    /// `Corrupt` if the snapshot is damaged. After any error the state can be rebuilt again.
+    /// `Corrupt` if the snapshot is damaged, and `Stopped` if the state has become disputed since
+    /// [`StateRebuild::begin`]. After any error the state can be rebuilt again.
     pub fn install(&self, checksums: Checksums) -> Result<AppliedState, StateError> {
         let new = self.files.generation()?.map_or(1, |old| old + 1);
         let (building, path) = (self.files.building(new), self.files.database(new));
         // A write-ahead log whose database is missing would be replayed into the new one.
         self.files.remove_database(new)?;
         let loaded = load(&building, &self.snapshot_path(), self.group, checksums);
+        // A verdict that arrived as the state was closing is recorded late.
+        let is_newly_disputed = !self.is_disputed && self.files.is_disputed();
+        let loaded = if is_newly_disputed { Err(became_disputed()) } else { loaded };
         let applied = loaded.inspect_err(|_| drop(remove(&building)))?;
         self.files.mark_copy()?;
         std::fs::rename(&building, &path).map_err(|error| from_io(&path, &error))?;

@@ -29,7 +29,7 @@ pub(super) fn add_checksums(
     }
     let (old, source) = core.body();
     // Checksums would certify damage that is already there.
-    if let Some(fault) = check_database(&source)?.into_iter().next() {
+    if let Some(fault) = core.files.held.checked(|| check_database(&source))?.into_iter().next() {
         return Err(StateError::Corrupt(fault));
     }
     let building = core.files.building(old + 1);

@@ -50,7 +50,7 @@ pub(super) fn run(
     loop {
         let _permit = core.connections.permit().map_err(|error| SqlError::Read(error.into()))?;
         let (generation, path) = core.body();
-        let result = run_once(&path, request, wanted, stop);
+        let result = run_once(core, &path, request, wanted, stop);
         let newer = || core.body().0 != generation;
         if !matches!(result, Err(SqlError::Read(_))) || replaced == SQL_REPLACEMENTS_MAX || !newer()
         {
@@ -61,6 +61,7 @@ pub(super) fn run(
 }
 
 fn run_once(
+    core: &StateCore,
     path: &Path,
     request: &SqlRequest,
     wanted: Revision,
@@ -69,7 +70,7 @@ fn run_once(
     if stop.is_due() {
         return Err(stop.error());
     }
-    let (connection, views) = open(path).map_err(ReadError::from)?;
+    let (connection, views) = core.files.held.checked(|| open(path)).map_err(ReadError::from)?;
     let revision = begin(&connection).map_err(store_error)?;
     if revision < wanted {
         return Err(ReadError::from(StateError::Stopped(REPLACED.to_owned())).into());

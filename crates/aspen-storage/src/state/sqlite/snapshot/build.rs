@@ -10,7 +10,7 @@ use crate::state::sqlite::body::key_state::{COLUMNS, Content, StoredVersion};
 use crate::state::sqlite::body::lease_rows::each_lease;
 use crate::state::sqlite::body::part_rows::load_parts;
 use crate::state::sqlite::body::registers::{Registers, each_session};
-use crate::state::sqlite::body::schema::{self, Checksums, Role};
+use crate::state::sqlite::body::schema::Checksums;
 use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
 use crate::state::sqlite::body::transaction_rows::each_transaction;
 use crate::state::sqlite::core::StateCore;
@@ -25,7 +25,7 @@ use crate::state::{
 pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     let _permit = core.connections.permit()?;
     let (_, path) = core.body();
-    let connection = schema::open(&path, Role::Reader, &core.options)?;
+    let connection = core.open_reader(&path)?;
     let mut view = BodyView::begin(&connection)?;
     let registers = Registers::load(&connection)?;
     let index = registers.applied.position.as_ref().map_or(0, |at| at.index.get());

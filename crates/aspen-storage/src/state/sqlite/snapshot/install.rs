@@ -48,10 +48,12 @@ pub(crate) fn install(
     if writer.is_none() {
         return Err(StateError::Stopped("closed".to_owned()));
     }
+    core.files.held.require()?;
     let old = core.body().0;
     let new = old + 1;
     let building = core.files.building(new);
     let loaded = load(&building, snapshot, core.group, core.checksums())
+        .and_then(|applied| refuse_new_dispute(core).map(|()| applied))
         .and_then(|applied| core.files.mark_copy().map(|()| applied));
     if loaded.is_err() {
         // What was built so far is of no use; the next open removes what this cannot.
@@ -70,6 +72,20 @@ pub(crate) fn install(
         tracing::warn!(%error, "replaced state could not be removed");
     }
     Ok(applied)
+}
+
+/// Fails if the state became disputed during the installation, which delays the mark on disk. An
+/// older mark is outdated, because a disputed leader sends no snapshot.
+fn refuse_new_dispute(core: &StateCore) -> Result<(), StateError> {
+    if core.is_disputed.load(Ordering::Acquire) && !core.files.is_disputed() {
+        core.files.set_disputed(true)?;
+        return Err(became_disputed());
+    }
+    Ok(())
+}
+
+pub(crate) fn became_disputed() -> StateError {
+    StateError::Stopped("the replica became disputed, so no snapshot may replace it".to_owned())
 }
 
 /// Loads a snapshot into a new database file and makes it durable.
@@ -123,7 +139,8 @@ fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result
         let opened = open(core, path)?;
         let locks = opened.group.transactions.locks().clone();
         let mut head = core.head.write();
-        *head = Head::new(opened.registers.clone(), locks, new, &core.options);
+        let limits = *core.limits.lock();
+        *head = Head::new(opened.registers.clone(), locks, new, limits);
         core.count_prepared(&head);
         drop(head);
         core.note_resize(&opened.group);
@@ -144,9 +161,12 @@ pub(in crate::state::sqlite) fn switch_generation(
 ) -> Result<(), StateError> {
     let path = core.files.database(new);
     let mut applier = core.applier.lock();
+    core.files.held.require()?;
     fs::rename(core.files.building(new), &path).map_err(|error| from_io(&path, &error))?;
     FaultPoint::InstallNamed.reach();
-    match sync_parent(&path).and_then(|()| adopt(&path, &mut applier)) {
+    let _old_lock = core.files.held.release_database();
+    let adopted = sync_parent(&path).and_then(|()| adopt(&path, &mut applier));
+    match adopted.and_then(|new_writer| core.files.held.hold_database(&path).map(|()| new_writer)) {
         Ok(new_writer) => {
             *writer = Some(new_writer);
             Ok(())
