@@ -2,11 +2,13 @@
 
 pub(crate) mod compare;
 pub(crate) mod digest_round;
+pub(crate) mod dispute;
 pub(crate) mod fetch;
 pub(crate) mod snapshot_files;
 
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -27,6 +29,7 @@ async fn call<A: DeserializeOwned>(
 ) -> Result<A, String> {
     let payload = message::encode(question).map_err(|error| error.to_string())?;
     let request = PeerRequest { group, kind: kind as u8, payload };
-    let answer = transport.call(node, Lane::Bulk, request, CALL_TIMEOUT).await;
+    let answer =
+        transport.transfer(node, Lane::Bulk, request, CALL_TIMEOUT, &Progress::default()).await;
     message::decode(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }

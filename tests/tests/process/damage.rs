@@ -326,6 +326,23 @@ async fn process_a_disputed_leader_does_not_overwrite_a_lagging_replica() {
         with("the receiver may be correct", read(&cluster.node_directory(1).join("log"))?)
     });
     assert!(cluster.node_directory(3).join("shard-0/state-1.db").exists());
+
+    // Nor does a repair, although the replica has never learned of the dispute.
+    cluster.terminate(3).await;
+    let (state, log) =
+        (cluster.node_directory(3).join("shard-0"), cluster.node_directory(3).join("log"));
+    fs::write(state.join("damaged"), "a page does not match its checksum").unwrap();
+    cluster.restart(3);
+    eventually(|| with("may be the only correct replica", read(&log)?));
+    assert!(state.join("state-1.db").exists() && !state.join("disputed").exists());
+
+    // Moving it away chooses the other side.
+    cluster.terminate(3).await;
+    fs::remove_dir_all(&state).unwrap();
+    fs::create_dir(&state).unwrap();
+    fs::write(state.join("damaged"), "its log does not reach back far enough").unwrap();
+    cluster.restart(3);
+    eventually(|| state.join("copied").metadata().map_err(|error| error.to_string()));
     client.close().await;
 }
 

@@ -1,6 +1,7 @@
 //! Quarantine of damaged replicas, and their rebuild from a peer's snapshot.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use aspen_core::request::integrity::Quarantine;
 use aspen_core::{GroupId, NodeId, Transport, runtime};
 use aspen_raft::SnapshotFetch;
-use aspen_storage::state::StateRebuild;
+use aspen_storage::state::{StateRebuild, stored_position};
 
 use crate::compose::{GroupSource, open_group};
 use crate::core::Core;
@@ -125,7 +126,9 @@ async fn rebuild_on(
     if log.vote().is_none() {
         return Err(io::Error::other(LOST_LOG));
     }
-    let rebuild = runtime::spawn_blocking(move || StateRebuild::begin(&dir, group)).await??;
+    let begin =
+        move || StateRebuild::begin(&dir, group).map(|begun| (begun, has_data(&dir, group)));
+    let (rebuild, has_data) = runtime::spawn_blocking(begin).await??;
     if rebuild.is_disputed() {
         return Err(io::Error::other(DISPUTED));
     }
@@ -137,7 +140,7 @@ async fn rebuild_on(
     }
     let mut failures = Vec::new();
     for node in nodes {
-        if let Err(error) = fetch.from_node(*node).await {
+        if let Err(error) = fetch_undisputed(&fetch, *node, has_data).await {
             failures.push(format!("from node {node}: {error}"));
             continue;
         }
@@ -146,9 +149,31 @@ async fn rebuild_on(
         tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
         return Ok(());
     }
+    if failures.iter().any(|failure| failure.ends_with(DISPUTED)) {
+        return Err(io::Error::other(DISPUTED));
+    }
     Err(io::Error::other(format!(
         "no replica provides a snapshot ({}); start or reconnect a node that has a sound one, or \
          restore a backup into a new cluster if all are damaged",
         failures.join("; ")
     )))
+}
+
+/// False for a state that an operator has moved away, to choose the other side of a dispute.
+fn has_data(dir: &Path, group: GroupId) -> bool {
+    let position = stored_position(dir, group).map(|stored| stored?.applied.position);
+    !matches!(position, Ok(None))
+}
+
+/// Downloads a snapshot, and fails if it would replace data during a dispute.
+async fn fetch_undisputed(fetch: &SnapshotFetch, node: NodeId, has_data: bool) -> io::Result<()> {
+    let require_undisputed = || async {
+        if has_data && fetch.is_disputed_on(node).await? {
+            return Err(io::Error::other(DISPUTED));
+        }
+        Ok(())
+    };
+    require_undisputed().await?;
+    fetch.from_node(node).await?;
+    require_undisputed().await
 }

@@ -11,12 +11,14 @@ use std::sync::Arc;
 
 use aspen_core::request::transfers::RepairProgress;
 use aspen_core::{GroupId, LogIndex, NodeId, Transport, runtime};
+use aspen_storage::own_files::create_file;
 use aspen_storage::state::SnapshotReader;
 use aspen_storage::{GroupLog, start_writeback};
 use futures_util::future::BoxFuture;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 
+use super::dispute::is_disputed_on;
 use super::snapshot_files::{RepairMessage, RepairReply};
 use super::{POLL_INTERVAL, call};
 use crate::adapter::log::LogAdapter;
@@ -60,6 +62,14 @@ impl SnapshotFetch {
         Self { pacing: host.pacing.clone(), ..self }
     }
 
+    /// Returns whether a node's replica is disputed. False for versions before 0.1.4.
+    ///
+    /// # Errors
+    /// If the node is unreachable, or has no sound replica.
+    pub async fn is_disputed_on(&self, node: NodeId) -> io::Result<bool> {
+        is_disputed_on(&*self.transport, node, self.group).await
+    }
+
     /// Downloads and verifies a node's snapshot, and prepares the log to continue from it. The
     /// caller then installs the file and opens the replica. An interrupted call can be repeated.
     ///
@@ -90,7 +100,7 @@ impl SnapshotFetch {
             match self.ask(node, RepairMessage::Prepare { least }).await? {
                 RepairReply::Building => runtime::sleep(POLL_INTERVAL).await,
                 RepairReply::Ready { index, len_bytes } => break (index, len_bytes),
-                RepairReply::Chunk(_) => return Err(unexpected()),
+                RepairReply::Chunk(_) | RepairReply::Disputed(_) => return Err(unexpected()),
             }
         };
         *self.progress.lock() =
@@ -131,7 +141,7 @@ impl std::fmt::Debug for SnapshotFetch {
 fn create(path: &Path) -> io::Result<File> {
     // A write of a failed download may still be running, and must not reach the new file.
     let _ = std::fs::remove_file(path);
-    File::create(path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    create_file(path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
 fn unexpected() -> io::Error {

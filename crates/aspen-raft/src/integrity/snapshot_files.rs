@@ -27,6 +27,8 @@ pub(crate) enum RepairMessage {
     Read { index: LogIndex, offset: u64 },
     /// Reports that the download has failed its verification.
     Discard,
+    /// Asks whether the replica is disputed. Versions before 0.1.4 reject it as malformed.
+    IsDisputed,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,6 +36,7 @@ pub(crate) enum RepairReply {
     Building,
     Ready { index: LogIndex, len_bytes: u64 },
     Chunk(Bytes),
+    Disputed(bool),
 }
 
 #[derive(Default)]
@@ -56,7 +59,9 @@ pub(crate) async fn serve(
     replica: &Arc<Replica>,
     message: RepairMessage,
 ) -> Result<RepairReply, String> {
-    replica.snapshot_files.0.lock().unused = None;
+    if !matches!(message, RepairMessage::IsDisputed) {
+        replica.snapshot_files.0.lock().unused = None;
+    }
     let file = replica.state.latest_snapshot().await.map_err(|error| error.to_string())?;
     let file = file.and_then(|file| Some((index_of(&file)?, file)));
     match (message, file) {
@@ -67,6 +72,7 @@ pub(crate) async fn serve(
             build(replica, least).map(|()| RepairReply::Building)
         }
         (RepairMessage::Read { index, offset }, Some((latest, file))) if index == latest => {
+            let state = replica.state.clone();
             let read = move || {
                 let mut chunk = vec![
                     0;
@@ -74,6 +80,7 @@ pub(crate) async fn serve(
                         as usize
                 ];
                 File::open(file.path)?.read_exact_at(&mut chunk, offset)?;
+                state.check_files()?;
                 Ok(RepairReply::Chunk(chunk.into()))
             };
             match runtime::spawn_blocking(read).await.flatten() {
@@ -81,6 +88,7 @@ pub(crate) async fn serve(
                 Err(error) => discard(replica, &error.to_string()).await,
             }
         }
+        (RepairMessage::IsDisputed, _) => Ok(RepairReply::Disputed(replica.state.is_disputed())),
         (RepairMessage::Discard, _) => discard(replica, "its checksums do not match").await,
         (RepairMessage::Read { .. }, _) => Err("its snapshot was replaced".to_owned()),
     }

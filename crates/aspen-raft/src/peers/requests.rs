@@ -13,9 +13,11 @@ use serde::de::DeserializeOwned;
 use crate::adapter::log_end::end_of;
 use crate::adapter::types::{AppendRequest, LogId, TypeConfig, Vote};
 use crate::adapter::wire::{self, Malformed, WireLogId, WireVote};
+use crate::flow::{follower, throttle};
 use crate::group::Group;
 use crate::health::survey;
 use crate::integrity::digest_round::DigestProgress;
+use crate::integrity::dispute::is_disputed_on;
 use crate::integrity::snapshot_files;
 use crate::peers::message::{
     self, AppendMessage, AppendReply, FollowerReply, MessageKind, ReadIndexMessage, SnapshotBegin,
@@ -98,8 +100,12 @@ async fn answer(
             reply(&group.snapshots.allow_any_order(decode(payload)?).await?)
         }
         MessageKind::SnapshotChunk => reply(&group.snapshots.chunk(decode(payload)?).await?),
-        MessageKind::SnapshotFinish => reply(&install(group, decode(payload)?).await?),
+        MessageKind::SnapshotFinish => reply(&install(group, from, decode(payload)?).await?),
         MessageKind::Survey => reply(&survey::answer(replica, decode(payload)?).await),
+        MessageKind::ApplyRate => {
+            throttle::limit(replica, from, decode(payload)?);
+            reply(&())
+        }
         MessageKind::Digest => reply(&replica.digests.handle(&replica.state, &decode(payload)?)),
         MessageKind::Repair => {
             let served = snapshot_files::serve(replica, decode(payload)?).await;
@@ -140,12 +146,19 @@ pub(crate) async fn append(
     check_append(&request).map_err(malformed)?;
     check_history(replica, from, &request).map_err(malformed)?;
     let committed = request.leader_commit.map_or(0, |id| id.index + 1);
+    let last = request.entries.last().map(|entry| entry.log_id);
+    if last.is_some() {
+        follower::admit(replica).await?;
+    }
+    let end = end_of(last.or(request.prev_log_id));
     let received_at = runtime::now();
     let response = replica.raft.append_entries(request).await;
     let reply = response.map(AppendReply::of).map_err(stopped)?;
     if !matches!(reply, AppendReply::HigherVote(_)) {
         replica.heard.note(received_at);
         replica.leader_commit_end.store(committed, Ordering::Relaxed);
+        let matched_end = matches!(reply, AppendReply::Success).then_some(end);
+        follower::appended(replica, from, committed, matched_end);
     }
     if matches!(reply, AppendReply::Success) {
         replica.log_conflicts.clear(from);
@@ -215,8 +228,17 @@ async fn begin_snapshot(group: &Group, from: NodeId, begin: SnapshotBegin) -> Ha
     group.snapshots.begin(begin, replica.state.incoming_path(), replica.known_commit()).await
 }
 
-async fn install(group: &Group, finish: SnapshotFinish) -> HandlerResult<WireVote> {
+async fn install(group: &Group, from: NodeId, finish: SnapshotFinish) -> HandlerResult<WireVote> {
+    // An older mark is outdated, because a disputed leader does not finish a transfer.
+    let was_disputed = group.is_disputed();
     let (vote, snapshot) = group.snapshots.finish(finish, group.id()).await?;
+    // Verifying the file takes long. A lost reply must not cost the whole transfer.
+    let asking = is_disputed_on(&*group.replica.transport, from, group.id());
+    let on_leader = runtime::timeout(group.replica.options.append_timeout(), asking).await;
+    if matches!(on_leader, Ok(Ok(true))) || (group.is_disputed() && !was_disputed) {
+        let reason = "the group is disputed, and this replica may be correct";
+        return Err(PeerRejection::Unavailable(reason.to_owned()));
+    }
     if let Some(last) = snapshot.meta.last_log_id {
         if has_log_of(&group.replica, &vote, last).await {
             return Ok(vote.into());

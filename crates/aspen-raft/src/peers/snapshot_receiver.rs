@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use aspen_core::{GroupId, PeerRejection, runtime};
+use aspen_storage::own_files::create_file;
 use aspen_storage::state::SnapshotReader;
 use aspen_storage::{StateError, start_writeback};
 
@@ -55,7 +56,7 @@ impl SnapshotReceiver {
         *incoming = None;
         let path = ReceivedFile(path);
         let target = path.0.clone();
-        let file = runtime::spawn_blocking(move || File::create(target)).await;
+        let file = runtime::spawn_blocking(move || create_file(&target)).await;
         *incoming = Some(IncomingSnapshot {
             transfer: begin.transfer,
             vote,

@@ -244,6 +244,16 @@ async fn a_follower_that_needs_its_chunks_in_order_gets_the_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dispute_keeps_a_snapshot_in_flight_from_being_installed() {
+    dispute_during(SNAPSHOT_CHUNK).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dispute_after_the_finish_message_keeps_a_snapshot_from_being_installed() {
+    dispute_during(SNAPSHOT_FINISH).await;
+}
+
+/// The leader becomes disputed while a message of this kind is on its way.
+async fn dispute_during(kind: u8) {
     // A state in memory cannot be disputed.
     let directory = tempfile::tempdir().unwrap();
     let [one, two, lagging] = ["1", "2", "3"].map(|name| {
@@ -262,7 +272,7 @@ async fn a_dispute_keeps_a_snapshot_in_flight_from_being_installed() {
 
     let (disputed, (sender, mut chunks)) = (state.clone(), tokio::sync::mpsc::channel(1));
     cluster.network.intercept(move |envelope| {
-        if envelope.kind == SNAPSHOT_CHUNK {
+        if envelope.kind == kind {
             let handle = tokio::runtime::Handle::current();
             tokio::task::block_in_place(|| handle.block_on(disputed.set_disputed(true))).unwrap();
             let _ = sender.try_send(());
@@ -273,9 +283,30 @@ async fn a_dispute_keeps_a_snapshot_in_flight_from_being_installed() {
     runtime::timeout(PATIENCE, chunks.recv()).await.expect("the snapshot is sent");
     // Long enough for the transfer to finish, if it were allowed to.
     runtime::sleep(Duration::from_millis(500)).await;
-    assert_eq!(cluster.network.sent(SNAPSHOT_FINISH), 0);
+    assert_eq!(cluster.network.sent(SNAPSHOT_FINISH), u64::from(kind == SNAPSHOT_FINISH));
+    assert_eq!(cluster.group(3).state().unconfirmed_copy(), None);
 
     cluster.network.stop_intercepting();
     state.set_disputed(false).await.unwrap();
     wait_converged(&cluster, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_is_kept_while_a_file_of_the_state_is_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let state = SqliteStateMachine::open(directory.path(), GROUP, Default::default()).unwrap();
+    let mut cluster = Cluster::new(1, RaftOptions { log_bytes_kept: 100_000, ..options() }).await;
+    cluster.stop(1).await;
+    cluster.start_with(1, Some(state)).await;
+    let [wal, aside] = ["state-1.db-wal", "aside"].map(|name| directory.path().join(name));
+    std::fs::rename(&wal, &aside).unwrap();
+    // The second attempt to purge shows that the first has ended.
+    for _ in 0..2 {
+        let before = cluster.group(1).metrics().snapshot;
+        write_incompressible(&cluster, 8).await;
+        cluster.wait(1, |metrics| metrics.snapshot > before).await;
+    }
+    assert_eq!(cluster.group(1).metrics().purged, None);
+    std::fs::rename(&aside, &wal).unwrap();
+    cluster.wait(1, |metrics| metrics.purged.is_some()).await;
 }
