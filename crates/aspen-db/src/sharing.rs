@@ -111,6 +111,11 @@ impl Participant {
     async fn host_until(&self, node: Node, stopped: &mut oneshot::Receiver<()>) -> ControlFlow<()> {
         let next = match select(stopped, pin!(node.failed())).await {
             Either::Left(_) => ControlFlow::Break(()),
+            // After a restart or a takeover, open handles would continue on other data.
+            Either::Right((_, stopped)) if node.lost_files().await.is_some() => {
+                let _ = stopped.await;
+                ControlFlow::Break(())
+            }
             Either::Right((group, _)) => {
                 self.channel.disconnect(format!("restarting after a disk error in {group}"));
                 ControlFlow::Continue(())

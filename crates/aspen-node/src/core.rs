@@ -96,6 +96,8 @@ pub(crate) struct Core {
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
     /// known.
     pub(crate) refusal: Mutex<Option<String>>,
+    /// The error for every request, once an open file was moved, removed or replaced.
+    pub(crate) lost_files: OnceLock<String>,
 }
 
 impl Core {

@@ -16,13 +16,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use aspen_core::{ClusterId, GroupId, NodeId, NodeRecord, Revision};
+use aspen_storage::own_files::{OpenedPath, reserve_standard_streams};
 
 pub(crate) use atomic_file::write_atomically;
 pub use error::DataDirError;
 pub(crate) use identity::{Identity, Stage};
 use lock::DirLock;
 pub(crate) use removed_groups::RemovedGroups;
-pub(crate) use state_options::state_options;
+pub(crate) use state_options::{sibling_count, state_options};
 
 /// The name of the log's file.
 pub(crate) const LOG_FILE: &str = "log.redb";
@@ -36,6 +37,8 @@ pub(crate) fn group_dir(dir: &Path, group: GroupId) -> PathBuf {
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
+    /// Check it before changing a file, because the path may name another directory by now.
+    pub(crate) opened: OpenedPath,
     identity: Identity,
     /// Since when no version before 0.1.2 has opened it, in Unix milliseconds.
     pub(crate) upgraded_ms: u64,
@@ -45,7 +48,11 @@ pub(crate) struct DataDir {
 impl DataDir {
     /// Creates or opens the directory of a node.
     pub(crate) fn open(path: &Path, node: NodeId) -> Result<Self, DataDirError> {
+        reserve_standard_streams();
         create(path)?;
+        // The working directory and symbolic links may change while the node runs.
+        let resolved = path.canonicalize().map_err(|error| DataDirError::io(path, &error))?;
+        let opened = OpenedPath::new(&resolved).map_err(|error| DataDirError::io(path, &error))?;
         let lock = DirLock::acquire(path)?;
         let identity = match Identity::load(path)? {
             Some(identity) if identity.node != node => {
@@ -59,7 +66,7 @@ impl DataDir {
             None => Identity::create(path, node)?,
         };
         let upgraded_ms = last_run::record(path, &lock);
-        Ok(Self { path: path.to_owned(), identity, upgraded_ms, _lock: lock })
+        Ok(Self { path: resolved, opened, identity, upgraded_ms, _lock: lock })
     }
 
     /// Opens an existing directory, whichever node it belongs to.
@@ -109,6 +116,7 @@ impl DataDir {
     }
 
     fn become_identity(&mut self, next: Identity) -> Result<(), DataDirError> {
+        self.opened.check().map_err(|error| DataDirError::io(&self.path, &error))?;
         next.save(&self.path)?;
         self.identity = next;
         Ok(())

@@ -15,7 +15,7 @@ use aspen_core::{
 };
 
 use crate::compose::{ComposedNode, DiskProbe};
-use crate::start::Started;
+use crate::start::{Started, lost_files};
 use crate::{Config, StartError};
 
 pub use builder::NodeBuilder;
@@ -44,6 +44,7 @@ impl Node {
         let mut started = Started::prepare(builder).await?;
         match started.bring_up(probe).await {
             Ok(composed) => {
+                started.watch_files(&composed);
                 let (node, cluster) = (composed.id(), composed.cluster());
                 tracing::info!(%node, %cluster, peer = %composed.record(), "node is up");
                 Ok(Self { composed, started })
@@ -109,20 +110,34 @@ impl Node {
     /// Waits until a replica has stopped because the disk failed or had no room; returns the group
     /// of the replica. The rest of the node goes on; to get the replica back, [shut the node
     /// down](Self::shutdown) and start it again, as `aspen-node` does.
+    ///
+    /// Also returns, with the meta group, when the node has [lost its files](Self::lost_files).
     pub async fn failed(&self) -> GroupId {
-        self.started.failed().await
+        tokio::select! {
+            biased;
+            group = self.started.failed() => group,
+            () = lost_files::wait(self.composed.core()) => GroupId::META,
+        }
+    }
+
+    /// Returns an error message if one of the node's open files was moved, removed or replaced.
+    ///
+    /// The node checks this every second, and then stops serving. Do not restart it automatically:
+    /// its directory may now be empty, or hold another database.
+    pub async fn lost_files(&self) -> Option<String> {
+        self.started.lost_files(self.composed.core()).await
     }
 
     /// Stops in order: new requests are refused, what is under way may finish within `drain_ms`,
     /// then the files are flushed and closed. Acknowledged writes are durable without
     /// it.
-    #[cfg_attr(not(feature = "etcd"), allow(unused_mut, reason = "only the gateway needs it"))]
     pub async fn shutdown(mut self) {
         tracing::info!(node = %self.id(), "node is stopping");
         let node = self.id();
         // The gateway writes through the node's client.
         #[cfg(feature = "etcd")]
         self.started.drain_gateway().await;
+        self.started.flush_backup().await;
         self.composed.close_client().await;
         self.composed.core().watches.close();
         self.started.stop().await;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_client::Ticket;
+use aspen_storage::own_files::reserve_standard_streams;
 use rustix::fs::{Mode, OFlags};
 
 use crate::Result;
@@ -85,6 +86,7 @@ impl HostFile {
 fn open_private(path: &Path) -> io::Result<File> {
     // A database that was never shared has an owner, but no host file yet.
     path.with_file_name("lock").metadata().iter().try_for_each(require_owned)?;
+    reserve_standard_streams();
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
     require_owned(&file.metadata()?)?;

@@ -111,3 +111,17 @@ async fn a_damaged_directory_suggests_a_restore() -> Result<()> {
     assert!(error.to_string().contains("restore a backup"), "{error}");
     Ok(())
 }
+
+/// The link stands in for the working directory, which all tests share.
+#[tokio::test]
+async fn the_path_is_resolved_only_once() -> Result<()> {
+    let parent = tempfile::tempdir().unwrap();
+    let link = parent.path().join("current");
+    std::os::unix::fs::symlink(parent.path(), &link).unwrap();
+    let db = Aspen::open(link.join("data")).await?;
+    std::fs::remove_file(link).unwrap();
+    db.put("key", "value").await?;
+    assert_eq!(db.sql("SELECT key FROM kv").await?.rows().len(), 1);
+    db.close().await;
+    Ok(())
+}

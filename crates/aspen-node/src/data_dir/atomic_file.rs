@@ -5,6 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use aspen_storage::own_files::reserve_standard_streams;
+
 use super::DataDirError;
 
 /// Replaces a file's content durably, readable by its owner only: a crash leaves the old content or
@@ -17,6 +19,7 @@ fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     let temporary = path.with_file_name(name);
+    reserve_standard_streams();
     let mut file =
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(content)?;

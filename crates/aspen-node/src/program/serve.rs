@@ -24,6 +24,8 @@ enum ServiceEnd {
     Signal(ExitCode),
     /// It has stopped because a part of it failed.
     Failure,
+    /// Its files were moved, removed or replaced, so a new start would find other data.
+    LostFiles(String),
 }
 
 /// Runs a node until a signal stops it. After a failure of its disk it is started again, as often
@@ -42,6 +44,7 @@ pub(crate) async fn serve(options: NodeOptions) -> Result<ExitCode, Failure> {
             Ok(node) => match serve_once(node, &options.config().dir, &mut signals).await {
                 ServiceEnd::Signal(code) => return Ok(code),
                 ServiceEnd::Failure => has_served = true,
+                ServiceEnd::LostFiles(reason) => return Err(reason.into()),
             },
             Err(error) if has_served && error.may_pass() => report(&error),
             Err(error) => return Err(error.into()),
@@ -85,12 +88,16 @@ async fn notify_when_ready(ticket_file: PathBuf) -> std::convert::Infallible {
 }
 
 async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd {
+    let mut lost_files = None;
     let reason = tokio::select! {
         biased;
         name = signals.next() => Some(name),
         never = notify_when_ready(dir.join("ticket")) => match never {},
         group = node.failed() => {
+            lost_files = node.lost_files().await;
+            if lost_files.is_none() {
             tracing::error!(%group, "a replica stopped unexpectedly; the node will restart");
+            }
             None
         }
     };
@@ -102,7 +109,7 @@ async fn serve_once(node: Node, dir: &Path, signals: &mut Signals) -> ServiceEnd
         biased;
         () = node.shutdown() => match reason {
             Some(_) => ServiceEnd::Signal(ExitCode::SUCCESS),
-            None => ServiceEnd::Failure,
+            None => lost_files.map_or(ServiceEnd::Failure, ServiceEnd::LostFiles),
         },
         name = signals.next() => {
             tracing::warn!(signal = name, "stopped at once");

@@ -21,9 +21,10 @@ use super::{owners, rights};
 use crate::core::Core;
 use crate::registry::Registry;
 
-/// Fails if the cluster has rejected this node, whose state may therefore be stale.
+/// Fails if this node has lost its files, or the cluster has rejected it: its state may be stale.
 pub(super) fn require_member(core: &Core) -> Result<(), ReadError> {
-    core.rejection().map_or(Ok(()), |reason| Err(ReadError::Unavailable(reason)))
+    let reason = core.lost_files.get().cloned().or_else(|| core.rejection());
+    reason.map_or(Ok(()), |reason| Err(ReadError::Unavailable(reason)))
 }
 
 /// Returns whether a read from memory may be returned. Call this after the read.
@@ -31,6 +32,7 @@ pub(super) fn require_member(core: &Core) -> Result<(), ReadError> {
 /// This must be at least as strict as [`BatchChecks`], to which the read falls back for its error.
 pub(super) fn allows_read(core: &Core, group: &Group, request: &ReadRequest) -> bool {
     core.is_member()
+        && core.lost_files.get().is_none()
         && owners::owns_keys(&core.registry.read(), group.id(), &request.keys)
         && !group.is_disputed()
 }
@@ -73,6 +75,9 @@ impl<'a> BatchChecks<'a> {
         position: usize,
         request: ClientRequest,
     ) -> Result<ClientRequest, ClientResponse> {
+        if let Some(reason) = self.core.lost_files.get() {
+            return Err(Refusal::NoMember(reason.clone()).answer(&request));
+        }
         // Writes need no membership check, because only a leader executes them.
         if let Some(reason) = &self.rejection
             && rights::only_reads(&request)

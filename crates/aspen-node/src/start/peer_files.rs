@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use aspen_core::capability::Capabilities;
 use aspen_core::{NodeRecord, runtime};
 use aspen_net::Ticket;
+use aspen_storage::own_files::OpenedPath;
 use async_trait::async_trait;
 
 use crate::compose::PeerSink;
@@ -13,6 +14,7 @@ use crate::data_dir::{DataDir, DataDirError, Identity, write_atomically};
 /// Keeps the peers for the next run, and the ticket for clients.
 pub(super) struct PeerFiles {
     dir: PathBuf,
+    opened: OpenedPath,
     peers: PathBuf,
     ticket: PathBuf,
     upgraded_ms: u64,
@@ -23,6 +25,7 @@ impl PeerFiles {
     pub(super) fn new(dir: &DataDir) -> Self {
         Self {
             dir: dir.path().to_owned(),
+            opened: dir.opened.clone(),
             peers: dir.peers_file(),
             ticket: dir.ticket_file(),
             upgraded_ms: dir.upgraded_ms,
@@ -34,17 +37,20 @@ impl PeerFiles {
 impl PeerSink for PeerFiles {
     async fn save_peers(&self, peers: Vec<NodeRecord>) {
         let path = self.peers.clone();
-        save("peers", move || DataDir::save_peers(&path, &peers)).await;
+        save(self.opened.clone(), "peers", move || DataDir::save_peers(&path, &peers)).await;
     }
 
     async fn save_ticket(&self, ticket: Ticket) -> bool {
         let path = self.ticket.clone();
-        save("ticket", move || write_atomically(&path, format!("{ticket}\n").as_bytes())).await
+        save(self.opened.clone(), "ticket", move || {
+            write_atomically(&path, format!("{ticket}\n").as_bytes())
+        })
+        .await
     }
 
     async fn save_capabilities(&self, enabled: Capabilities) -> bool {
         let dir = self.dir.clone();
-        save("identity", move || Identity::require(&dir, &enabled)).await
+        save(self.opened.clone(), "identity", move || Identity::require(&dir, &enabled)).await
     }
 
     fn upgraded_ms(&self) -> Option<u64> {
@@ -53,10 +59,11 @@ impl PeerSink for PeerFiles {
 }
 
 async fn save(
+    dir: OpenedPath,
     what: &str,
     write: impl FnOnce() -> Result<(), DataDirError> + Send + 'static,
 ) -> bool {
-    let result = runtime::spawn_blocking(write).await;
+    let result = runtime::spawn_blocking(move || dir.check().map(|()| write())).await.flatten();
     let failure = match result {
         Ok(Ok(())) => return true,
         Ok(Err(error)) => error.to_string(),

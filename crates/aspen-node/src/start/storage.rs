@@ -8,22 +8,28 @@ use aspen_core::capability::Capability;
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::error_text::{has_advice, without_advice};
-use aspen_storage::state::{Checksums, SqliteStateMachine};
+use aspen_storage::own_files::OpenedPath;
+use aspen_storage::state::Checksums;
 use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
+use super::memory::NodeMemory;
 use crate::StartError;
 use crate::compose::{GroupParts, GroupSource};
-use crate::data_dir::{DataDir, RemovedGroups, state_options};
+use crate::data_dir::{DataDir, RemovedGroups, sibling_count};
 use crate::integrity::NO_OTHER_REPLICA;
 use crate::recovery::check;
 
 /// The log and the state machines, open.
 pub(crate) struct Storage {
     path: PathBuf,
+    /// The directory and the log.
+    opened: [OpenedPath; 2],
+    /// Makes a second call of `close` wait for the first.
+    closing: tokio::sync::Mutex<()>,
     removed: RemovedGroups,
-    head_bytes_max: usize,
+    memory: Arc<NodeMemory>,
     log: Arc<RedbLogStore>,
     states: Mutex<BTreeMap<GroupId, Arc<dyn StateMachine>>>,
     /// Why the states that failed to open are damaged.
@@ -35,15 +41,20 @@ impl Storage {
     /// Opens or creates the log, the meta group's state, and those that the log has entries for;
     /// off the async workers, since they read the disk. A damaged state stays closed, and is an
     /// error only if there is no peer to rebuild it from.
-    pub(crate) async fn open(dir: &DataDir, head_bytes_max: usize) -> Result<Self, StartError> {
+    pub(crate) async fn open(dir: &DataDir, memory: Arc<NodeMemory>) -> Result<Self, StartError> {
         let allows_damage = dir.peers().iter().any(|peer| peer.id != dir.identity().node);
         let path = dir.log_file();
-        let open = move || RedbLogStore::open(&path, LogOptions::default());
-        let log = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
+        let open = move || {
+            let log = RedbLogStore::open(&path, LogOptions::default())?;
+            Ok((log, OpenedPath::new(&path)?))
+        };
+        let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
         let (states, damaged, checksums) =
             (Mutex::default(), Mutex::default(), Mutex::new(Checksums::Off));
-        let storage = Self { path, removed, head_bytes_max, log, states, damaged, checksums };
+        let (opened, closing) = ([dir.opened.clone(), log_file], Default::default());
+        let storage =
+            Self { opened, closing, path, removed, memory, log, states, damaged, checksums };
         if dir.identity().capabilities.contains(Capability::INTEGRITY) {
             storage.enable_checksums();
         }
@@ -62,7 +73,7 @@ impl Storage {
         let held = self.log.groups();
         let others = held.iter().copied().filter(|group| *group != GroupId::META);
         for group in [GroupId::META].into_iter().chain(others) {
-            match self.open_state(group, held.len()).await? {
+            match self.open_state(group, sibling_count(group, &held)).await? {
                 Ok(state) => drop(self.states.lock().insert(group, state)),
                 Err(StateError::Corrupt(_)) if allows_damage => {}
                 Err(StateError::Corrupt(reason)) => {
@@ -90,7 +101,29 @@ impl Storage {
         Ok(())
     }
 
+    /// Fails if the directory or the log was moved, removed or replaced.
+    async fn check_directory(&self) -> std::io::Result<()> {
+        let opened = self.opened.clone();
+        runtime::spawn_blocking(move || opened.iter().try_for_each(OpenedPath::check)).await?
+    }
+
+    /// Describes an open file that was moved, removed or replaced, if there is one.
+    pub(crate) async fn lost_file(&self) -> Option<std::io::Error> {
+        let (opened, states) = (self.opened.clone(), self.states.lock().clone());
+        let find = move || match opened.iter().try_for_each(OpenedPath::check) {
+            Ok(()) => states
+                .into_values()
+                .find_map(|state| Some((state.check_files().err()?, Some(state)))),
+            Err(error) => Some((error, None)),
+        };
+        let (error, state) = runtime::spawn_blocking(find).await.ok()??;
+        // The node itself may have removed the group meanwhile.
+        let is_open = |state| self.states.lock().values().any(|open| Arc::ptr_eq(open, &state));
+        state.is_none_or(is_open).then_some(error)
+    }
+
     async fn delete(&self, group: GroupId) -> std::io::Result<()> {
+        self.check_directory().await?;
         let removed = self.removed.clone();
         runtime::spawn_blocking(move || removed.add(group)).await??;
         self.log.forget(group).await?;
@@ -105,6 +138,7 @@ impl Storage {
 
     /// Flushes and closes the files. A failure costs only time at the next start.
     pub(crate) async fn close(&self) {
+        let _closing = self.closing.lock().await;
         let states = std::mem::take(&mut *self.states.lock());
         for (group, state) in states {
             close_state(group, &*state).await;
@@ -119,10 +153,10 @@ impl Storage {
         group: GroupId,
         shards: usize,
     ) -> std::io::Result<Result<Arc<dyn StateMachine>, StateError>> {
-        let (options, checksums) =
-            (state_options(group, self.head_bytes_max, shards), self.checksums());
+        self.check_directory().await?;
+        let (memory, checksums) = (self.memory.clone(), self.checksums());
         let dir = self.path.join(group.to_string());
-        let open = move || SqliteStateMachine::open_with(&dir, group, options, checksums);
+        let open = move || memory.open(&dir, group, shards, checksums);
         let opened = match runtime::spawn_blocking(open).await? {
             Ok(state) => self.require_log_after(group, state).await,
             Err(error) => Err(error),
@@ -176,6 +210,14 @@ impl GroupSource for Storage {
         if let Some(state) = state {
             close_state(group, &*state).await;
         }
+        let memory = self.memory.clone();
+        if let Err(error) = runtime::spawn_blocking(move || memory.release(group)).await {
+            tracing::warn!(%group, %error, "failed to reuse the memory of a closed group");
+        }
+    }
+
+    fn entry_bytes_max(&self) -> Option<usize> {
+        Some(self.memory.entry_bytes())
     }
 
     async fn remove(&self, group: GroupId) {
@@ -193,6 +235,7 @@ impl GroupSource for Storage {
     }
 
     async fn files(&self, group: GroupId) -> Option<(Arc<dyn GroupLog>, PathBuf)> {
+        self.check_directory().await.ok()?;
         Some((self.log.group(group), self.path.join(group.to_string())))
     }
 
@@ -230,7 +273,7 @@ mod tests {
 
     /// Opens the storage of a node and both groups, each with a vote in its log.
     async fn open(dir: &DataDir, groups: [GroupId; 2]) -> Storage {
-        let storage = Storage::open(dir, 1 << 20).await.unwrap();
+        let storage = Storage::open(dir, NodeMemory::new(0, 1 << 20)).await.unwrap();
         for group in groups {
             let parts = GroupSource::open(&storage, group, 2).await.unwrap();
             parts.log.save_vote(Bytes::from_static(b"vote")).await.unwrap();
@@ -266,7 +309,7 @@ mod tests {
                 log.forget(gone).await.unwrap();
                 log.close().await.unwrap();
             }
-            let storage = Storage::open(&dir, 1 << 20).await.unwrap();
+            let storage = Storage::open(&dir, NodeMemory::new(0, 1 << 20)).await.unwrap();
             has_nothing_of_it(&storage);
             storage.close().await;
         }
@@ -283,7 +326,7 @@ mod tests {
         dir.removed_groups().add(groups[1]).unwrap();
         std::fs::create_dir_all(dir.group_dir(groups[1])).unwrap();
         storage.close().await;
-        let storage = Storage::open(&dir, 1 << 20).await.unwrap();
+        let storage = Storage::open(&dir, NodeMemory::new(0, 1 << 20)).await.unwrap();
         assert_eq!(storage.log.groups(), groups);
         storage.close().await;
     }

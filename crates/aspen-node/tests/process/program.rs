@@ -2,9 +2,10 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::KeyValueStore;
+use aspen_core::{KeyValueStore, runtime};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::{COOKIE, Dirs, await_file, key, value};
@@ -66,6 +67,31 @@ async fn process_the_program_serves_survives_kill_and_stops_in_order() {
     let damaged = check(&dir);
     assert_eq!(damaged.status.code(), Some(1), "{damaged:?}");
     assert!(String::from_utf8_lossy(&damaged.stdout).contains("problem: meta"), "{damaged:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_the_program_exits_when_its_files_are_moved() {
+    let dirs = Dirs::new();
+    let (dir, aside) = (dirs.dir(1), dirs.dir(2));
+    for (round, path) in [dir.clone(), dir.join("log.redb")].iter().enumerate() {
+        let mut running = node(&dir);
+        let client = client(&dir).await;
+        assert_eq!(client.get(key("k")).await.unwrap().is_some(), round > 0);
+        client.set(key("k"), value("v")).await.unwrap();
+        client.close().await;
+        std::fs::rename(path, &aside).unwrap();
+        let deadline = runtime::now() + Duration::from_secs(60);
+        while running.try_wait().unwrap().is_none() && runtime::now() < deadline {
+            runtime::sleep(Duration::from_millis(20)).await;
+        }
+        running.kill().unwrap();
+        let output = running.wait_with_output().unwrap();
+        let expected = format!("{} was moved or removed", path.display());
+        assert!(String::from_utf8_lossy(&output.stderr).contains(&expected), "{output:?}");
+        assert!(output.status.code() == Some(1) && !path.exists(), "{output:?}");
+        std::fs::rename(&aside, path).unwrap();
+        std::fs::remove_file(dir.join("ticket")).unwrap();
+    }
 }
 
 #[test]
