@@ -16,6 +16,7 @@ mod exit;
 mod failure;
 mod flag;
 mod guard;
+mod log_queue;
 mod notifier;
 mod process;
 mod query;
@@ -35,6 +36,7 @@ mod _native {
         database::{Database, close_all, connect, memory, open},
         documents::Collection,
         guard::{Election, Guard},
+        log_queue::drain_log,
         notifier::Notifier,
         queue::{Message, Queue},
         snapshot::Snapshot,

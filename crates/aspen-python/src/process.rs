@@ -22,6 +22,8 @@ pub(crate) struct Process {
 impl Process {
     /// Starts the runtime on first use, and again in a forked child, which inherits no threads.
     pub(crate) fn current(py: Python<'_>) -> io::Result<&'static Self> {
+        // Otherwise the runtime's own descriptors could replace closed streams.
+        aspen_db::raw::reserve_standard_streams();
         if let Some(process) = Self::started(py) {
             return Ok(process);
         }

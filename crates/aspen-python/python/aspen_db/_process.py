@@ -10,12 +10,12 @@ import stat
 import threading
 from contextlib import suppress
 
-from aspen_db import _native
+from aspen_db import _logging, _native
 from aspen_db._types import Path
 from aspen_db.errors import Error, ForkError, InvalidError
 
 # The files that a running node locks, and those that show that it runs; see docs/format.md.
-_LOCKED_FILES = ("host.lock", "lock", "log.redb*", "*/state.lock")
+_LOCKED_FILES = ("host.lock", "lock", "log.redb*", "*/state.lock", "*/state-*.db")
 _NODE_FILES = ("lock", "*/state-*.db")
 
 _opened: set[pathlib.Path] = set()
@@ -51,6 +51,7 @@ def open_directory(
     _opened.add(directory)
     network = None if listen is None or cookie is None else (listen, cookie)
     cluster = None if node_id is None or join is None else (node_id, join)
+    _logging.start()
     return _native.open(str(directory), shared, may_host, shards, network, cluster)
 
 
