@@ -2,25 +2,26 @@
 
 use std::fmt::Write;
 use std::fs;
+use std::path::Path;
 
-use super::FollowStatus;
+use super::branch::Branch;
 use super::directory::FollowDirectory;
-use crate::{BackupError, ETCD_SHARD};
+use super::{BackupPlan, FollowStatus};
+use crate::{BackupError, ETCD_SHARD, Location};
 
 /// The name of the file in the backup's directory.
-const FILE: &str = "aspen_backup.prom";
+pub(super) const FILE: &str = "aspen_backup.prom";
 
 /// Replaces the file.
-pub(crate) fn write(directory: &FollowDirectory, status: &FollowStatus) -> Result<(), BackupError> {
-    let path = directory.path().join(FILE);
+pub(crate) fn write(directory: &Location, text: &str) -> Result<(), BackupError> {
+    let path = directory.join(FILE);
     if path.is_remote() {
         let mut upload = path.create(false)?;
-        let written = upload.write_all(text(status).as_bytes());
+        let written = upload.write_all(text.as_bytes());
         return written.and_then(|()| upload.publish()).map_err(path.failed("write"));
     }
     let partial = path.path().with_file_name(format!(".{FILE}.partial"));
-    let written =
-        fs::write(&partial, text(status)).and_then(|()| fs::rename(&partial, path.path()));
+    let written = fs::write(&partial, text).and_then(|()| fs::rename(&partial, path.path()));
     written.map_err(path.failed("write"))
 }
 
@@ -34,10 +35,29 @@ pub(crate) fn last_time_ms(directory: &FollowDirectory) -> Option<u64> {
     format!("{seconds}{milliseconds}").parse().ok()
 }
 
+/// Returns the metrics that a continuous backup last wrote to a directory, in Prometheus' text
+/// format. It blocks.
+pub fn last_metrics(directory: &Path) -> Option<String> {
+    let branches = Branch::all(&Location::local(directory)).ok()?;
+    branches.iter().rev().find_map(|branch| branch.path.join(FILE).read_text())
+}
+
 impl FollowStatus {
     /// Returns the status as metrics in Prometheus' text format.
     pub fn to_prometheus(&self) -> String {
         text(self)
+    }
+}
+
+impl BackupPlan {
+    /// Like [`FollowStatus::to_prometheus`], with whether the plan has a [problem](Self::problem).
+    pub fn to_prometheus(&self, status: &FollowStatus) -> String {
+        format!(
+            "{}# HELP aspen_backup_failing Whether files cannot be read or removed.\n\
+             # TYPE aspen_backup_failing gauge\naspen_backup_failing {}\n",
+            text(status),
+            u8::from(self.problem().is_some())
+        )
     }
 }
 

@@ -4,15 +4,20 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::sync::Arc;
 
-use aspen_core::{ClusterId, InvalidRequest, WatchError, runtime};
+use aspen_core::runtime::{self, watch};
+use aspen_core::{ClusterId, WatchError};
+use parking_lot::Mutex;
 
-use super::directory::{BaseFile, FollowDirectory};
+use super::ancestry::Ancestry;
+use super::branch::Branch;
+use super::directory::{BaseFile, FollowDirectory, is_fatal};
 use super::follower::record;
-use super::retry::{Liveness, RETRY_AFTER, is_outage, retryable};
-use super::{FollowOptions, FollowStatus, in_background, prune};
+use super::retention::BaseAges;
+use super::retry::{Liveness, RETRY_AFTER, clock_went_back, is_outage, retryable};
+use super::{FollowOptions, FollowStatus, in_background, prune, readable};
 use crate::{BackupError, Location, Moment, Progress, StoreShards};
 
-const CLUSTER_PREFIX: &str = "cluster-";
+pub(super) const CLUSTER_PREFIX: &str = "cluster-";
 
 /// The default time between bases in object storage, where a restore needs several requests for
 /// every upload since its base.
@@ -22,7 +27,8 @@ const REMOTE_BASE_EVERY_MS: u64 = 6 * 3_600_000;
 /// `observe` is called for every moment that can be restored.
 ///
 /// After an interruption it goes on where it was, if the store still has the changes since: that
-/// is, for as long as the store keeps history.
+/// is, for as long as the store keeps history. If the store was rolled back, or the clock has gone
+/// back, it starts a new branch in a subdirectory.
 ///
 /// # Errors
 /// When the directory cannot be written to or belongs to another store, or the ticket is denied. A
@@ -54,20 +60,48 @@ pub struct BackupPlan {
     pub outlasts_outages: bool,
     /// Counts the keys and bytes of bases.
     pub progress: Arc<Progress>,
+    /// The parent of a cluster's subdirectory, where a restore begins its search.
+    pub(super) destination: Option<Location>,
+    pub(super) state: Arc<PlanState>,
+}
+
+/// What the clones of a plan share.
+#[derive(Debug, Default)]
+pub(super) struct PlanState {
+    pub(super) ages: Mutex<BaseAges>,
+    /// The identity and length of the last base that was verified for pruning.
+    pub(super) verified_base: Mutex<Option<([u8; 16], u64)>>,
+    /// The last result of [`BackupPlan::back_up_once`].
+    last_backup: Mutex<Option<(Branch, BaseFile)>>,
+    /// Why the latest state is not restorable until the next base.
+    pub(super) read_problem: Mutex<Option<String>>,
+    prune_problem: Mutex<Option<String>>,
+    /// Counts the calls of [`BackupPlan::flush`]. A running backup holds a receiver.
+    pub(super) flushes_wanted: watch::Sender<u64>,
+    pub(super) flushes_done: watch::Sender<u64>,
 }
 
 impl BackupPlan {
     /// Creates a plan with the defaults.
     pub fn new(directory: Location, options: FollowOptions) -> Self {
         let base_every_ms = directory.is_remote().then_some(REMOTE_BASE_EVERY_MS);
-        Self { directory, options, base_every_ms, outlasts_outages: true, progress: Arc::default() }
+        Self {
+            directory,
+            options,
+            base_every_ms,
+            outlasts_outages: true,
+            progress: Arc::default(),
+            destination: None,
+            state: Arc::default(),
+        }
     }
 
     /// Creates a plan for the cluster's own subdirectory, so that a replacement with the same
     /// destination never prunes or supersedes the backups of a lost cluster.
     pub fn of_cluster(destination: &Location, cluster: ClusterId) -> Self {
         let options = FollowOptions { origin: *cluster.as_bytes(), ..FollowOptions::default() };
-        Self::new(destination.join(format!("{CLUSTER_PREFIX}{cluster}")), options)
+        let plan = Self::new(destination.join(format!("{CLUSTER_PREFIX}{cluster}")), options);
+        Self { destination: Some(destination.clone()), ..plan }
     }
 
     /// Keeps a continuous backup, like [`follow`]. In object storage, `observe` is called only for
@@ -80,7 +114,8 @@ impl BackupPlan {
         store: &StoreShards,
         observe: &mut (dyn FnMut(&FollowStatus) + Send),
     ) -> Result<Infallible, BackupError> {
-        let files = self.files();
+        let _running = self.state.flushes_wanted.subscribe();
+        let files = FollowDirectory::new(&self.directory);
         let _lock = in_background(move || files.lock()).await?;
         let liveness = Liveness::new();
         let mut status = FollowStatus::default();
@@ -107,68 +142,126 @@ impl BackupPlan {
         }
     }
 
+    /// Makes a running [`Self::follow`] save every write that was acknowledged before this call.
+    /// Returns once it has, or when no backup is running. Use a timeout, because it waits for the
+    /// store, the destination and an unfinished first base.
+    pub async fn flush(&self) {
+        let (wanted, mut done) = (&self.state.flushes_wanted, self.state.flushes_done.subscribe());
+        wanted.send_modify(|count| *count += 1);
+        let number = *wanted.borrow();
+        tokio::select! {
+            biased;
+            () = wanted.closed() => {}
+            () = async { drop(done.wait_for(|done| *done >= number).await) } => {}
+        }
+    }
+
+    /// Returns a failure that does not stop the backup: a lost file that a new base has yet to
+    /// replace, or old files that cannot be removed.
+    pub fn problem(&self) -> Option<String> {
+        let unreadable = self.state.read_problem.lock().clone();
+        unreadable.or_else(|| self.state.prune_problem.lock().clone())
+    }
+
     /// Adds a full backup, unless the newest one is intact and has the same state. Returns the
     /// time of that state in Unix milliseconds.
     ///
     /// # Errors
-    /// If the store cannot be read or the directory cannot be written.
+    /// If the store cannot be read, or the backup cannot be written, found or read back.
     pub async fn back_up_once(&self, store: &StoreShards) -> Result<u64, BackupError> {
-        let files = self.files();
-        let opened = in_background(move || {
-            let lock = match files.lock() {
-                // A frozen predecessor may hold it, and bases have unique names anyway.
-                Err(BackupError::Invalid(_)) => None,
-                lock => lock?,
-            };
-            Ok((lock, files.near(u64::MAX)?.bases()?))
-        });
-        let (_lock, bases) = opened.await?;
+        let files = FollowDirectory::new(&self.directory);
+        let _lock = match in_background(move || files.lock()).await {
+            // A frozen predecessor may hold it, and bases have unique names anyway.
+            Err(BackupError::Invalid(_)) => None,
+            lock => lock?,
+        };
+        let Ancestry { branch, tip, is_confirmed, .. } =
+            Ancestry::establish(store, self, false).await?;
         let moment = Moment::newest(store).await?;
         let taken_ms = moment.header.taken_ms;
-        let is_current = |base: &BaseFile| {
-            base.header.revisions == moment.header.revisions && base.manifest == moment.manifest
-        };
-        let current = bases.usable.last().cloned().filter(is_current);
-        let is_intact = |base: BaseFile| {
-            base.verify().inspect_err(|error| tracing::warn!(%error, "replacing a backup")).is_ok()
-        };
-        if !in_background(move || Ok(current.is_some_and(is_intact))).await? {
-            let base = self.files().base_path(&moment.header);
-            let _reported = self.progress.begin_base();
-            base.write_backup(store, &moment, &self.progress).await?;
+        if taken_ms <= tip.time_ms {
+            return Err(clock_went_back());
         }
+        let own = self.state.last_backup.lock().as_ref().map(|(_, base)| base.header.id);
+        let current = tip.base.filter(|base| {
+            (is_confirmed || own == Some(base.header.id))
+                && base.header.revisions == moment.header.revisions
+                && base.manifest == moment.manifest
+        });
+        let (plan, listed) = (self.clone(), branch.clone());
+        let intact = in_background(move || {
+            let Some(base) = current else { return Ok(None) };
+            match base.verify() {
+                Ok(()) => readable::require_found(&plan, &listed, &base.path).map(|()| Some(base)),
+                Err(error) if !is_fatal(&base.path, &error) => {
+                    tracing::warn!(%error, "replacing a backup");
+                    Ok(None)
+                }
+                Err(error) => Err(error),
+            }
+        });
+        let base = match intact.await? {
+            Some(base) => base,
+            None => self.write_base(store, &moment, &branch, None).await?,
+        };
+        *self.state.last_backup.lock() = Some((branch, base));
+        *self.state.read_problem.lock() = None;
         moment.release().await;
         Ok(taken_ms)
     }
 
+    /// Checks with a few requests that the last full backup can still be found and opened.
+    ///
+    /// # Errors
+    /// If it cannot. That is the plan's [problem](Self::problem) until the next backup.
+    pub async fn check_last_backup(&self) -> Result<(), BackupError> {
+        let (plan, own) = (self.clone(), self.state.last_backup.lock().clone());
+        let checked = in_background(move || {
+            if let Some((branch, base)) = own {
+                readable::check(&branch, &base, 0..0)?;
+                return readable::require_found(&plan, &branch, &base.path);
+            }
+            let branch = Branch::newest(&plan.directory)?;
+            let missing = || BackupError::Damaged(format!("{} has no base", branch.path.display()));
+            let path = branch.bases()?.pop().ok_or_else(missing)?.path;
+            readable::open_base(&path)?;
+            readable::require_found(&plan, &branch, &path)
+        });
+        let checked = checked.await;
+        *self.state.read_problem.lock() = checked.as_ref().err().map(BackupError::to_string);
+        checked
+    }
+
     /// Removes the files that the retention no longer needs, after verifying their replacement.
+    /// Files that this plan has not known for the whole period stay for one more interval between
+    /// bases, because the clock may have jumped. Locked objects stay until a later call.
     ///
     /// # Errors
     /// If a file cannot be listed or removed.
     pub async fn prune(&self) -> Result<(), BackupError> {
         let Some(keep_ms) = self.options.keep_ms else { return Ok(()) };
-        let (files, oldest_ms) = (self.files(), runtime::unix_time_ms().saturating_sub(keep_ms));
-        in_background(move || prune::prune(&files, oldest_ms)).await
+        let pruned = prune::prune(self, keep_ms).await;
+        *self.state.prune_problem.lock() =
+            pruned.as_ref().err().map(|error| format!("failed to remove old backups: {error}"));
+        pruned
     }
 
-    pub(super) fn files(&self) -> FollowDirectory {
-        FollowDirectory::new(&self.directory)
-    }
-}
-
-/// Returns the subdirectory of the only cluster in a destination, and any other directory as it is.
-pub(super) fn only_cluster(directory: &Location) -> Result<Location, BackupError> {
-    let mut names = directory.list()?;
-    let has_bases = names.iter().any(|name| name.starts_with("base-"));
-    names.retain(|name| !has_bases && name.starts_with(CLUSTER_PREFIX));
-    names.sort();
-    match &names[..] {
-        [] => Ok(directory.clone()),
-        [only] => Ok(directory.join(only)),
-        _ => {
-            let (path, names) = (directory.display(), names.join(", "));
-            let detail = format!("{path} has backups of several clusters; append one of {names}");
-            Err(InvalidRequest::new(detail).into())
-        }
+    /// Writes a base, which counts only once it has been found and read again.
+    pub(super) async fn write_base(
+        &self,
+        store: &StoreShards,
+        moment: &Moment,
+        branch: &Branch,
+        first_segment: Option<u64>,
+    ) -> Result<BaseFile, BackupError> {
+        let path = branch.base_path(&moment.header, first_segment);
+        let _reported = self.progress.begin_base();
+        let len_bytes = path.write_backup(store, moment, &self.progress).await?.len_bytes;
+        let (plan, branch) = (self.clone(), branch.clone());
+        in_background(move || {
+            let base = readable::read_back(&path, len_bytes)?;
+            readable::require_found(&plan, &branch, &path).map(|()| base)
+        })
+        .await
     }
 }

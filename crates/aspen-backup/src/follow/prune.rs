@@ -1,46 +1,144 @@
 //! Removal of bases and segments that are older than anybody wants to go back.
 
+use super::branch::{BaseName, Branch};
 use super::catalog::{Catalog, first_segment};
-use super::directory::FollowDirectory;
+use super::directory::{FollowDirectory, is_archived, is_fatal};
+use super::readable::{open_base, unless_lost};
 use super::segment::StoreIdentity;
-use super::{PastMoment, separate_etcd};
-use crate::BackupError;
+use super::tip::search_first_segment;
+use super::{BackupPlan, PastMoment, in_background, metrics, separate_etcd};
+use crate::{BackupError, Location, StorageFailure};
 
-/// Removes what is needed only for moments before `oldest_ms`, in Unix milliseconds: the newest
-/// intact base that is no later stays, with everything after it.
-pub(crate) fn prune(directory: &FollowDirectory, oldest_ms: u64) -> Result<(), BackupError> {
-    let Some(last_ms) = directory.last_base_ms(oldest_ms)? else { return Ok(()) };
-    let directory = directory.within(0..=last_ms);
-    let (bases, segments) = (directory.bases()?, directory.segments()?);
-    for kept in bases.usable.iter().rev().filter(|base| base.header.taken_ms <= oldest_ms) {
-        let taken_ms = kept.header.taken_ms;
-        let later = || segments.usable.partition_point(|file| file.header.begun_ms < taken_ms);
-        let first = first_segment(&segments.usable, kept).or(kept.is_standalone().then(later));
-        let Some(first) = first else { continue };
-        let number = segments.usable.get(first).map_or(0, |segment| segment.number);
-        let old_bases = bases.usable.iter().filter(|base| base.header.taken_ms < taken_ms);
-        let unusable = bases.unusable.iter().filter(|base| base.number < taken_ms);
-        let unusable = unusable.chain(segments.unusable.iter().filter(|it| it.number < number));
-        let old: Vec<_> = (old_bases.map(|base| &base.path))
-            .chain(unusable.map(|file| &file.path))
-            .chain(segments.usable[..first].iter().map(|segment| &segment.path))
-            .collect();
+type BranchBases = Vec<(Branch, Vec<BaseName>)>;
+
+/// Keeps the newest intact base that is at least `keep_ms` old, with everything written after it.
+/// An abandoned branch therefore stays until its successor is that old.
+pub(super) async fn prune(plan: &BackupPlan, keep_ms: u64) -> Result<(), BackupError> {
+    let directory = plan.directory.clone();
+    let branches = in_background(move || list(&directory)).await?;
+    let expired = plan.state.ages.lock().expired(&branches, keep_ms, plan.base_every_ms);
+    let owned = plan.clone();
+    let old = in_background(move || obsolete_files(&owned, &branches, expired)).await?;
+    let has_leftovers = !old.is_empty() && !plan.directory.is_remote();
+    // One task per file, so that a stop does not wait for the rest.
+    for file in old {
+        let Err(error) = in_background(move || file.remove()).await else { continue };
+        match error.storage_failure() {
+            Some(StorageFailure::Missing) => {}
+            // The remaining files are newer, or are needed with this one.
+            Some(StorageFailure::Locked) => {
+                tracing::info!(%error, "keeping old backups until their lock expires");
+                return Ok(());
+            }
+            _ => return Err(error),
+        }
+    }
+    if has_leftovers {
+        let directory = plan.directory.clone();
+        in_background(move || remove_leftovers(&directory)).await?;
+    }
+    Ok(())
+}
+
+fn list(directory: &Location) -> Result<BranchBases, BackupError> {
+    let with_bases = |branch: Branch| branch.bases().map(|bases| (branch, bases));
+    Branch::all(directory)?.into_iter().map(with_bases).collect()
+}
+
+/// Returns the files before the first intact one of the `expired` bases, the oldest first.
+fn obsolete_files(
+    plan: &BackupPlan,
+    branches: &BranchBases,
+    expired: Vec<(usize, usize)>,
+) -> Result<Vec<Location>, BackupError> {
+    for (index, place) in expired {
+        let (branch, bases) = &branches[index];
+        let kept = &bases[place];
+        let Some(first) = first_needed_segment(branch, kept)? else { continue };
+        let mut old = Vec::new();
+        for (earlier, bases) in &branches[..index] {
+            old.extend(files_before(earlier, bases, u64::MAX)?);
+            let report = earlier.path.list_from(metrics::FILE, "", 1)?;
+            old.extend(
+                report
+                    .first()
+                    .filter(|name| *name == metrics::FILE)
+                    .map(|name| earlier.path.join(name)),
+            );
+        }
+        old.extend(files_before(branch, &bases[..place], first)?);
         if old.is_empty() {
             break;
         }
         // Unless it is intact, the older files are the only way to the moments after it.
-        match kept.verify() {
-            Ok(()) => {
-                old.into_iter().try_for_each(|path| path.remove())?;
-                // An older version may have written later bases.
-                let mut left = bases.usable.iter().filter(|base| base.header.taken_ms >= taken_ms);
-                if left.all(|base| base.manifest.is_some()) {
-                    separate_etcd::remove(directory.path())?;
-                }
-                break;
+        let verified = match verify(plan, &kept.path) {
+            Err(error) if is_archived(&error) => {
+                let newest = branches.iter().rev().find_map(|(_, bases)| bases.last());
+                verify(plan, &newest.unwrap_or(kept).path)
             }
-            Err(error) => tracing::warn!(%error, "keeping older files in place of a damaged base"),
+            verified => verified,
+        };
+        match verified {
+            Err(error) if !is_fatal(&kept.path, &error) => {
+                tracing::warn!(%error, "keeping older files in place of a damaged base");
+            }
+            verified => return verified.map(|()| old),
         }
+    }
+    Ok(Vec::new())
+}
+
+/// Returns `None` if the changes after the base are missing.
+fn first_needed_segment(branch: &Branch, name: &BaseName) -> Result<Option<u64>, BackupError> {
+    if name.first_segment.is_some() {
+        return Ok(name.first_segment);
+    }
+    match unless_lost(&name.path, open_base(&name.path))? {
+        Some(base) if !branch.path.list_from("changes-", "", 1)?.is_empty() => {
+            search_first_segment(branch, &base)
+        }
+        _ => Ok(Some(0)),
+    }
+}
+
+/// Puts each base before its segments, so that an interruption leaves the other bases usable.
+fn files_before(
+    branch: &Branch,
+    bases: &[BaseName],
+    segments_end: u64,
+) -> Result<Vec<Location>, BackupError> {
+    let bases = bases.iter().map(|base| (base.first_segment.unwrap_or(0), base.path.clone()));
+    let segments = branch.segments(0..segments_end)?.into_iter();
+    let mut files: Vec<_> =
+        bases.chain(segments.map(|number| (number, branch.segment_path(number)))).collect();
+    files.sort_by_key(|(number, _)| *number);
+    Ok(files.into_iter().map(|(_, file)| file).collect())
+}
+
+/// Downloads an object only once, however often the removal of older ones is refused.
+fn verify(plan: &BackupPlan, path: &Location) -> Result<(), BackupError> {
+    let base = open_base(path)?;
+    let identity = Some((base.header.id, base.len_bytes));
+    if !path.is_remote() || *plan.state.verified_base.lock() != identity {
+        base.verify()?;
+        *plan.state.verified_base.lock() = identity;
+    }
+    Ok(())
+}
+
+/// Removes the local directories that no base needs any more.
+fn remove_leftovers(directory: &Location) -> Result<(), BackupError> {
+    let branches = list(directory)?;
+    let emptied = branches.iter().take_while(|(_, bases)| bases.is_empty());
+    for (branch, _) in emptied.filter(|(branch, _)| branch.is_subdirectory()) {
+        // A directory with unknown files stays.
+        let _ = branch.path.join("lock").remove();
+        let _ = std::fs::remove_dir(branch.path.path());
+    }
+    // An older version may have written later bases.
+    let left = branches.iter().take(1).flat_map(|(_, bases)| bases);
+    if left.filter_map(|name| open_base(&name.path).ok()).all(|base| base.manifest.is_some()) {
+        separate_etcd::remove(directory)?;
     }
     Ok(())
 }

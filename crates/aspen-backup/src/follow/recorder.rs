@@ -5,27 +5,30 @@ use std::sync::Arc;
 
 use aspen_core::request::credentials::Credentials;
 use aspen_core::{
-    InvalidRequest, KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange,
-    WatchError, WatchEvents, runtime,
+    KeyValue, LOAD_ENTRIES_MAX, LoadEntry, Revision, ShardId, WatchChange, WatchError, WatchEvents,
+    runtime,
 };
 
-use super::directory::{FollowDirectory, SegmentFile};
+use super::branch::Branch;
+use super::directory::SegmentFile;
 use super::feed::Point;
 use super::segment::{
-    CLUSTER_FORMAT, ChangeRecord, Revisions, SHARDS_FORMAT, SegmentHeader, SegmentReader,
-    StoreIdentity, Tail, UNSYNCED_BYTES_MAX, beginning,
+    CLUSTER_FORMAT, ChangeRecord, Revisions, SHARDS_FORMAT, SegmentHeader, StoreIdentity,
+    UNSYNCED_BYTES_MAX, beginning,
 };
 use super::segment_writer::SegmentWriter;
-use super::{in_background, metrics};
+use super::tip::ChainEnd;
+use super::witness::Witness;
+use super::{in_background, readable};
 use crate::lease_ttls::with_ttls;
-use crate::{BackupError, ETCD_SHARD, StoreShards, frame};
+use crate::{BackupError, StorageFailure, StoreShards, frame};
 
 /// How many bytes of keys and values a frame gathers.
 const FRAME_BYTES: usize = 1024 * 1024;
 
 /// Records changes in the order in which they come.
 pub(crate) struct Recorder {
-    directory: FollowDirectory,
+    pub(super) branch: Branch,
     store: StoreShards,
     /// `None` while it is being written to.
     file: Option<SegmentWriter>,
@@ -44,106 +47,72 @@ pub(crate) struct Recorder {
     pub(crate) position: Revisions,
     /// How many bytes were recorded in all.
     pub(crate) recorded_bytes: u64,
+    pub(super) witness: Witness,
+    /// The latest time in the files, in Unix milliseconds. No later cut may be before it.
+    pub(super) time_ms: u64,
 }
 
 impl Recorder {
-    /// Begins a chain.
+    /// Begins a chain with the segment `number`.
     pub(crate) async fn begin(
-        directory: &FollowDirectory,
+        branch: &Branch,
+        number: u64,
         store: &StoreShards,
         origin: StoreIdentity,
         revisions: Revisions,
     ) -> Result<Self, BackupError> {
-        let listed = directory.clone();
-        let number = in_background(move || listed.next_number()).await?;
-        let begun_ms = runtime::unix_time_ms();
-        let chain = runtime::random_bytes();
+        let (begun_ms, chain) = (runtime::unix_time_ms(), runtime::random_bytes());
         let header = SegmentHeader { origin, chain, begun_ms, revisions };
-        let segment = SegmentFile { path: directory.segment_path(number), number, header };
-        let mut recorder = Self::new(directory, store, segment);
+        let (directory, path) = (branch.path.clone(), branch.segment_path(number));
+        let segment = SegmentFile { path: path.clone(), number, header };
+        let mut recorder = Self::new(branch, store, segment);
         recorder.create_segment().await?;
         // Published empty, so that a base never exists without its chain.
-        if directory.path().is_remote() {
-            recorder.next_segment().await?;
+        if path.is_remote() {
+            let published = recorder.next_segment().await;
+            // An unlisted segment of an earlier attempt would pass for another writer's.
+            let failure = published.as_ref().err().and_then(BackupError::storage_failure);
+            if matches!(failure, None | Some(StorageFailure::Conflict)) {
+                in_background(move || readable::require_listed(&directory, &path)).await?;
+            }
+            published?;
         }
         Ok(recorder)
     }
 
-    /// Continues after the last whole frame of the newest segment, and returns the time of its last
-    /// cut. Returns `None` if there is no segment, or the newest is damaged or has other parts than
-    /// the store: that one stays as it is, for a new chain to follow it.
-    pub(crate) async fn resume(
-        directory: &FollowDirectory,
+    /// Removes what a crash has left at the end of a chain, and returns a recorder that continues
+    /// it. Returns `None` if the chain is damaged or has another format.
+    pub(super) async fn resume(
+        branch: &Branch,
         store: &StoreShards,
-        origin: StoreIdentity,
-    ) -> Result<Option<(Self, u64)>, BackupError> {
-        let (listed, owned) = (directory.clone(), store.clone());
-        let found = in_background(move || Self::reopen(&listed, &owned, origin)).await?;
-        let Some((mut recorder, last_ms)) = found else { return Ok(None) };
-        if directory.path().is_remote() {
-            recorder.next_segment().await?;
-        }
-        Ok(Some((recorder, last_ms)))
-    }
-
-    fn reopen(
-        directory: &FollowDirectory,
-        store: &StoreShards,
-        origin: StoreIdentity,
-    ) -> Result<Option<(Self, u64)>, BackupError> {
-        // First, so that a previous writer cannot be ahead of the files that are read.
-        let reported_ms = metrics::last_time_ms(directory);
-        let mut segments = directory.within(u64::MAX..=u64::MAX).segments()?;
-        let Some(segment) = segments.usable.pop() else { return Ok(None) };
-        if segment.header.origin != origin {
-            let path = directory.path().display();
-            let detail = format!("{path} holds the backup of another store; use a new directory");
-            return Err(InvalidRequest::new(detail).into());
-        }
-        let mut reader = SegmentReader::reopen(&segment.path)?;
-        let (mut last_ms, mut credentials) = (reader.header.begun_ms, None);
-        while let Some(records) = reader.next_records()? {
-            for record in records {
-                match record {
-                    ChangeRecord::Cut { time_ms, .. } => last_ms = last_ms.max(time_ms),
-                    ChangeRecord::Credentials(changed) => credentials = changed,
-                    ChangeRecord::Changes { .. } => {}
-                }
-            }
-        }
-        let later: Vec<_> =
-            segments.unusable.iter().filter(|it| it.number > segment.number).collect();
-        let problem = match &reader.tail {
-            Tail::Damaged(what) => Some(format!("{}: {what}", segment.path.display())),
-            _ if reported_ms > Some(last_ms) => {
-                Some(format!("the changes at the end of {} are missing", segment.path.display()))
-            }
-            Tail::Clean | Tail::Torn => {
-                later.iter().find(|it| !it.is_stub).map(|it| it.problem.clone())
-            }
-        };
-        if let Some(problem) = problem {
+        end: ChainEnd,
+    ) -> Result<Option<Self>, BackupError> {
+        if let Some(problem) = end.damage {
             tracing::warn!(problem, "the newest changes are damaged; writing a new base");
             return Ok(None);
         }
-        later.iter().try_for_each(|stub| stub.path.remove())?;
-        let len_bytes = reader.whole_bytes;
-        let reopen = || SegmentWriter::reopen(&segment.path, len_bytes);
-        let file = (!segment.path.is_remote()).then(reopen).transpose()?;
-        let parts =
-            store.iter().map(|(shard, _)| shard).chain(store.etcd.as_ref().map(|_| ETCD_SHARD));
-        if reader.format != format_of(directory, store)
-            || !parts.eq(reader.position.keys().copied())
-        {
-            return Ok(None);
+        let time_ms = end.time_ms();
+        let ChainEnd {
+            segment, whole_bytes: len_bytes, position, credentials, witness, stubs, ..
+        } = end;
+        let path = segment.path.clone();
+        let reopened = in_background(move || {
+            stubs.iter().try_for_each(|stub| stub.remove())?;
+            (!path.is_remote()).then(|| SegmentWriter::reopen(&path, len_bytes)).transpose()
+        });
+        let (file, new) = (reopened.await?, Self::new(branch, store, segment));
+        let mut recorder = Self { file, len_bytes, credentials, position, witness, time_ms, ..new };
+        if branch.path.is_remote() {
+            recorder.next_segment().await?;
         }
-        let (position, recorder) = (reader.position, Self::new(directory, store, segment));
-        Ok(Some((Self { file, len_bytes, credentials, position, ..recorder }, last_ms)))
+        Ok((end.format == format_of(branch, store)).then_some(recorder))
     }
 
-    fn new(directory: &FollowDirectory, store: &StoreShards, segment: SegmentFile) -> Self {
+    fn new(branch: &Branch, store: &StoreShards, segment: SegmentFile) -> Self {
         Self {
-            directory: directory.clone(),
+            branch: branch.clone(),
+            witness: Witness::new(segment.header.revisions.clone()),
+            time_ms: segment.header.begun_ms,
             store: store.clone(),
             file: None,
             credentials: None,
@@ -185,6 +154,7 @@ impl Recorder {
     pub(super) async fn cut(&mut self, point: Point) -> Result<(), BackupError> {
         self.write_waiting().await?;
         let Point { time_ms, revisions, credentials } = point;
+        self.time_ms = time_ms;
         let mut records = Vec::new();
         if credentials != self.credentials {
             self.credentials.clone_from(&credentials);
@@ -202,17 +172,17 @@ impl Recorder {
             finished.flatten().map_err(path.failed("write"))?;
         }
         *number += 1;
-        *path = self.directory.segment_path(*number);
+        *path = self.branch.segment_path(*number);
+        self.time_ms = self.time_ms.max(runtime::unix_time_ms());
         // With the same time and revisions, it would pass for a copy of its predecessor.
-        let now_ms = runtime::unix_time_ms();
-        header.begun_ms =
-            now_ms + u64::from(now_ms == header.begun_ms && header.revisions == self.position);
+        let earliest_ms = header.begun_ms + u64::from(header.revisions == self.position);
+        header.begun_ms = self.time_ms.max(earliest_ms);
         header.revisions.clone_from(&self.position);
         self.create_segment().await
     }
 
     async fn create_segment(&mut self) -> Result<(), BackupError> {
-        let header = beginning(&self.segment.header, format_of(&self.directory, &self.store))?;
+        let header = beginning(&self.segment.header, format_of(&self.branch, &self.store))?;
         (self.len_bytes, self.credentials) = (header.len() as u64, None);
         self.ends_with_cut = false;
         let path = self.segment.path.clone();
@@ -220,7 +190,7 @@ impl Recorder {
         Ok(())
     }
 
-    async fn write_waiting(&mut self) -> Result<(), BackupError> {
+    pub(super) async fn write_waiting(&mut self) -> Result<(), BackupError> {
         self.waiting_bytes = 0;
         for (shard, (through, changes)) in std::mem::take(&mut self.waiting) {
             let entries = self.entries(shard, through, changes).await?;
@@ -277,7 +247,10 @@ impl Recorder {
         let written = runtime::spawn_blocking(move || file.append(&frame, syncs).map(|()| file));
         self.file = Some(written.await.flatten().map_err(self.segment.path.failed("write"))?);
         self.unsynced_bytes = if syncs { 0 } else { self.unsynced_bytes + bytes };
-        records.iter().for_each(|record| record.advance(&mut self.position));
+        for record in &records {
+            record.advance(&mut self.position);
+            self.witness.note(record);
+        }
         self.ends_with_cut = is_cut;
         self.len_bytes += bytes;
         self.recorded_bytes += bytes;
@@ -285,7 +258,7 @@ impl Recorder {
     }
 }
 
-fn format_of(directory: &FollowDirectory, store: &StoreShards) -> u32 {
+fn format_of(branch: &Branch, store: &StoreShards) -> u32 {
     let has_only_shards = store.cluster.is_none() && store.etcd.is_none();
-    if has_only_shards && !directory.path().is_remote() { SHARDS_FORMAT } else { CLUSTER_FORMAT }
+    if has_only_shards && !branch.path.is_remote() { SHARDS_FORMAT } else { CLUSTER_FORMAT }
 }

@@ -32,11 +32,18 @@ pub(super) fn retryable(error: BackupError) -> Result<BackupError, BackupError> 
     }
 }
 
+/// Returns an error after which the backup compares its files with the store again.
+pub(super) fn start_over(reason: &str) -> BackupError {
+    ReadError::Unavailable(reason.to_owned()).into()
+}
+
+pub(super) fn clock_went_back() -> BackupError {
+    start_over("the clock has gone back")
+}
+
 /// Returns whether an error of object storage may pass.
 pub(super) fn is_outage(error: &BackupError) -> bool {
-    use std::io::ErrorKind::{InvalidInput, NotFound, PermissionDenied};
-    let BackupError::Io { source, .. } = error else { return false };
-    !matches!(source.kind(), InvalidInput | NotFound | PermissionDenied)
+    error.storage_failure().is_some_and(|failure| !failure.is_permanent())
 }
 
 fn moved(error: &BackupError) -> Option<Moved> {

@@ -202,9 +202,10 @@ async fn a_restarted_backup_keeps_a_damaged_segment_and_writes_a_new_base() {
 async fn the_files_of_earlier_shards_are_pruned() {
     let directory = tempfile::tempdir().unwrap();
     let options = FollowOptions { keep_ms: Some(0), ..FollowOptions::default() };
-    followed(&Shards::new(2), directory.path(), &options, 2).await.unwrap();
+    let store = Shards::new(2);
+    followed(&store, directory.path(), &options, 2).await.unwrap();
     let old = [files(directory.path(), "base-"), files(directory.path(), "changes-")].concat();
-    let store = Shards::new(3);
+    let store = store.resized(3).await;
     let statuses = followed(&store, directory.path(), &options, 70).await.unwrap();
     assert!(old.iter().all(|path| !path.exists()), "{old:?}");
     check(&store, directory.path(), &statuses[69..]).await;
@@ -221,7 +222,7 @@ async fn an_unfinished_base_is_no_damage() {
     while aspen_core::runtime::unix_time_ms() <= latest.time_ms {
         tokio::task::yield_now().await;
     }
-    followed(&Shards::new(3), path, &options, 2).await.unwrap();
+    followed(&old.resized(3).await, path, &options, 2).await.unwrap();
     fs::remove_file(files(path, "base-").pop().unwrap()).unwrap();
     assert!(PastState::find(path, &PastMoment::Latest).is_err());
 
@@ -229,7 +230,7 @@ async fn an_unfinished_base_is_no_damage() {
     assert_eq!(inspect(path).unwrap().problems, [""; 0]);
     assert_eq!(PastState::find(path, &PastMoment::Latest).unwrap().revisions, latest.revisions);
 
-    let new = Shards::new(4);
+    let new = old.resized(4).await;
     let after = followed(&new, path, &options, 2).await.unwrap();
     assert_eq!(inspect(path).unwrap().problems, [""; 0]);
     check(&old, path, &before).await;

@@ -175,8 +175,9 @@ async fn missed_changes_are_followed_by_a_new_base() {
 #[tokio::test(start_paused = true)]
 async fn other_shards_begin_with_another_base() {
     let directory = tempfile::tempdir().unwrap();
+    let mut store = Shards::new(1);
     for shards in [2, 3, 1] {
-        let store = Shards::new(shards);
+        store = store.resized(shards).await;
         let options = FollowOptions::default();
         let statuses = followed(&store, directory.path(), &options, 2).await.unwrap();
         check(&store, directory.path(), &statuses).await;

@@ -1,117 +1,36 @@
 //! Continuous backups in object storage, on simulated time.
 
-use std::collections::BTreeMap;
-use std::io::{self, Cursor, Read, Write};
-use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_backup::{
-    BackupPlan, FollowStatus, Location, ObjectStorage, PastMoment, PastState, Upload,
-    inspect_location, restore_past,
+    BackupPlan, FollowStatus, PastMoment, PastState, StorageFailure, inspect_location,
 };
 use aspen_core::runtime;
-use parking_lot::{Mutex, MutexGuard};
 
-use crate::follow::keys_at;
+use crate::bucket::{Storage, URL};
 use crate::round_trip::{Step, run};
-use crate::support::{Shards, slow_clock_while};
-
-#[derive(Default)]
-struct Server {
-    objects: BTreeMap<String, Vec<u8>>,
-    requests: u64,
-    is_down: bool,
-    /// Shared with every unfinished upload of a base.
-    base_uploads: Arc<()>,
-}
-
-#[derive(Clone, Default)]
-struct Storage(Arc<Mutex<Server>>);
-
-struct NewObject {
-    storage: Storage,
-    url: String,
-    is_exclusive: bool,
-    bytes: Vec<u8>,
-    _base_upload: Option<Arc<()>>,
-}
+use crate::support::Shards;
 
 impl Storage {
-    fn request(&self) -> io::Result<MutexGuard<'_, Server>> {
-        let mut server = self.0.lock();
-        server.requests += 1;
-        if server.is_down { Err(io::Error::other("down")) } else { Ok(server) }
-    }
-
-    fn location(&self) -> Location {
-        Location::remote("test://bucket/live", Arc::new(self.clone()))
-    }
-
     async fn follow(&self, store: &Shards) {
-        let plan = BackupPlan::new(self.location(), Default::default());
-        let mut observe = |_: &FollowStatus| ();
-        let is_writing = || Arc::strong_count(&self.0.lock().base_uploads) > 1;
-        tokio::select! {
-            failed = plan.follow(&store.shards, &mut observe) => panic!("{failed:?}"),
-            never = slow_clock_while(is_writing) => match never {},
-        }
+        self.following(&self.plan(), store, std::future::pending()).await;
     }
 
     async fn has_everything_after(&self, seconds: u64, store: &Shards) {
         runtime::sleep(Duration::from_secs(seconds)).await;
-        let restored = Shards::new(1);
-        let state =
-            PastState::locate(&self.location(), &PastMoment::Latest, &restored.shards).unwrap();
-        restore_past(&restored.shards, &state, &Default::default(), &Arc::default()).await.unwrap();
-        assert_eq!(keys_at(&restored, None).await, keys_at(store, None).await);
+        self.assert_restores(store).await;
         assert_eq!(inspect_location(&self.location()).unwrap().problems, [""; 0]);
     }
-}
 
-impl ObjectStorage for Storage {
-    fn list(&self, url: &str) -> io::Result<Vec<String>> {
-        Ok(self.request()?.objects.keys().map(|name| name[url.len() + 1..].to_owned()).collect())
-    }
-
-    fn open(&self, url: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        let bytes = self.request()?.objects.get(url).cloned().ok_or(io::ErrorKind::NotFound)?;
-        let len_bytes = bytes.len() as u64;
-        Ok((Box::new(Cursor::new(bytes)), len_bytes))
-    }
-
-    fn create(&self, url: &str, is_exclusive: bool) -> io::Result<Box<dyn Upload>> {
-        Ok(Box::new(NewObject {
-            storage: self.clone(),
-            url: url.to_owned(),
-            is_exclusive,
-            bytes: Vec::new(),
-            _base_upload: url.contains("base-").then(|| self.0.lock().base_uploads.clone()),
-        }))
-    }
-
-    fn remove(&self, url: &str) -> io::Result<()> {
-        self.request().map(|mut server| drop(server.objects.remove(url)))
-    }
-}
-
-impl Write for NewObject {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.bytes.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Upload for NewObject {
-    fn publish(self: Box<Self>) -> io::Result<()> {
-        let mut server = self.storage.request()?;
-        if self.is_exclusive && server.objects.contains_key(&self.url) {
-            return Err(io::ErrorKind::AlreadyExists.into());
-        }
-        server.objects.insert(self.url, self.bytes);
-        Ok(())
+    /// Runs a continuous backup for one write, and stops it cleanly.
+    pub(crate) async fn record(&self, store: &Shards, step: Step) {
+        let plan = self.plan();
+        let write = async {
+            plan.flush().await;
+            run(store, step).await;
+            plan.flush().await;
+        };
+        self.following(&plan, store, write).await;
     }
 }
 
@@ -189,4 +108,90 @@ async fn an_unchanged_store_is_backed_up_again_only_if_its_last_backup_is_damage
         plan.back_up_once(&store.shards).await.unwrap();
         assert_eq!(storage.0.lock().objects.len(), backups);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clean_stop_saves_the_last_write_even_without_overwrites() {
+    let (store, storage) = (Shards::new(2), Storage::default());
+    storage.0.lock().is_write_once = true;
+    for round in 0..3 {
+        storage.record(&store, Step::SetMany(round)).await;
+        storage.assert_restores(&store).await;
+    }
+    assert_eq!(storage.find("base-").len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn resuming_among_a_week_of_archived_objects_takes_few_requests() {
+    let (store, storage) = (Shards::new(2), Storage::default());
+    for number in 1..=60_000 {
+        let url = format!("{URL}/changes-{number:012}.aspen");
+        storage.0.lock().objects.insert(url.clone(), Vec::new());
+        storage.0.lock().archived.insert(url);
+    }
+    storage.record(&store, Step::SetMany(1)).await;
+    storage.0.lock().requests = 0;
+    storage.record(&store, Step::SetMany(2)).await;
+    let requests = storage.0.lock().requests;
+    println!("{requests} requests");
+    // With the verification in the background; 300 requests of 50 ms take 15 s.
+    assert!(requests < 300, "{requests}");
+    assert_eq!(storage.find("base-").len(), 1);
+    storage.assert_restores(&store).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_cannot_be_listed_or_read_is_no_restore_point() {
+    for (cause, is_continuous) in
+        [("not listed", true), ("not listed", false), ("unreadable", true), ("unreadable", false)]
+    {
+        let (store, storage) = (Shards::new(1), Storage::default());
+        storage.0.lock().lists_nothing = cause == "not listed";
+        storage.0.lock().read_failure = (cause == "unreadable").then_some(StorageFailure::Denied);
+        let (plan, mut observe) = (storage.plan(), |status: &FollowStatus| panic!("{status:?}"));
+        for _attempt in 0..2 {
+            let error = if is_continuous {
+                storage.run(plan.follow(&store.shards, &mut observe)).await.unwrap_err()
+            } else {
+                storage.run(plan.back_up_once(&store.shards)).await.unwrap_err()
+            };
+            assert!(error.to_string().contains(cause), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lost_backup_is_a_problem_until_the_next_one() {
+    let (store, storage) = (Shards::new(1), Storage::default());
+    let plan = storage.plan();
+    for _ in 0..2 {
+        plan.back_up_once(&store.shards).await.unwrap();
+        assert_eq!(plan.problem(), None);
+        plan.check_last_backup().await.unwrap();
+        let (url, _) = storage.0.lock().objects.pop_last().unwrap();
+        plan.check_last_backup().await.unwrap_err();
+        assert!(plan.problem().unwrap().contains(&url));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pruning_reports_a_denial_waits_for_locks_and_removes_archived_objects() {
+    let (store, storage) = (Shards::new(1), Storage::default());
+    storage.record(&store, Step::SetMany(1)).await;
+    run(&store, Step::SetMany(2)).await;
+    store.stores[0].compact(store.highest_revision()).unwrap();
+    let old = storage.find(".aspen");
+    storage.0.lock().archived.extend(old.clone());
+    storage.record(&store, Step::SetMany(3)).await;
+    let mut plan = storage.plan();
+    plan.options.keep_ms = Some(0);
+    for failure in [Some(StorageFailure::Denied), Some(StorageFailure::Locked), None] {
+        storage.0.lock().remove_failure = failure;
+        let is_failing = plan.prune().await.is_err();
+        assert_eq!(is_failing, failure == Some(StorageFailure::Denied));
+        let metric = format!("\naspen_backup_failing {}\n", u8::from(is_failing));
+        assert!(plan.to_prometheus(&FollowStatus::default()).contains(&metric));
+        assert!(old.iter().all(|url| storage.find(url).is_empty() == failure.is_none()));
+    }
+    storage.has_everything_after(0, &store).await;
 }

@@ -76,7 +76,22 @@ pub(crate) async fn slow_clock_while(is_writing: impl Fn() -> bool) -> Infallibl
 
 impl Shards {
     pub(crate) fn new(count: usize) -> Self {
-        let stores: Vec<_> = (0..count).map(|_| Arc::new(MemoryStore::new())).collect();
+        Self::of((0..count).map(|_| Arc::new(MemoryStore::new())).collect())
+    }
+
+    /// Returns an independent copy, like a snapshot of a machine.
+    pub(crate) fn fork(&self) -> Self {
+        Self::of(self.stores.iter().map(|store| Arc::new(store.fork())).collect())
+    }
+
+    /// Returns the same keys in other shards, whose revisions are higher, as after a resize.
+    pub(crate) async fn resized(&self, count: usize) -> Self {
+        let resized = Self::new(count);
+        resized.restore(&self.backup().await, &Default::default()).await.unwrap();
+        resized
+    }
+
+    fn of(stores: Vec<Arc<MemoryStore>>) -> Self {
         let sharded = ShardedStore::new(stores.clone()).unwrap();
         let whole = CrossShardStore::over(&sharded);
         Self { stores, whole, shards: StoreShards::new(&sharded) }

@@ -7,7 +7,9 @@ use futures_util::future::{BoxFuture, FutureExt};
 
 use super::Follower;
 use crate::follow::BackupPlan;
+use crate::follow::branch::Branch;
 use crate::follow::directory::BaseFile;
+use crate::follow::retry::clock_went_back;
 use crate::{BackupError, Moment, StoreShards};
 
 /// How long to wait before a base that has failed is begun again.
@@ -16,8 +18,8 @@ const BASE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The least number of bytes of changes after which a new base is worth its time.
 const BASE_AFTER_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
-/// A base under way.
-pub(super) type NewBase<'a> = BoxFuture<'a, Result<BaseFile, BackupError>>;
+/// A base under way, with the number of its first segment.
+pub(super) type NewBase<'a> = BoxFuture<'a, Result<(BaseFile, u64), BackupError>>;
 
 impl Follower<'_> {
     pub(super) fn start_base_if_due(&mut self) {
@@ -34,8 +36,14 @@ impl Follower<'_> {
         if may_start && self.last_base.as_ref().is_none_or(is_outdated) {
             self.recorded_at_base = self.recorder.recorded_bytes;
             let is_first = self.last_base.is_none();
+            let (branch, time_ms) = (self.recorder.branch.clone(), self.recorder.time_ms);
+            let first_segment = self.recorder.segments_end() - 1;
             let writing = async move {
-                write_base(store, plan, Moment::newest(store).await?, is_first).await
+                let moment = Moment::newest(store).await?;
+                if moment.header.taken_ms < time_ms {
+                    return Err(clock_went_back());
+                }
+                write_base(store, plan, moment, branch, first_segment, is_first).await
             };
             self.base = Some(writing.boxed());
         }
@@ -43,18 +51,20 @@ impl Follower<'_> {
 
     pub(super) fn base_written(
         &mut self,
-        written: Result<BaseFile, BackupError>,
+        written: Result<(BaseFile, u64), BackupError>,
     ) -> Result<(), BackupError> {
         self.base = None;
         match written {
-            Ok(base) => {
-                let first = self.recorder.segments_end() - u64::from(!base.path.is_remote());
+            Ok((base, first)) => {
+                // In object storage, the first segment was complete before the base began.
+                let first = first + u64::from(base.path.is_remote());
                 (self.last_base, self.checked_segments) = (Some(base), first..first);
+                *self.plan.state.read_problem.lock() = None;
                 if self.plan.directory.is_remote() {
                     self.next_prune = runtime::now();
                 }
             }
-            Err(error @ BackupError::Io { .. }) => return Err(error),
+            Err(error @ (BackupError::Io { .. } | BackupError::Damaged(_))) => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "failed to write the base; starting it again");
                 self.base_not_before = runtime::now() + BASE_AGAIN_AFTER;
@@ -68,14 +78,13 @@ pub(super) async fn write_base(
     store: &StoreShards,
     plan: &BackupPlan,
     mut moment: Moment,
+    branch: Branch,
+    first_segment: u64,
     is_first: bool,
-) -> Result<BaseFile, BackupError> {
+) -> Result<(BaseFile, u64), BackupError> {
     moment.is_awaited = is_first;
     moment.manifest.iter_mut().for_each(|manifest| manifest.is_followed = true);
-    let (header, manifest) = (moment.header.clone(), moment.manifest.clone());
-    let path = plan.files().base_path(&header);
-    let _reported = plan.progress.begin_base();
-    let len_bytes = path.write_backup(store, &moment, &plan.progress).await?.len_bytes;
+    let base = plan.write_base(store, &moment, &branch, Some(first_segment)).await?;
     moment.release().await;
-    Ok(BaseFile { path, header, manifest, len_bytes })
+    Ok((base, first_segment))
 }

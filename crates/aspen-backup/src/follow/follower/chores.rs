@@ -5,9 +5,9 @@ use std::time::Duration;
 use aspen_core::runtime;
 
 use super::{Follower, REMOTE_UPKEEP_EVERY};
-use crate::follow::catalog::first_segment;
-use crate::follow::{PastMoment, PastState, in_background};
-use crate::{BackupError, Location};
+use crate::BackupError;
+use crate::follow::directory::{BaseFile, is_archived, is_fatal};
+use crate::follow::{PastMoment, PastState, in_background, readable};
 
 /// How often old files are looked for.
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
@@ -19,56 +19,51 @@ const REMOTE_CHECK_EVERY: Duration = Duration::from_secs(300);
 pub(super) enum Chain {
     Intact,
     /// No base leads to its newest changes.
-    Broken,
-    /// A file has disappeared, for example by a bucket's lifecycle rule.
-    Lost(Location),
+    Broken(BackupError),
+    /// A file has disappeared, for example by a bucket's lifecycle rule, or is damaged.
+    Lost(BackupError),
 }
 
 impl Follower<'_> {
-    /// Looks for the base of a chain that goes on. Reading its files may take longer than the store
-    /// keeps history, so that happens while changes are recorded.
-    pub(super) async fn find_base(&mut self) -> Result<(), BackupError> {
-        let directory = self.plan.files();
-        let found = in_background(move || {
-            let chain = directory
-                .within(u64::MAX..=u64::MAX)
-                .segments()?
-                .usable
-                .pop()
-                .map(|segment| segment.header.chain);
-            for base in directory.near(u64::MAX)?.bases()?.usable.into_iter().rev() {
-                let taken_ms = base.header.taken_ms;
-                let segments = directory.within(taken_ms..=taken_ms).segments()?.usable;
-                let first = first_segment(&segments, &base).map(|first| &segments[first]);
-                if let Some(first) = first.filter(|first| Some(first.header.chain) == chain) {
-                    return Ok(Some((base, first.number)));
-                }
-            }
-            Ok(None)
-        });
-        let Some((base, first)) = found.await? else { return Ok(()) };
-        (self.last_base, self.checked_segments) = (Some(base), first..first);
-        let path = self.plan.directory.clone();
+    /// Verifies the files of a resumed chain as a restore would. That may take longer than the
+    /// store keeps history, so it happens while changes are recorded.
+    pub(super) fn adopt_base(&mut self, base: BaseFile, first_segment: u64) {
+        (self.last_base, self.checked_segments) = (Some(base), first_segment..first_segment);
+        let (path, state) = (self.recorder.branch.path.clone(), self.plan.state.clone());
         self.chore =
             Some(in_background(move || match PastState::search(&path, &PastMoment::Latest) {
-                Ok(state) => {
-                    state
-                        .warnings()
-                        .iter()
-                        .for_each(|problem| tracing::warn!(problem, "a file is damaged"));
+                Ok(found) => {
+                    for problem in found.warnings() {
+                        tracing::warn!(problem, "a file is damaged");
+                    }
+                    *state.read_problem.lock() = None;
                     Ok(Chain::Intact)
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "writing a new base");
-                    Ok(Chain::Broken)
-                }
+                Err(error) if !is_fatal(&path, &error) => Ok(Chain::Broken(error)),
+                Err(error) => Err(error),
             }));
-        Ok(())
+    }
+
+    pub(super) fn chore_done(&mut self, chain: Chain) {
+        self.chore = None;
+        let error = match chain {
+            Chain::Intact => return,
+            Chain::Broken(error) => {
+                tracing::warn!(%error, "writing a new base");
+                error
+            }
+            Chain::Lost(error) => {
+                self.lost = Some(error.detail());
+                error
+            }
+        };
+        self.last_base = None;
+        *self.plan.state.read_problem.lock() = Some(error.to_string());
     }
 
     pub(super) fn check_files_if_due(&mut self) {
-        let (files, end) = (self.plan.files(), self.recorder.segments_end());
-        let usual = if !files.path().is_remote() {
+        let end = self.recorder.segments_end();
+        let usual = if !self.plan.directory.is_remote() {
             PRUNE_EVERY
         } else if end == self.checked_segments.end {
             REMOTE_UPKEEP_EVERY
@@ -80,10 +75,14 @@ impl Follower<'_> {
         let is_due = self.chore.is_none() && self.last_check.elapsed() >= every;
         let Some(base) = self.last_base.as_ref().filter(|_| is_due) else { return };
         (self.checked_segments.end, self.last_check) = (end, runtime::now());
-        let (base, segments) = (base.path.clone(), self.checked_segments.clone());
-        let check =
-            move || Ok(files.find_missing(base, segments)?.map_or(Chain::Intact, Chain::Lost));
-        self.chore = Some(in_background(check));
+        let (base, segments) = (base.clone(), self.checked_segments.clone());
+        let (plan, branch) = (self.plan.clone(), self.recorder.branch.clone());
+        self.chore = Some(in_background(move || match readable::check(&branch, &base, segments) {
+            Ok(()) => readable::require_found(&plan, &branch, &base.path).map(|()| Chain::Intact),
+            Err(error) if is_archived(&error) => Ok(Chain::Broken(error)),
+            Err(error) if !is_fatal(&base.path, &error) => Ok(Chain::Lost(error)),
+            Err(error) => Err(error),
+        }));
     }
 
     pub(super) fn prune_if_due(&mut self) {

@@ -17,6 +17,7 @@ thread_local! {
 struct Replay {
     random: StdRng,
     start: Instant,
+    wall_start: Duration,
 }
 
 /// The wall-clock time at which a replay begins, since the epoch: not close to zero, which programs
@@ -28,10 +29,21 @@ const START: Duration = Duration::from_secs(1_600_000_000);
 /// so that the wall clock shows the same in every run too. Other threads are not affected, and
 /// replays do not nest.
 pub async fn replay<T>(seed: u64, work: impl Future<Output = T>) -> T {
-    let replay = Replay { random: StdRng::seed_from_u64(seed), start: Instant::now() };
+    let replay =
+        Replay { random: StdRng::seed_from_u64(seed), start: Instant::now(), wall_start: START };
     REPLAY.set(Some(replay));
     let _end = End;
     work.await
+}
+
+/// Sets how far the wall clock of this thread's [`replay`] is ahead of the true time.
+pub fn skew_replay_clock(ahead_ms: i64) {
+    let start_ms = (START.as_millis() as u64).saturating_add_signed(ahead_ms);
+    REPLAY.with_borrow_mut(|replay| {
+        if let Some(replay) = replay {
+            replay.wall_start = Duration::from_millis(start_ms);
+        }
+    });
 }
 
 /// Ends the replay, whether its work ends or panics.
@@ -53,5 +65,7 @@ pub(super) fn fill_random(bytes: &mut [u8]) -> bool {
 
 /// The time since the epoch if this thread replays.
 pub(super) fn unix_time() -> Option<Duration> {
-    REPLAY.with_borrow(|replay| replay.as_ref().map(|replay| START + replay.start.elapsed()))
+    REPLAY.with_borrow(|replay| {
+        replay.as_ref().map(|replay| replay.wall_start + replay.start.elapsed())
+    })
 }
