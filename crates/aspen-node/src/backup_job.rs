@@ -48,13 +48,25 @@ pub(crate) async fn destination(
     Ok(Some(location))
 }
 
-/// Makes the node a candidate for the job.
-pub(crate) fn start(node: &ComposedNode, destination: &Location, settings: &OpenSettings) {
+/// Makes the node a candidate for the job. Returns the plan, for [`flush`].
+pub(crate) fn start(
+    node: &ComposedNode,
+    destination: &Location,
+    settings: &OpenSettings,
+) -> BackupPlan {
     let mut plan = BackupPlan::of_cluster(destination, node.cluster());
     plan.options.keep_ms = Some(settings.backup_keep_ms).filter(|keep_ms| *keep_ms > 0);
     plan.base_every_ms = Some(settings.backup_every_ms);
     plan.outlasts_outages = false;
     let period_ms = (!settings.backup_continuous).then_some(settings.backup_every_ms);
-    let runner = JobRunner::new(node.core().clone(), node.client(), plan, period_ms);
+    let runner = JobRunner::new(node.core().clone(), node.client(), plan.clone(), period_ms);
     node.start_task(ownership::compete(node.core().clone(), runner));
+    plan
+}
+
+/// Saves the last changes, if this node runs a continuous backup.
+pub(crate) async fn flush(plan: &BackupPlan, limit: std::time::Duration) {
+    if aspen_core::runtime::timeout(limit, plan.flush()).await.is_err() {
+        tracing::warn!(?limit, "the last changes may be missing from the backup");
+    }
 }

@@ -100,3 +100,58 @@ async fn process_the_job_reports_the_size_of_a_running_backup() {
     });
     eventually(|| written()?.map_or(Ok(()), |bytes| Err(format!("{bytes} bytes"))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_a_clean_stop_saves_the_last_write() {
+    let destination = tempfile::tempdir().unwrap();
+    let flags = format!("--backup-to {} --backup-continuous", destination.path().display());
+    let flags = move |_| flags.split(' ').map(str::to_owned).collect();
+    let mut cluster = ProcessCluster::start_with(1, flags).await;
+    output(&mut aspen(&cluster.ticket(), "kv set k first")).unwrap();
+    next_restore_point(&cluster.ticket());
+    output(&mut aspen(&cluster.ticket(), "kv set k last")).unwrap();
+    cluster.terminate(1).await;
+
+    let new = ProcessCluster::start(1).await;
+    let run = |arguments: &str| output(&mut aspen(&new.ticket(), arguments)).unwrap();
+    run(&format!("restore {}", destination.path().display()));
+    with("last", run("kv get k")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "restarts a node twice"]
+async fn process_a_running_backup_forks_when_its_node_is_rolled_back() {
+    let mut cluster = ProcessCluster::start(1).await;
+    let (dir, data) = (cluster.directory().to_owned(), cluster.node_directory(1));
+    let (live, copy, ticket) = (dir.join("live"), dir.join("copy"), cluster.ticket());
+    let set = |key: &str| eventually(|| output(&mut aspen(&ticket, &format!("kv set {key} v"))));
+    let catch_up = || {
+        let now_ms = Some(runtime::unix_time_ms());
+        let has_caught_up = || aspen_backup::last_recorded_ms(&live) > now_ms;
+        eventually(|| has_caught_up().then_some(()).ok_or("it is behind".to_owned()));
+    };
+    set("first");
+    cluster.terminate(1).await;
+    output(std::process::Command::new("cp").arg("-a").args([&data, &copy])).unwrap();
+    cluster.restart(1);
+    set("undone-in-base");
+    let mut follow = aspen(&ticket, &format!("backup --follow {}", live.display()));
+    let _backup = Daemon::start(&mut follow, dir.join("backup.log"));
+    catch_up();
+    set("undone");
+    catch_up();
+    cluster.kill(1);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    cluster.restart(1);
+    for key in ["a", "b", "c"] {
+        set(key);
+    }
+    catch_up();
+
+    let new = ProcessCluster::start(1).await;
+    let run = |arguments: &str| output(&mut aspen(&new.ticket(), arguments));
+    with("--branch", run(&format!("restore {}", live.display())).unwrap_err()).unwrap();
+    run(&format!("restore {} --branch 2", live.display())).unwrap();
+    assert_eq!(run("kv scan --all"), output(&mut aspen(&ticket, "kv scan --all")));
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use aspen_core::request::backup::GetBackupJob;
 use aspen_core::{Key, NodeId, Operation, ReadConflict, Revision, Transaction, Value, runtime};
 
-use super::runner::JobRunner;
+use super::runner::{JobRunner, has_failed};
 use crate::core::Core;
 use crate::peers::remote;
 
@@ -75,7 +75,7 @@ async fn wait_for_failure(core: &Core, owner: NodeId, silence_max: &mut Duration
         let now = runtime::now();
         if let Some(mut report) = report {
             (heard, *silence_max) = (now, OWNER_SILENCE_MIN);
-            if report.problem.is_none() && report.node == owner {
+            if !has_failed(&report) && report.node == owner {
                 healthy = now;
             }
             let mut known = core.backup_job.lock();

@@ -24,6 +24,17 @@ const STALLED_AFTER: Duration = Duration::from_secs(180);
 /// How late a restore point may be before it is overdue, in milliseconds.
 const GRACE_MS: u64 = 300_000;
 
+/// How often a periodic job checks that its last backup is still readable.
+const READ_CHECK_EVERY: Duration = Duration::from_secs(300);
+
+/// Marks a problem that the job outlasts, so that no other node takes over because of it.
+const WARNING_PREFIX: &str = "warning: ";
+
+/// Returns whether the reported problem keeps the job from running.
+pub(super) fn has_failed(job: &BackupJob) -> bool {
+    job.problem.as_ref().is_some_and(|problem| !problem.starts_with(WARNING_PREFIX))
+}
+
 pub(super) struct JobRunner {
     core: Arc<Core>,
     client: Client,
@@ -89,14 +100,39 @@ impl JobRunner {
             return self.watched(self.plan.follow(&store().await?, &mut observe)).await;
         };
         loop {
-            let age_ms =
-                self.progress().0.map_or(u64::MAX, |at| runtime::unix_time_ms().abs_diff(at));
-            runtime::sleep(Duration::from_millis(period_ms.saturating_sub(age_ms))).await;
+            self.wait_until_due(period_ms).await;
             self.reached(self.watched(self.plan.back_up_once(&store().await?)).await?);
             if let Err(error) = self.plan.prune().await {
                 tracing::warn!(%error, "failed to remove old backups");
             }
+            self.report_running();
         }
+    }
+
+    /// Waits until the last backup is a period old, or cannot be read.
+    async fn wait_until_due(&self, period_ms: u64) {
+        while let Some(last_ms) = self.progress().0 {
+            let left_ms = period_ms.saturating_sub(runtime::unix_time_ms().abs_diff(last_ms));
+            if left_ms == 0 {
+                return;
+            }
+            if let Err(error) = self.plan.check_last_backup().await {
+                tracing::warn!(%error, "the last backup cannot be read; taking another");
+                return;
+            }
+            self.report_running();
+            let left = Duration::from_millis(left_ms);
+            runtime::sleep(left.min(READ_CHECK_EVERY)).await;
+            if left <= READ_CHECK_EVERY {
+                return;
+            }
+        }
+    }
+
+    /// Replaces the last error by the plan's warning, if it has one.
+    fn report_running(&self) {
+        let warning = self.plan.problem().map(|problem| format!("{WARNING_PREFIX}{problem}"));
+        self.update(|job| job.problem = warning);
     }
 
     /// Runs work until it stops making progress.
@@ -112,7 +148,7 @@ impl JobRunner {
             }
             if self.progress() != seen {
                 (seen, since) = (self.progress(), runtime::now());
-                self.update(|job| job.problem = None);
+                self.report_running();
             }
         }
         Err(ReadError::Unavailable("the backup has stalled".to_owned()).into())
@@ -127,8 +163,9 @@ impl JobRunner {
     fn reached(&self, time_ms: u64) {
         // The next full backup starts after one period, and may take another.
         let allowed_ms = self.period_ms.unwrap_or(0).saturating_mul(2);
+        self.report_running();
         self.update(|job| {
-            (job.restorable_ms, job.problem) = (Some(time_ms), None);
+            job.restorable_ms = Some(time_ms);
             job.overdue_ms = allowed_ms.saturating_add(time_ms + GRACE_MS);
         });
     }

@@ -7,7 +7,7 @@ use aspen_core::runtime;
 use super::prometheus::Family;
 use crate::core::Core;
 
-pub(super) fn families(core: &Core) -> [Family; 3] {
+pub(super) fn families(core: &Core) -> [Family; 4] {
     let (job, now_ms) = (core.backup_job.lock().clone(), runtime::unix_time_ms());
     let since = |time_ms: u64| (Vec::new(), now_ms.saturating_sub(time_ms) as f64 / 1_000.0);
     [
@@ -15,6 +15,11 @@ pub(super) fn families(core: &Core) -> [Family; 3] {
             "aspen_backup_gaps",
             "Spans without restore points that the job has found on this node.",
             job.as_ref().map(|_| (Vec::new(), core.backup_gaps.load(Relaxed))),
+        ),
+        Family::gauges(
+            "aspen_backup_failing",
+            "Whether the job fails to write, read or remove backups.",
+            job.as_ref().map(|job| (Vec::new(), f64::from(job.problem.is_some()))),
         ),
         Family::gauges(
             "aspen_backup_age_seconds",

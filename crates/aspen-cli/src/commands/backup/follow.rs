@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_backup::{BackupPlan, FollowOptions, FollowStatus, Location, StoreShards};
 use aspen_client::Client;
@@ -18,6 +19,9 @@ use crate::exit::CliError;
 use crate::output::Output;
 
 const MIB: u64 = 1024 * 1024;
+
+/// How long a stop waits for the last changes to be saved.
+const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(
     client: Arc<Client>,
@@ -41,12 +45,12 @@ pub(super) async fn run(
     loop {
         tokio::select! {
             biased;
-            _ = interrupts.next() => return Ok(()),
+            _ = interrupts.next() => break,
             Err(error) = &mut following => return Err(failed(error)),
             Ok(()) = statuses.changed() => {
                 let status = statuses.borrow().clone();
                 if let Some(path) = &args.metrics_file {
-                    match write_metrics(path, &status).await {
+                    match write_metrics(path, plan.to_prometheus(&status)).await {
                         // A backup does not stop for its metrics, but a wrong path shows at once.
                         Err(error) if is_first => return Err(error),
                         Err(error) if has_metrics => {
@@ -63,11 +67,21 @@ pub(super) async fn run(
             }
         }
     }
+    let is_saved = tokio::select! {
+        biased;
+        _ = interrupts.next() => false,
+        Err(error) = &mut following => return Err(failed(error)),
+        flushed = runtime::timeout(LAST_UPLOAD_TIMEOUT, plan.flush()) => flushed.is_ok(),
+    };
+    if !is_saved {
+        eprintln!("aspen: warning: the last changes may be missing from the backup");
+    }
+    Ok(())
 }
 
 /// Replaces the file, so that a collector never reads half of it.
-async fn write_metrics(path: &Path, status: &FollowStatus) -> Result<(), CliError> {
-    let (target, text) = (path.to_owned(), status.to_prometheus());
+async fn write_metrics(path: &Path, text: String) -> Result<(), CliError> {
+    let target = path.to_owned();
     let written = runtime::spawn_blocking(move || {
         let partial = target.with_added_extension("partial");
         std::fs::write(&partial, text).and_then(|()| std::fs::rename(&partial, &target))

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use aspen_backup::last_recorded_ms;
+use aspen_backup::{last_metrics, last_recorded_ms};
 use aspen_core::runtime;
 
 use super::finding::Finding;
@@ -33,13 +33,18 @@ pub(super) fn examine(directory: &Path) -> io::Result<Option<Finding>> {
     std::fs::read_dir(directory)?;
     let age_ms = last_recorded_ms(directory).map(|it| runtime::unix_time_ms().saturating_sub(it));
     // Version 0.1.2 records the etcd keyspace separately.
-    let metrics = std::fs::read_to_string(directory.join("aspen_backup.prom")).unwrap_or_default();
+    let metrics = last_metrics(directory).unwrap_or_default();
     let is_separate = directory.join("has-etcd").exists() && !metrics.contains(r#"shard="etcd""#);
     let etcd = is_separate.then(|| directory.join("etcd"));
     let problem = match age_ms {
         Some(..=STALLED_AFTER_MS) => match etcd {
             Some(etcd) if etcd.is_dir() => return examine(&etcd),
             Some(etcd) => format!("{} is missing", etcd.display()),
+            None if metrics.lines().any(|line| line == "aspen_backup_failing 1") => {
+                let problem = format!("files in {} cannot be read or removed", directory.display());
+                let action = "read the log of `aspen backup --follow`";
+                return Ok(Some(Warning.of("backup_failing", problem, action)));
+            }
             None => return Ok(None),
         },
         Some(age_ms) => format!("the latest restore point is {} s old", age_ms / 1_000),
