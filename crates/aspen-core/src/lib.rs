@@ -51,6 +51,7 @@ pub mod capability;
 pub mod codec;
 pub mod etcd;
 pub mod pacing;
+pub mod progress;
 pub mod request;
 pub mod runtime;
 pub mod trace;

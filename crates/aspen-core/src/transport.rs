@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::progress::Progress;
 use crate::{GroupId, NodeId};
 
 /// The largest message between processes, in bytes. Every batch and chunk is cut to stay below it.
@@ -100,6 +101,27 @@ pub trait Transport: Send + Sync + 'static {
         request: PeerRequest,
         timeout: Duration,
     ) -> Result<Bytes, TransportError>;
+
+    /// Like [`Transport::call`], for data such as log entries. It yields to calls, and `timeout`
+    /// restarts whenever the transport advances `progress`. The default makes a plain call.
+    ///
+    /// # Errors
+    /// See [`TransportError`].
+    async fn transfer(
+        &self,
+        target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+        _progress: &Progress,
+    ) -> Result<Bytes, TransportError> {
+        self.call(target, lane, request, timeout).await
+    }
+
+    /// Returns whether packets are known to pass to and from a peer, however late it answers.
+    fn is_connected(&self, _target: NodeId) -> bool {
+        false
+    }
 }
 
 /// Answers messages from peers.

@@ -4,6 +4,7 @@ pub(crate) mod call_service;
 pub(crate) mod call_stream;
 mod client_connection;
 pub(crate) mod net;
+mod peer_streams;
 pub(crate) mod peer_transport;
 pub(crate) mod rate_limit;
 pub(crate) mod serve;

@@ -8,19 +8,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::request::{BatchClass, EncodedRequest, EncodedResponse};
-use aspen_core::runtime::Instant;
 use aspen_core::trace::TraceContext;
 use aspen_core::{
     ClientRequest, ClientResponse, Command, Consistency, ControlRequest, LeaseRequest,
-    MESSAGE_BYTES_MAX,
+    MESSAGE_BYTES_MAX, SCAN_RESULTS_MAX,
 };
 use tokio::sync::Semaphore;
 
 use crate::client::encoded_size::{encoded_request_bytes_max, request_bytes_max};
 use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
 use crate::client::lane::{BatchLane, EAGER_BATCHES};
-use crate::connection::deadline::{deadline_after, within};
+use crate::connection::deadline::{CallTimeout, within};
+use crate::connection::send_queue::SendQueue;
 use crate::connection::slot::ConnectionSlot;
 use crate::{CallError, propagation};
 
@@ -88,6 +89,14 @@ impl LaneKind {
     }
 }
 
+/// Returns whether a request reads a full page from any replica, as backups do. If its caller moves
+/// on to another replica, a shared batch would still deliver the page.
+fn is_bulk_scan(request: &ClientRequest) -> bool {
+    let ClientRequest::Scan { request, .. } = request else { return false };
+    request.limit == SCAN_RESULTS_MAX
+        && matches!(request.consistency, Consistency::Stale | Consistency::AtRevision(_))
+}
+
 /// Batches the calls to one node.
 pub(crate) struct Batcher {
     slot: Arc<ConnectionSlot>,
@@ -95,20 +104,23 @@ pub(crate) struct Batcher {
     /// For the batch classes `Local`, `Read` and `Write` of the open set.
     encoded_lanes: [Arc<BatchLane<EncodedRequest>>; 3],
     unbatched: Semaphore,
+    send_queue: Arc<SendQueue>,
 }
 
 impl Batcher {
     /// A batcher that sends over the slot's connection.
     pub(crate) fn new(slot: Arc<ConnectionSlot>) -> Arc<Self> {
+        let send_queue = Arc::<SendQueue>::default();
         let lanes = std::array::from_fn(|lane| {
             let is_deferrable = lane == LaneKind::Deferrable as usize;
             let eager_batches = if is_deferrable { DEFERRABLE_BATCHES } else { EAGER_BATCHES };
-            BatchLane::new(Arc::clone(&slot), eager_batches)
+            BatchLane::new(Arc::clone(&slot), Arc::clone(&send_queue), eager_batches)
         });
-        let encoded_lanes =
-            std::array::from_fn(|_| BatchLane::new(Arc::clone(&slot), EAGER_BATCHES));
+        let encoded_lanes = std::array::from_fn(|_| {
+            BatchLane::new(Arc::clone(&slot), Arc::clone(&send_queue), EAGER_BATCHES)
+        });
         let unbatched = Semaphore::new(UNBATCHED_CALLS_MAX);
-        Arc::new(Self { slot, lanes, encoded_lanes, unbatched })
+        Arc::new(Self { slot, lanes, encoded_lanes, unbatched, send_queue })
     }
 
     /// The connection that the calls use.
@@ -139,7 +151,8 @@ impl Batcher {
                     ControlRequest::NodeReports | ControlRequest::ConnectPeer { .. }
                 )
         );
-        let lane = (!goes_alone).then(|| &self.lanes[LaneKind::of(&request) as usize]);
+        let is_batched = !goes_alone && !is_bulk_scan(&request);
+        let lane = is_batched.then(|| &self.lanes[LaneKind::of(&request) as usize]);
         self.send(request, bytes, lane, timeout).await
     }
 
@@ -171,9 +184,10 @@ impl Batcher {
             return Err(CallError::TooLarge { len: bytes });
         }
         let (_span, trace) = propagation::outgoing().unzip();
+        let timeout = CallTimeout::start(timeout, Progress::current());
         match lane.filter(|_| trace.is_none()) {
-            Some(lane) => lane.call(request, bytes, deadline_after(timeout)).await,
-            None => self.call_unbatched(request, trace, deadline_after(timeout)).await,
+            Some(lane) => lane.call(request, bytes, timeout).await,
+            None => Box::pin(self.call_unbatched(request, bytes, trace, timeout)).await,
         }
     }
 
@@ -182,18 +196,22 @@ impl Batcher {
     async fn call_unbatched<R: Batched>(
         &self,
         request: R,
+        bytes: usize,
         trace: Option<TraceContext>,
-        deadline: Instant,
+        timeout: CallTimeout,
     ) -> Result<R::Response, CallError> {
-        let room = within(deadline, self.unbatched.acquire()).await;
+        let room = within(timeout.deadline, self.unbatched.acquire()).await;
         let Some(Ok(_permit)) = room else { return Err(not_sent()) };
-        let connection = match within(deadline, self.slot.connection()).await {
+        let connection = match within(timeout.deadline, self.slot.connection()).await {
             None => return Err(not_sent()),
             Some(connection) => connection?,
         };
         let mut response = None;
-        let exchanged = exchange(&connection, vec![request], trace, |only| response = Some(only));
-        within(deadline, exchanged).await.unwrap_or(Err(CallError::Timeout))?;
+        let (batch, progress) =
+            ((vec![request], bytes), timeout.progress.clone().unwrap_or_default());
+        let deliver = |only| response = Some(only);
+        let exchanged = exchange(&connection, &self.send_queue, batch, trace, &progress, deliver);
+        timeout.limit(exchanged).await.unwrap_or(Err(CallError::Timeout))?;
         response.ok_or_else(too_few_responses)
     }
 }

@@ -1,31 +1,27 @@
 //! The exchange of one batch of requests and its responses, on one stream.
 
+use std::io;
+
+use aspen_core::progress::Progress;
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::trace::TraceContext;
 use aspen_core::{ClientRequest, ClientResponse};
-use futures_util::FutureExt;
 use iroh::endpoint::{Connection, ReadError};
-use irpc::channel::mpsc;
+use irpc::RpcMessage;
 use irpc::rpc::ERROR_CODE_INVALID_POSTCARD;
-use irpc::{Client, RpcMessage};
 
 use crate::CallError;
 use crate::connection::dial::DialError;
-use crate::connection::rpc::RpcConnection;
+use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
+use crate::connection::transfer::{self, SendError};
 use crate::protocol::{BatchCall, ClientService, EncodedCall, TracedCall};
-
-type Responses<R> = mpsc::Receiver<Vec<<R as Batched>::Response>>;
 
 /// A kind of request that travels in batches.
 pub(crate) trait Batched: Sized + Send + 'static {
     type Response: RpcMessage;
 
-    /// Sends a batch. A traced batch has one request.
-    fn send(
-        client: Client<ClientService>,
-        requests: Vec<Self>,
-        trace: Option<TraceContext>,
-    ) -> impl Future<Output = irpc::Result<Responses<Self>>> + Send;
+    /// Returns the message for a batch. A traced batch has one request.
+    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService;
 
     /// Returns the response that stands for a node that could not decode the batch, if any does.
     fn undecodable() -> Option<Self::Response>;
@@ -34,17 +30,13 @@ pub(crate) trait Batched: Sized + Send + 'static {
 impl Batched for ClientRequest {
     type Response = ClientResponse;
 
-    async fn send(
-        client: Client<ClientService>,
-        mut requests: Vec<Self>,
-        trace: Option<TraceContext>,
-    ) -> irpc::Result<Responses<Self>> {
+    fn message(mut requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
         if let Some(trace) = trace
             && let Some(request) = requests.pop()
         {
-            return client.server_streaming(TracedCall(trace, Box::new(request)), 1).await;
+            return ClientService::Traced(TracedCall(trace, Box::new(request)));
         }
-        client.server_streaming(BatchCall(requests), 1).await
+        ClientService::Batch(BatchCall(requests))
     }
 
     fn undecodable() -> Option<ClientResponse> {
@@ -55,12 +47,8 @@ impl Batched for ClientRequest {
 impl Batched for EncodedRequest {
     type Response = EncodedResponse;
 
-    async fn send(
-        client: Client<ClientService>,
-        requests: Vec<Self>,
-        trace: Option<TraceContext>,
-    ) -> irpc::Result<Responses<Self>> {
-        client.server_streaming(EncodedCall(trace, requests), 1).await
+    fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService {
+        ClientService::Encoded(EncodedCall(trace, requests))
     }
 
     /// Versions before 0.1.2 do not know the message.
@@ -69,20 +57,26 @@ impl Batched for EncodedRequest {
     }
 }
 
-/// Sends a batch, and passes its responses to `deliver` in order.
+/// Sends a batch of about `bytes` bytes, and passes its responses to `deliver` in order.
 pub(crate) async fn exchange<R: Batched>(
     connection: &Connection,
-    requests: Vec<R>,
+    queue: &SendQueue,
+    (requests, bytes): (Vec<R>, usize),
     trace: Option<TraceContext>,
+    progress: &Progress,
     mut deliver: impl FnMut(R::Response),
 ) -> Result<(), CallError> {
     let mut missing = requests.len();
-    let client = Client::boxed(RpcConnection::new(connection.clone()));
-    let sent = R::send(client, requests, trace).await;
-    let mut stream = sent.map_err(|error| send_failed(connection, &error))?;
+    let failed = |error| send_failed(connection, &error);
+    let message = transfer::encode(R::message(requests, trace), bytes).map_err(failed)?;
+    let place = (message.len() > SMALL_BYTES_MAX).then(|| queue.enter(None, message.len()));
+    let mut stream = transfer::send(connection, message, place, progress).await.map_err(failed)?;
     while missing > 0 {
-        let responses = match stream.recv().await {
-            Ok(responses) => responses.ok_or_else(too_few_responses)?,
+        let responses: Vec<R::Response> = match stream.next().await {
+            Ok(responses) => responses,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(too_few_responses());
+            }
             Err(error) => {
                 let refusals = (0..missing).map(|_| R::undecodable());
                 let refusals = is_undecodable(&error).then(|| refusals.collect()).flatten();
@@ -92,25 +86,20 @@ pub(crate) async fn exchange<R: Batched>(
         missing = missing.saturating_sub(responses.len());
         responses.into_iter().for_each(&mut deliver);
     }
-    // The end of the stream mostly arrives with the last response: see `crate::node::streams`,
-    // where the other side reads it too. An end that has not arrived yet can be ignored.
-    let _ = stream.recv().now_or_never();
+    stream.finish();
     Ok(())
 }
 
 /// Returns whether the node reset the stream without handling its requests.
-fn is_undecodable(error: &mpsc::RecvError) -> bool {
-    let mpsc::RecvError::Io { source, .. } = error else { return false };
-    let cause = source.get_ref().and_then(|cause| cause.downcast_ref::<ReadError>());
+fn is_undecodable(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<ReadError>());
     cause == Some(&ReadError::Reset(ERROR_CODE_INVALID_POSTCARD.into()))
 }
 
-fn send_failed(connection: &Connection, error: &irpc::Error) -> CallError {
+fn send_failed(connection: &Connection, error: &SendError) -> CallError {
     match error {
-        irpc::Error::Request { .. } => {
-            DialError::from_closed(connection, "the connection has ended").into()
-        }
-        error => lost_connection(connection, error),
+        SendError::NotSent => DialError::from_closed(connection, "the connection has ended").into(),
+        SendError::Failed(error) => lost_connection(connection, error),
     }
 }
 

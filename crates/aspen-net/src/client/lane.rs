@@ -1,9 +1,11 @@
 //! Lanes of requests that may share batches: a queue, and the tasks that send from it.
 
 use std::collections::VecDeque;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -13,8 +15,10 @@ use crate::client::batch::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX, QUEUE_REQUESTS_MAX,
 };
 use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
-use crate::connection::deadline::within;
+use crate::connection::deadline::{CallTimeout, within};
+use crate::connection::send_queue::SendQueue;
 use crate::connection::slot::ConnectionSlot;
+use crate::connection::transfer::PROGRESS_INTERVAL;
 
 /// How many batches most lanes have in flight however few requests wait. More shortens the wait of
 /// a request while others are in flight; fewer makes fuller batches under a medium load.
@@ -40,6 +44,7 @@ const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
 /// Requests that may share batches.
 pub(crate) struct BatchLane<R: Batched> {
     slot: Arc<ConnectionSlot>,
+    send_queue: Arc<SendQueue>,
     eager_batches: usize,
     queue: Mutex<Queue<R>>,
     room: Arc<Semaphore>,
@@ -126,7 +131,7 @@ struct PendingRequest<R: Batched> {
 }
 
 struct Waiter<R: Batched> {
-    deadline: Instant,
+    timeout: CallTimeout,
     reply: oneshot::Sender<Result<R::Response, CallError>>,
     _room: OwnedSemaphorePermit,
 }
@@ -141,7 +146,11 @@ impl<R: Batched> Waiter<R> {
 impl<R: Batched> BatchLane<R> {
     /// An empty lane over the slot's connection. `eager_batches` are sent however few requests
     /// wait.
-    pub(crate) fn new(slot: Arc<ConnectionSlot>, eager_batches: usize) -> Arc<Self> {
+    pub(crate) fn new(
+        slot: Arc<ConnectionSlot>,
+        send_queue: Arc<SendQueue>,
+        eager_batches: usize,
+    ) -> Arc<Self> {
         let room = Arc::new(Semaphore::new(QUEUE_REQUESTS_MAX));
         let queue = Queue {
             waiting: VecDeque::new(),
@@ -154,7 +163,7 @@ impl<R: Batched> BatchLane<R> {
             paced_bytes: 0,
             next: 0,
         };
-        Arc::new(Self { slot, eager_batches, queue: Mutex::new(queue), room })
+        Arc::new(Self { slot, send_queue, eager_batches, queue: Mutex::new(queue), room })
     }
 
     /// Whether no request is queued or in flight.
@@ -168,13 +177,14 @@ impl<R: Batched> BatchLane<R> {
         self: &Arc<Self>,
         request: R,
         bytes: usize,
-        deadline: Instant,
+        timeout: CallTimeout,
     ) -> Result<R::Response, CallError> {
-        let room = within(deadline, Arc::clone(&self.room).acquire_owned()).await;
+        let room = within(timeout.deadline, Arc::clone(&self.room).acquire_owned()).await;
         let Some(Ok(room)) = room else { return Err(not_sent()) };
         let (reply, answer) = oneshot::channel();
-        let id = self.enqueue(request, bytes, Waiter { deadline, reply, _room: room });
-        match within(deadline, answer).await {
+        let waiter = Waiter { timeout: timeout.clone(), reply, _room: room };
+        let id = self.enqueue(request, bytes, waiter);
+        match timeout.limit(answer).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(CallError::Lost("the endpoint is closing".to_owned())),
             None if self.cancel(id) => Err(not_sent()),
@@ -230,7 +240,7 @@ impl<R: Batched> BatchLane<R> {
     }
 
     async fn send_paced(self: Arc<Self>, batch: Batch<R>) {
-        self.exchange(batch.requests, batch.waiters).await;
+        self.exchange((batch.requests, batch.bytes), batch.waiters).await;
         let mut queue = self.queue.lock();
         queue.paced -= 1;
         queue.paced_bytes -= batch.bytes;
@@ -254,7 +264,7 @@ impl<R: Batched> BatchLane<R> {
                 tokio::task::yield_now().await;
             }
             let Some(batch) = self.next_batch() else { return };
-            self.exchange(batch.requests, batch.waiters).await;
+            self.exchange((batch.requests, batch.bytes), batch.waiters).await;
         }
     }
 
@@ -269,29 +279,57 @@ impl<R: Batched> BatchLane<R> {
         batch
     }
 
-    async fn exchange(&self, requests: Vec<R>, mut waiters: VecDeque<Waiter<R>>) {
+    async fn exchange(&self, requests: (Vec<R>, usize), waiters: VecDeque<Waiter<R>>) {
         // The latest deadline: a waiter with an earlier one gives up on its own.
-        let Some(deadline) = waiters.iter().map(|waiter| waiter.deadline).max() else { return };
-        let began = runtime::now();
+        let deadlines = waiters.iter().map(|waiter| waiter.timeout.deadline);
+        let Some(deadline) = deadlines.max() else { return };
+        let (began, waiters, progress) = (runtime::now(), Mutex::new(waiters), Progress::default());
         let failure = match within(deadline, self.slot.connection()).await {
             None => Some(not_sent()),
             Some(Err(error)) => Some(error.into()),
             Some(Ok(connection)) => {
-                let answered = exchange(&connection, requests, None, |response| {
-                    if let Some(waiter) = waiters.pop_front() {
+                let deliver = |response| {
+                    if let Some(waiter) = waiters.lock().pop_front() {
                         waiter.answer(Ok(response));
                     }
-                });
-                match within(deadline, answered).await {
-                    None => Some(CallError::Timeout),
-                    Some(result) => result.err(),
-                }
+                };
+                let answered =
+                    exchange(&connection, &self.send_queue, requests, None, &progress, deliver);
+                self.while_awaited(pin!(answered), &waiters, &progress, deadline).await.err()
             }
         };
         if failure.is_none() && runtime::now() < began + NEAR_LATENCY {
             self.queue.lock().near_until = began + NEAR_FOR;
         }
         let failure = failure.unwrap_or_else(too_few_responses);
-        waiters.into_iter().for_each(|waiter| waiter.answer(Err(failure.clone())));
+        waiters.into_inner().into_iter().for_each(|waiter| waiter.answer(Err(failure.clone())));
+    }
+
+    /// Runs an exchange, and passes its progress on to its callers and those queued behind it. Once
+    /// its callers have left, it ends at the deadline, or at once if it occupies the link.
+    async fn while_awaited(
+        &self,
+        mut exchange: Pin<&mut impl Future<Output = Result<(), CallError>>>,
+        waiters: &Mutex<VecDeque<Waiter<R>>>,
+        progress: &Progress,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
+        let mut reported = None;
+        loop {
+            if let Ok(result) = runtime::timeout(PROGRESS_INTERVAL, &mut exchange).await {
+                return result;
+            }
+            let (waiters, last) = (waiters.lock(), progress.last());
+            let is_abandoned = waiters.iter().all(|waiter| waiter.reply.is_closed());
+            if is_abandoned && (last.is_some() || runtime::now() >= deadline) {
+                return Err(CallError::Timeout);
+            }
+            if std::mem::replace(&mut reported, last) != last {
+                let queue = self.queue.lock();
+                let all = waiters.iter().chain(queue.waiting.iter().map(|pending| &pending.waiter));
+                all.filter_map(|waiter| waiter.timeout.progress.as_ref())
+                    .for_each(Progress::advance);
+            }
+        }
     }
 }

@@ -5,6 +5,8 @@
 //! shrinks, and both sides may wait 25 ms for a probe. A task without budget is polled again at
 //! once, so the packet can wait for that.
 
+mod queue_limit;
+
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,6 +14,8 @@ use std::time::Instant;
 use iroh::endpoint::{Controller, ControllerFactory, ControllerMetrics, RttEstimator};
 use noq_proto::congestion::CubicConfig;
 use tokio::task::coop::has_budget_remaining;
+
+use self::queue_limit::QueueLimit;
 
 /// Too little for any packet. The library does not expect 0.
 const CLOSED_WINDOW_BYTES: u64 = 1;
@@ -32,17 +36,17 @@ impl ControllerFactory for CooperativeCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let mut config = CubicConfig::default();
         config.initial_window(INITIAL_WINDOW_BYTES);
-        Box::new(CooperativeCubic(Arc::new(config).build(now, mtu)))
+        Box::new(CooperativeCubic(Arc::new(config).build(now, mtu), QueueLimit::new()))
     }
 }
 
 /// Passes on the events that CUBIC uses.
 #[derive(Debug)]
-struct CooperativeCubic(Box<dyn Controller>);
+struct CooperativeCubic(Box<dyn Controller>, QueueLimit);
 
 impl Controller for CooperativeCubic {
     fn window(&self) -> u64 {
-        if has_budget_remaining() { self.0.window() } else { CLOSED_WINDOW_BYTES }
+        if has_budget_remaining() { self.0.window().min(self.1.bytes) } else { CLOSED_WINDOW_BYTES }
     }
 
     fn on_ack(
@@ -54,6 +58,7 @@ impl Controller for CooperativeCubic {
         is_app_limited: bool,
         rtt: &RttEstimator,
     ) {
+        self.1.on_ack(now, now.saturating_duration_since(sent), bytes, is_app_limited);
         self.0.on_ack(now, sent, bytes, packet, is_app_limited, rtt);
     }
 
@@ -88,7 +93,7 @@ impl Controller for CooperativeCubic {
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self(self.0.clone_box()))
+        Box::new(Self(self.0.clone_box(), self.1.clone()))
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

@@ -1,7 +1,9 @@
 //! Deadlines that several steps share.
 
+use std::pin::pin;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 
 /// The longest timeout. A caller that asks for more gets a day, so that no instant overflows.
@@ -16,4 +18,28 @@ pub(crate) fn deadline_after(timeout: Duration) -> Instant {
 pub(crate) async fn within<F: Future>(deadline: Instant, future: F) -> Option<F::Output> {
     let left = deadline.saturating_duration_since(runtime::now());
     runtime::timeout(left, future).await.ok()
+}
+
+/// The timeout of a call, which restarts with its progress if the caller tracks that.
+#[derive(Clone)]
+pub(crate) struct CallTimeout {
+    /// When it expires without progress.
+    pub(crate) deadline: Instant,
+    pub(crate) progress: Option<Progress>,
+    timeout: Duration,
+}
+
+impl CallTimeout {
+    pub(crate) fn start(timeout: Duration, progress: Option<Progress>) -> Self {
+        Self { deadline: deadline_after(timeout), progress, timeout }
+    }
+
+    /// Returns the future's output, or `None` if the call times out first.
+    pub(crate) async fn limit<F: Future>(&self, future: F) -> Option<F::Output> {
+        let mut future = pin!(future);
+        if let Some(output) = within(self.deadline, &mut future).await {
+            return Some(output);
+        }
+        self.progress.as_ref()?.extend(self.timeout, future).await.ok()
+    }
 }

@@ -7,13 +7,10 @@ use irpc::rpc::RemoteConnection;
 
 /// An open connection as irpc's [`RemoteConnection`].
 #[derive(Clone, Debug)]
-pub(crate) struct RpcConnection(Connection);
-
-impl RpcConnection {
-    /// Sends on `connection`.
-    pub(crate) fn new(connection: Connection) -> Self {
-        Self(connection)
-    }
+pub(crate) struct RpcConnection {
+    pub(crate) connection: Connection,
+    /// Streams with a higher priority are sent first.
+    pub(crate) priority: i32,
 }
 
 impl RemoteConnection for RpcConnection {
@@ -22,8 +19,13 @@ impl RemoteConnection for RpcConnection {
     }
 
     fn open_bi(&self) -> BoxFuture<'static, Result<(SendStream, RecvStream), RequestError>> {
-        let connection = self.0.clone();
-        Box::pin(async move { Ok(connection.open_bi().await?) })
+        let Self { connection, priority } = self.clone();
+        Box::pin(async move {
+            let (send, recv) = connection.open_bi().await?;
+            // This fails only if the stream has ended, which writing reports.
+            let _ = send.set_priority(priority);
+            Ok((send, recv))
+        })
     }
 
     fn zero_rtt_rejected(&self) -> BoxFuture<'static, bool> {

@@ -19,10 +19,6 @@ use tokio::sync::{mpsc, oneshot};
 use crate::connection::rpc::RpcConnection;
 use crate::protocol::{CALLS_PER_MESSAGE_MAX, Numbered, PeerCalls, PeerService};
 
-/// The longest payload that is sent on the shared stream: enough for an append of a few dozen
-/// small writes.
-pub(crate) const SHARED_CALL_BYTES_MAX: usize = 16 * 1024;
-
 /// How many calls to one node may wait to be sent; further callers wait for room.
 const WAITING_CALLS_MAX: usize = 1024;
 
@@ -42,6 +38,7 @@ struct QueuedCall {
 #[derive(Default)]
 pub(crate) struct CallStream {
     open: Mutex<Option<OpenStream>>,
+    priority: i32,
 }
 
 struct OpenStream {
@@ -50,6 +47,11 @@ struct OpenStream {
 }
 
 impl CallStream {
+    /// Creates a stream that is sent before all others.
+    pub(crate) fn urgent() -> Self {
+        Self { priority: 1, ..Self::default() }
+    }
+
     /// Sends a message over the connection and waits for its answer; `None` when the stream ended
     /// after the message may have been sent.
     pub(crate) async fn call(
@@ -70,7 +72,8 @@ impl CallStream {
             Some(open) if open.connection == id && !open.calls.is_closed() => open.calls.clone(),
             _ => {
                 let (calls, waiting) = mpsc::channel(WAITING_CALLS_MAX);
-                runtime::spawn(run_stream(connection.clone(), waiting));
+                let rpc = RpcConnection { connection: connection.clone(), priority: self.priority };
+                runtime::spawn(run_stream(rpc, waiting));
                 *open = Some(OpenStream { connection: id, calls: calls.clone() });
                 calls
             }
@@ -83,8 +86,8 @@ impl CallStream {
 struct SentCalls(Mutex<BTreeMap<u64, oneshot::Sender<Result<PeerAnswer, NotSent>>>>);
 
 /// Sends calls and delivers answers until the stream ends or every sender of calls is dropped.
-async fn run_stream(connection: Connection, mut waiting: mpsc::Receiver<QueuedCall>) {
-    let client = Client::<PeerService>::boxed(RpcConnection::new(connection));
+async fn run_stream(connection: RpcConnection, mut waiting: mpsc::Receiver<QueuedCall>) {
+    let client = Client::<PeerService>::boxed(connection);
     if let Ok((calls, answers)) = client.bidi_streaming(PeerCalls, 1, 1).await {
         let sent = SentCalls::default();
         // Concurrently, or both sides could block on sending while neither receives.

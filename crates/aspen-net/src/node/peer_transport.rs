@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::Instant;
 use aspen_core::{
     Lane, MESSAGE_BYTES_MAX, NodeId, NodeRecord, PeerRejection, PeerRequest, Transport,
@@ -11,18 +12,16 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use iroh::endpoint::Connection;
-use irpc::Client;
 use parking_lot::{Mutex, RwLock};
 
 use crate::PeerAddress;
 use crate::connection::close::CloseCode;
-use crate::connection::deadline::{deadline_after, within};
+use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::dial::{DialError, Dialer};
-use crate::connection::rpc::RpcConnection;
 use crate::connection::slot::ConnectionSlot;
-use crate::node::call_stream::{CallStream, NotSent, PeerAnswer, SHARED_CALL_BYTES_MAX};
-use crate::protocol::{PeerCall, PeerService, Protocol};
+use crate::node::call_stream::NotSent;
+use crate::node::peer_streams::PeerStreams;
+use crate::protocol::Protocol;
 
 /// The connections to the other members.
 pub(crate) struct PeerTransport {
@@ -38,7 +37,7 @@ struct Peer {
     address: PeerAddress,
     consensus: Arc<ConnectionSlot>,
     bulk: Arc<ConnectionSlot>,
-    calls: Arc<CallStream>,
+    streams: Arc<PeerStreams>,
     outage: Mutex<Option<Outage>>,
 }
 
@@ -73,7 +72,7 @@ impl Peer {
     fn new(dialer: &Arc<Dialer>, address: PeerAddress) -> Self {
         let slot = |protocol| ConnectionSlot::new(Arc::clone(dialer), address.clone(), protocol);
         let (consensus, bulk) = (slot(Protocol::Consensus), slot(Protocol::Bulk));
-        Self { consensus, bulk, calls: Arc::default(), outage: Mutex::default(), address }
+        Self { consensus, bulk, streams: Arc::default(), outage: Mutex::default(), address }
     }
 
     fn slot(&self, lane: Lane) -> &Arc<ConnectionSlot> {
@@ -146,64 +145,33 @@ impl PeerTransport {
         let peers = self.peers.read();
         let route = peers.get(&node).map(|peer| PeerRoute {
             slot: Arc::clone(peer.slot(lane)),
-            calls: (lane == Lane::Consensus).then(|| Arc::clone(&peer.calls)),
+            streams: Arc::clone(&peer.streams),
         });
         route.ok_or_else(|| TransportError::Unreachable {
             node,
             detail: "no member of that id is known".to_owned(),
         })
     }
-}
 
-/// The connection, and perhaps the shared stream, for a message to a peer.
-struct PeerRoute {
-    slot: Arc<ConnectionSlot>,
-    /// The shared stream of small messages, on the consensus lane.
-    calls: Option<Arc<CallStream>>,
-}
-
-impl PeerRoute {
-    /// Sends a message and waits for its answer; `None` when the message may have arrived but no
-    /// answer will come.
-    async fn exchange(
-        &self,
-        connection: &Connection,
-        request: PeerRequest,
-    ) -> Result<Option<PeerAnswer>, NotSent> {
-        if let Some(calls) = &self.calls
-            && request.payload.len() <= SHARED_CALL_BYTES_MAX
-        {
-            return calls.call(connection, request).await;
-        }
-        let client = Client::<PeerService>::boxed(RpcConnection::new(connection.clone()));
-        match client.rpc(PeerCall(request)).await {
-            Ok(answer) => Ok(Some(answer)),
-            Err(irpc::Error::Request { .. }) => Err(NotSent),
-            Err(_) => Ok(None),
-        }
-    }
-}
-
-#[async_trait]
-impl Transport for PeerTransport {
-    async fn call(
+    async fn send(
         &self,
         target: NodeId,
         lane: Lane,
         request: PeerRequest,
         timeout: Duration,
+        progress: Option<&Progress>,
     ) -> Result<Bytes, TransportError> {
         let len = request.payload.len();
         if len > MESSAGE_BYTES_MAX {
             return Err(TransportError::TooLarge { len });
         }
-        let (begun, deadline) = (runtime::now(), deadline_after(timeout));
+        let (begun, timeout) = (runtime::now(), CallTimeout::start(timeout, progress.cloned()));
         let route = self.route(target, lane)?;
-        let connection = within(deadline, route.slot.connection())
+        let connection = within(timeout.deadline, route.slot.connection())
             .await
             .unwrap_or_else(|| Err(DialError::Unreachable("timed out connecting".to_owned())))
             .map_err(|error| dial_failure(target, error))?;
-        match within(deadline, route.exchange(&connection, request)).await {
+        match timeout.limit(route.streams.exchange(&connection, lane, request, progress)).await {
             Some(Ok(Some(Ok(reply)))) => Ok(reply),
             Some(Ok(Some(Err(rejection)))) => {
                 Err(TransportError::Rejected { node: target, rejection })
@@ -218,6 +186,40 @@ impl Transport for PeerTransport {
                 timeout_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
             }),
         }
+    }
+}
+
+/// The connection and the streams for a message to a peer.
+struct PeerRoute {
+    slot: Arc<ConnectionSlot>,
+    streams: Arc<PeerStreams>,
+}
+
+#[async_trait]
+impl Transport for PeerTransport {
+    async fn call(
+        &self,
+        target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        self.send(target, lane, request, timeout, None).await
+    }
+
+    async fn transfer(
+        &self,
+        target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+        progress: &Progress,
+    ) -> Result<Bytes, TransportError> {
+        self.send(target, lane, request, timeout, Some(progress)).await
+    }
+
+    fn is_connected(&self, target: NodeId) -> bool {
+        self.peers.read().get(&target).is_some_and(|peer| peer.consensus.is_up())
     }
 }
 

@@ -4,18 +4,19 @@
 //! heartbeat behind it. A malformed or stalled stream ends that stream only.
 
 use std::io;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::access::quota;
 use aspen_core::runtime;
-use futures_util::FutureExt;
 use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
 use irpc::rpc::{ERROR_CODE_INVALID_POSTCARD, ERROR_CODE_MAX_MESSAGE_SIZE_EXCEEDED};
 use irpc::util::{AsyncReadVarintExt, WriteVarintExt};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::connection::transfer::take_end;
 use crate::protocol::{REQUEST_BYTES_MAX, Request};
 
 /// How many requests of one connection are read and handled at a time; further streams wait in the
@@ -23,8 +24,16 @@ use crate::protocol::{REQUEST_BYTES_MAX, Request};
 /// unbatched calls) and what the groups of a node send to one peer at once.
 const STREAMS_PER_CONNECTION_MAX: usize = 2048;
 
-/// How long a request may take to arrive once its stream is open: enough for 10 MiB at 1 MB/s.
-const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request may wait for room in the budget.
+const BUDGET_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An incomplete request is refused once its connection receives fewer bytes than this in an
+/// interval. They need not be its own, because the sender queues large requests.
+const ARRIVAL_BYTES_MIN: u64 = 32 * 1024;
+const ARRIVAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How many intervals a request may take to arrive: 20 minutes.
+const ARRIVAL_INTERVALS_MAX: u32 = 240;
 
 /// One permit of the budget stands for this many bytes.
 const BUDGET_UNIT: usize = 1024;
@@ -80,9 +89,11 @@ pub(crate) async fn serve_streams<S, H, F>(
     let room = Arc::new(Semaphore::new(STREAMS_PER_CONNECTION_MAX));
     while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
         let Ok((send, recv)) = connection.accept_bi().await else { return };
-        let (budget, handle) = (budget.clone(), handle.clone());
+        let (connection, budget, handle) = (connection.clone(), budget.clone(), handle.clone());
         runtime::spawn(async move {
-            if let Some((message, reserved)) = read_request::<S>(send, recv, &budget).await {
+            if let Some((message, reserved)) =
+                read_request::<S>(connection, send, recv, &budget).await
+            {
                 handle(message).await;
                 drop(reserved);
             }
@@ -93,23 +104,23 @@ pub(crate) async fn serve_streams<S, H, F>(
 
 /// The stream's request, or `None` when the stream was refused.
 async fn read_request<S: Request>(
+    connection: Connection,
     mut send: SendStream,
     mut recv: RecvStream,
     budget: &InboundBudget,
 ) -> Option<(S::Message, Reserved)> {
-    let read = runtime::timeout(REQUEST_READ_TIMEOUT, read_value::<S>(&mut recv, budget));
-    let code = match read.await {
-        Ok(Ok((value, reserved))) => {
+    let read = while_arriving(&connection, pin!(read_value::<S>(&mut recv, budget))).await;
+    let code = match read {
+        Ok((value, reserved)) => {
             if value.is_whole_stream() {
                 take_end(&mut recv);
             }
             return Some((value.with_remote_channels(recv, send), reserved));
         }
-        Ok(Err(error)) => {
+        Err(error) => {
             tracing::debug!(%error, "refused a request");
             refusal_code(&error)
         }
-        Err(_) => ERROR_CODE_INVALID_POSTCARD,
     };
     // Errors mean that the caller has already ended the stream.
     let _ = send.reset(VarInt::from_u32(code));
@@ -117,12 +128,22 @@ async fn read_request<S: Request>(
     None
 }
 
-/// Reads the end of the stream, which mostly arrives with the message. A stream that is dropped
-/// before its end was read asks its sender to stop, in a packet of its own: for every request and
-/// every answer, that would double the number of packets.
-fn take_end(recv: &mut RecvStream) {
-    // More data, or an end that has not arrived yet, can be ignored.
-    let _ = recv.read_chunk(1).now_or_never();
+async fn while_arriving<T>(
+    connection: &Connection,
+    mut reading: Pin<&mut impl Future<Output = io::Result<T>>>,
+) -> io::Result<T> {
+    let mut expected = 0;
+    for _ in 0..ARRIVAL_INTERVALS_MAX {
+        if let Ok(result) = runtime::timeout(ARRIVAL_INTERVAL, &mut reading).await {
+            return result;
+        }
+        let received = connection.stats().udp_rx.bytes;
+        if received < expected {
+            break;
+        }
+        expected = received + ARRIVAL_BYTES_MIN;
+    }
+    Err(io::ErrorKind::TimedOut.into())
 }
 
 fn refusal_code(error: &io::Error) -> u32 {
@@ -142,7 +163,8 @@ async fn read_value<S: Request>(
         let text = format!("request of {len} bytes exceeds the limit of {REQUEST_BYTES_MAX} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
-    let reserved = budget.reserve(len).await.ok_or(io::ErrorKind::BrokenPipe)?;
+    let reserved = runtime::timeout(BUDGET_TIMEOUT, budget.reserve(len)).await;
+    let reserved = reserved.ok().flatten().ok_or(io::ErrorKind::TimedOut)?;
     // irpc's decoder reads the length too, so it gets a copy in front of the rest.
     let mut prefix = Vec::with_capacity(10);
     prefix.write_varint_u64(len as u64)?;

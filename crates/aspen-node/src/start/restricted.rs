@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
@@ -77,6 +78,11 @@ impl RestrictedNet {
     /// Returns the network, unless the peer is blocked.
     fn to(&self, is_peer: impl Fn(NodeId, EndpointKey) -> bool) -> Option<Arc<NodeNet>> {
         self.net().filter(|_| !self.firewall.blocks(is_peer))
+    }
+
+    fn transport_to(&self, target: NodeId) -> Result<Arc<dyn Transport>, TransportError> {
+        let blocked = || TransportError::Unreachable { node: target, detail: UNREACHABLE.into() };
+        Ok(self.to(|node, _| node == target).ok_or_else(blocked)?.transport())
     }
 
     fn to_address(&self, peer: &PeerAddress) -> Result<Arc<NodeNet>, String> {
@@ -181,8 +187,21 @@ impl Transport for RestrictedNet {
         request: PeerRequest,
         timeout: Duration,
     ) -> Result<Bytes, TransportError> {
-        let blocked = || TransportError::Unreachable { node: target, detail: UNREACHABLE.into() };
-        let net = self.to(|node, _| node == target).ok_or_else(blocked)?;
-        net.transport().call(target, lane, request, timeout).await
+        self.transport_to(target)?.call(target, lane, request, timeout).await
+    }
+
+    async fn transfer(
+        &self,
+        target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+        progress: &Progress,
+    ) -> Result<Bytes, TransportError> {
+        self.transport_to(target)?.transfer(target, lane, request, timeout, progress).await
+    }
+
+    fn is_connected(&self, target: NodeId) -> bool {
+        self.transport_to(target).is_ok_and(|transport| transport.is_connected(target))
     }
 }
