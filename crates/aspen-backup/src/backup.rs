@@ -240,7 +240,9 @@ struct Reading<W> {
 impl<W: Send + 'static> Reading<W> {
     async fn run(self: Arc<Self>) -> Result<(), BackupError> {
         while let Some(part) = self.parts.next().await {
-            if let Err(error) = self.read(part).await {
+            // On a slow link, a page may take longer than the request timeout.
+            let transfer = aspen_core::progress::Progress::default();
+            if let Err(error) = transfer.scope(self.read(part)).await {
                 self.parts.close();
                 return Err(error);
             }

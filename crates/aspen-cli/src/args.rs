@@ -89,8 +89,8 @@ pub(crate) struct GlobalArgs {
     /// ASPEN_COOKIE).
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) cookie_file: Option<PathBuf>,
-    /// Connect through this relay server (`https://…`). Use it if the ticket has no relay or
-    /// another one is closer.
+    /// Connect through this relay server (`https://…`) instead of the ticket's, for example at the
+    /// end of an SSH tunnel.
     #[arg(
         long,
         global = true,
@@ -108,7 +108,7 @@ pub(crate) struct GlobalArgs {
     pub(crate) json: bool,
     /// Timeout for each request, including retries, in seconds or with a unit (500ms, 10s, 2m). The
     /// default is 10s, or 60s for import, export and cluster changes. A SQL query may run for 5s by
-    /// default once it reaches a node.
+    /// default once it reaches a node. The defaults do not end a transfer that is making progress.
     #[arg(long, global = true, value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,
 }

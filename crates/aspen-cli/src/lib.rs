@@ -64,7 +64,13 @@ fn run(cli: Cli) -> Result<(), CliError> {
         .enable_all()
         .build()
         .map_err(CliError::io("cannot start the runtime"))?;
-    let result = runtime.block_on(commands::run(cli));
+    // Only an explicit timeout ends a request that is still crossing a slow link.
+    let progress = cli.global.timeout.is_none().then(aspen_core::progress::Progress::default);
+    let command = Box::pin(commands::run(cli));
+    let result = match progress {
+        Some(progress) => runtime.block_on(progress.scope(command)),
+        None => runtime.block_on(command),
+    };
     // A thread may still wait for a line of standard input; the process does not.
     runtime.shutdown_timeout(Duration::from_millis(100));
     result

@@ -5,8 +5,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Backoff, Instant};
-use aspen_core::{EndpointKey, GroupId, NotLeader};
+use aspen_core::{EndpointKey, GroupId, NodeId, NotLeader};
 use aspen_net::{CallError, PeerAddress};
 
 use crate::backoff::backoff;
@@ -19,9 +20,14 @@ use crate::shared::Shared;
 /// becoming a flood of attempts.
 const ROUND_PEERS_MAX: usize = 8;
 
-/// The slowest link on which large requests must still work: 1 MiB/s. Without this allowance, a
-/// page that takes longer than an attempt would be asked for again and again until the deadline.
+/// Large requests and pages get extra time at 1 MiB/s, for the node's work and for channels that
+/// report no progress.
 const SLOW_LINK_BYTES_PER_MS: usize = 1024;
+
+/// An attempt that ends this long after the deadline was a bulk transfer, which may outlast it. The
+/// deadline then restarts a few times, or a change of leader would end a backup or a restore.
+const OVERTIME_MIN: Duration = Duration::from_secs(5);
+const RESTARTS_MAX: u32 = 3;
 
 /// A node that takes longer to answer is slow.
 pub(crate) const SLOW_ANSWER: Duration = Duration::from_millis(250);
@@ -48,7 +54,10 @@ pub(crate) struct Attempts<'a> {
     tried: BTreeSet<EndpointKey>,
     backoff: Backoff,
     pause_first: bool,
+    restarts: u32,
     last_failure: Option<String>,
+    /// The last answer, if it was a redirect: the leader that it named, and its text.
+    redirect: Option<(NodeId, String)>,
     unavailable: Option<Unavailable>,
 }
 
@@ -76,7 +85,9 @@ impl<'a> Attempts<'a> {
             tried: BTreeSet::new(),
             backoff: backoff(&shared.options),
             pause_first: false,
+            restarts: 0,
             last_failure: None,
+            redirect: None,
             unavailable: None,
         }
     }
@@ -105,6 +116,18 @@ impl<'a> Attempts<'a> {
         runtime::sleep(self.backoff.pause().min(self.deadline.remaining())).await;
     }
 
+    /// See [`Deadline::progress`].
+    pub(crate) fn progress(&self) -> Progress {
+        self.deadline.progress()
+    }
+
+    /// Restarts the deadline if a bulk transfer has outlasted it.
+    pub(crate) fn allow_for_transfer(&mut self) {
+        if self.restarts < RESTARTS_MAX && self.deadline.restart_if_overdue(OVERTIME_MIN) {
+            self.restarts += 1;
+        }
+    }
+
     /// The timeout of the next attempt, whose request or answer has up to so many bytes.
     pub(crate) fn timeout(&self, bytes: usize) -> Duration {
         let transfer = Duration::from_millis((bytes / SLOW_LINK_BYTES_PER_MS) as u64);
@@ -124,11 +147,12 @@ impl<'a> Attempts<'a> {
 
     /// Waits for a call that any replica can answer. Returns `None` if the peer is slow and another
     /// one is not known to be. If all are slow, the leader is asked after a third of the `timeout`:
-    /// a sick node would not be leading.
+    /// a sick node would not be leading. An answer that has begun to arrive is waited for.
     pub(crate) async fn unless_slow<T>(
         &mut self,
         peer: &PeerAddress,
         timeout: Duration,
+        progress: &Progress,
         call: impl Future<Output = T>,
     ) -> Option<T> {
         let mut call = pin!(call);
@@ -137,11 +161,14 @@ impl<'a> Attempts<'a> {
         }
         let routes = &self.shared.routes;
         routes.slow(peer.endpoint);
-        if routes.has_healthy(self.group, &self.tried) {
+        if progress.last().is_none() && routes.has_healthy(self.group, &self.tried) {
             return None;
         }
-        let result = runtime::timeout(timeout / 3, call).await.ok();
+        let result = runtime::timeout(timeout / 3, &mut call).await.ok();
         if result.is_none() {
+            if progress.last().is_some() {
+                return Some(call.await);
+            }
             self.tried.clear();
             self.prefer_leader();
         }
@@ -168,13 +195,14 @@ impl<'a> Attempts<'a> {
         self.shared.refresh_soon();
         // An attempt that the deadline has cut short says less than the one before it.
         if self.last_failure.is_none() || !self.remaining().is_zero() {
-            self.last_failure = Some(error.to_string());
+            self.last_failure = Some(self.shared.routes.describe_failure(peer, error));
         }
     }
 
     /// Notes that the peer does not lead; the next attempt follows its hint.
     pub(crate) fn not_leader(&mut self, peer: &PeerAddress, error: &NotLeader) {
         self.shared.routes.not_leader(peer.endpoint, error);
+        self.redirect = error.leader.map(|leader| (leader, error.to_string()));
         if error.leader.is_none() {
             self.shared.refresh_soon();
         }
@@ -183,6 +211,7 @@ impl<'a> Attempts<'a> {
 
     /// Notes that the peer cannot serve the request; another may.
     pub(crate) fn try_another(&mut self, error: &impl ToString) {
+        self.redirect = None;
         self.last_failure = Some(error.to_string());
     }
 
@@ -205,7 +234,7 @@ impl<'a> Attempts<'a> {
     /// Notes that the group cannot serve the request: another node would not help, a pause may.
     pub(crate) fn pause_before_next(&mut self, error: &impl ToString) {
         self.pause_first = true;
-        self.last_failure = Some(error.to_string());
+        self.try_another(error);
     }
 
     /// Asks the leader first from then on.
@@ -225,6 +254,12 @@ impl<'a> Attempts<'a> {
             return closed_reason();
         }
         let unavailable = self.unavailable.as_ref().map(|it| it.reason.as_str());
-        self.deadline.describe(unavailable.or(self.last_failure.as_deref()))
+        // A redirect does not say why the request failed at the leader.
+        let at_leader = self.redirect.as_ref().and_then(|(leader, redirect)| {
+            let failure = self.shared.routes.recent_failure(*leader)?;
+            Some(format!("{failure}; another node answered: {redirect}"))
+        });
+        self.deadline
+            .describe(unavailable.or(at_leader.as_deref()).or(self.last_failure.as_deref()))
     }
 }

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Elapsed, Instant};
 
 /// A deadline, and the timeout that it was made of (for messages).
@@ -23,6 +24,21 @@ impl Deadline {
 
     pub(crate) fn has_passed(&self) -> bool {
         self.remaining().is_zero()
+    }
+
+    /// Returns the progress of a new attempt. It extends the attempt up to this deadline, or as far
+    /// as the caller's own [`Progress::scope`] allows.
+    pub(crate) fn progress(&self) -> Progress {
+        Progress::current().map_or_else(|| Progress::until(self.at), |whole| whole.part())
+    }
+
+    /// Starts over if the deadline passed more than `by` ago, and returns whether it did.
+    pub(crate) fn restart_if_overdue(&mut self, by: Duration) -> bool {
+        let is_overdue = runtime::now().saturating_duration_since(self.at) > by;
+        if is_overdue {
+            *self = Self::after(self.total);
+        }
+        is_overdue
     }
 
     /// Runs a future until the deadline.

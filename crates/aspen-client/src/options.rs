@@ -14,7 +14,8 @@ use tokio::sync::Semaphore;
 #[serde(default, deny_unknown_fields)]
 pub struct ClientOptions {
     /// The timeout for one read, scan or write, including all retries, in milliseconds. A count
-    /// that a node has already started may take up to `control_timeout_ms`.
+    /// that a node has already started may take up to `control_timeout_ms`. The requests of backups
+    /// and restores outlast it while their data is moving.
     ///
     /// A longer timeout rides out longer outages; a shorter one reports failures sooner. A failover
     /// takes up to the nodes' `election_ms_max` (3 s by default). A write that is retried for
@@ -26,6 +27,9 @@ pub struct ClientOptions {
     /// time according to their size. A longer timeout suits slow disks and links; a shorter one
     /// abandons a hung node sooner. An attempt also fails when the connection is lost, which takes
     /// about 1 s to detect if the node has died. A node that was slow lately gets twice as long.
+    ///
+    /// The timeout restarts while a request or its response is crossing a slow link. A write of
+    /// 32 KiB or more waits for the leader's own timeout instead.
     pub attempt_timeout_ms: u64,
     /// The timeout for a control request that changes the cluster, in milliseconds. Adding a node
     /// waits until it has caught up, so a longer timeout suits large stores; a shorter one reports
@@ -57,7 +61,8 @@ pub struct ClientOptions {
     pub refresh_ms: u64,
     /// The network scope of the client's endpoint. If `None`, it is derived from the ticket: the
     /// ticket's relay if it has one, loopback if all its addresses are on this machine, and
-    /// otherwise the local network.
+    /// otherwise the local network. A relay that the ticket does not name replaces the nodes' own
+    /// relays, which are then tried only for nodes that do not answer.
     pub reach: Option<Reach>,
 }
 

@@ -1,5 +1,6 @@
 //! Proposal of one command to a group's leader, with retries until the deadline.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use aspen_core::access::quota;
@@ -16,6 +17,13 @@ use crate::ShardClient;
 use crate::attempts::{Attempts, DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
 use crate::deadline::Deadline;
 use crate::routes::Affinity;
+
+/// The client cannot see a write cross the links between the nodes, and a retry would queue another
+/// copy on them. From this size on, it leaves the attempt's timeout to the leader, which can.
+const BULK_BYTES: usize = 32 * 1024;
+
+/// How long the leader may take for a step of a large restore or resize.
+const BULK_LOAD_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// The group's answer to a proposal.
 #[derive(Debug)]
@@ -42,6 +50,8 @@ pub(crate) struct ProposeCall<'a> {
     attempts: Attempts<'a>,
     request: AnyRequest,
     bytes: usize,
+    /// Whether it is a step of a large load. Even a small step then waits behind the others.
+    is_bulk_load: bool,
     sent_before: bool,
 }
 
@@ -58,8 +68,11 @@ impl<'a> ProposeCall<'a> {
             Command::Load(step) => step.len_bytes(),
             other => transaction_bytes(other),
         };
+        let is_bulk_load = matches!(command, Command::Load(_))
+            && shared.loaded_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64
+                >= BULK_BYTES as u64;
         let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
-        Self { shard, attempts, request, bytes, sent_before: false }
+        Self { shard, attempts, request, bytes, is_bulk_load, sent_before: false }
     }
 
     pub(crate) fn etcd(
@@ -72,12 +85,18 @@ impl<'a> ProposeCall<'a> {
             EncodedRequest::new(&ProposeEtcd { session, command }).map_err(write_error)?;
         let attempts = Attempts::new(&shard.shared, shard.group(), Affinity::Leader, deadline);
         let (bytes, request) = (request.len_bytes(), AnyRequest::Etcd(request));
-        Ok(Self { shard, attempts, request, bytes, sent_before: false })
+        Ok(Self { shard, attempts, request, bytes, is_bulk_load: false, sent_before: false })
     }
 
     async fn send(&self, peer: &PeerAddress) -> Result<ClientResponse, CallError> {
         let channel = &self.shard.shared.channel;
-        let timeout = self.attempts.timeout_at(peer, self.bytes);
+        let timeout = if self.is_bulk_load {
+            BULK_LOAD_TIMEOUT
+        } else if self.bytes >= BULK_BYTES {
+            self.attempts.remaining()
+        } else {
+            self.attempts.timeout_at(peer, self.bytes)
+        };
         match &self.request {
             AnyRequest::Native(request) => channel.call(peer, request.clone(), timeout).await,
             AnyRequest::Etcd(request) => {
@@ -94,6 +113,9 @@ impl<'a> ProposeCall<'a> {
             if let Some(reply) = self.attempt(&peer).await? {
                 return Ok(ProposalAnswer { reply, sent_before: self.sent_before });
             }
+            if self.is_bulk_load {
+                self.attempts.allow_for_transfer();
+            }
         }
         let end = self.attempts.describe_end();
         Err(self.fail(match self.attempts.was_unavailable() {
@@ -105,7 +127,8 @@ impl<'a> ProposeCall<'a> {
     /// One attempt: an answer, `None` to retry, or an error that ends the request.
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
         let began = runtime::now();
-        match self.shard.unless_deposed(peer, self.send(peer)).await {
+        let call = self.attempts.progress().scope(self.send(peer));
+        match self.shard.unless_deposed(peer, call).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
                 rejection @ (Rejection::TooManySessions { limit }
                 | Rejection::TooManyResults { limit }),

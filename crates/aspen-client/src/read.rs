@@ -145,20 +145,26 @@ impl<'a> ReadCall<'a> {
         let shared = &self.shard.shared;
         while let Some(peer) = self.attempts.next().await {
             let timeout = self.attempt_timeout(&peer);
+            let progress = self.attempts.progress();
             let call = shared.channel.call(&peer, self.request.clone(), timeout);
+            let call = progress.clone().scope(call);
             let result = match (self.attempts.affinity(), self.attempt) {
                 (Affinity::Leader, AttemptTimeout::Answer { .. }) => {
                     self.shard.unless_deposed(&peer, call).await
                 }
                 (Affinity::Any, AttemptTimeout::Answer { bytes }) => {
                     let usual = self.attempts.timeout(bytes);
-                    let Some(result) = self.attempts.unless_slow(&peer, usual, call).await else {
+                    let answer = self.attempts.unless_slow(&peer, usual, &progress, call);
+                    let Some(result) = answer.await else {
                         continue;
                     };
                     result
                 }
                 _ => call.await,
             };
+            if result.is_err() && progress.last().is_some() {
+                self.attempts.allow_for_transfer();
+            }
             match result {
                 Ok(response) => match self.check(&peer, response)? {
                     Some(response) => return Ok(response),

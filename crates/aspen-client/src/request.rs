@@ -90,7 +90,8 @@ impl Shared {
         while let Some(peer) = retries.attempts.next().await {
             let timeout = retries.attempts.timeout(request.len_bytes()) * timeouts * patience;
             let timeout = timeout.min(retries.attempts.remaining());
-            match self.channel.request(&peer, request.clone(), timeout).await {
+            let call = self.channel.request(&peer, request.clone(), timeout);
+            match retries.attempts.progress().scope(call).await {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => retries.refused(&peer, error)?,
                 Err(error) => retries.call_failed(&peer, &error)?,

@@ -28,6 +28,8 @@ pub(crate) struct Shared {
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
     pub(crate) claims: ClaimLimits,
+    /// The bytes of all load steps so far.
+    pub(crate) loaded_bytes: AtomicU64,
     /// The groups that were used so far: one for each shard, and for each that there was before the
     /// number of shards changed.
     groups: Mutex<BTreeMap<GroupId, Arc<ClientGroup>>>,
@@ -45,6 +47,7 @@ impl Shared {
             readable_keys: OnceLock::new(),
             refresh: RefreshGate::default(),
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
+            loaded_bytes: AtomicU64::default(),
             claims: ClaimLimits::new(),
             groups: Mutex::default(),
             latest_epoch: AtomicU64::default(),

@@ -23,7 +23,8 @@ where
     let mut backoff = Backoff::new(REQUEST_PAUSE_MS_MIN, REQUEST_PAUSE_MS_MAX);
     let mut _problem = None;
     loop {
-        match request().await {
+        // On a slow link, a page may take longer than the request timeout.
+        match aspen_core::progress::Progress::default().scope(request()).await {
             Err(error) if is_passing(&error) => {
                 tracing::debug!(%error, "the transfer waits");
                 _problem = Some(progress.waits_for(error.to_string()));

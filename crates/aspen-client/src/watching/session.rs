@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::runtime::{self, Instant};
@@ -265,7 +266,8 @@ impl<'a> WatchSession<'a> {
         let timeout = Duration::from_millis(POLL_WAIT_MS) + self.shared.options.attempt_timeout();
         let (shared, peer, began) = (self.shared, self.peer, runtime::now());
         async move {
-            let result = shared.channel.call(peer, request, timeout).await;
+            let result =
+                Progress::default().scope(shared.channel.call(peer, request, timeout)).await;
             PollAnswer { result, took: began.elapsed(), permit }
         }
     }
