@@ -193,7 +193,7 @@ pub fn lists_with_sql(client: aspen_client::Client) -> Arc<dyn Workload> {
 
 /// A new instance of the workload of this name; `None` when there is none.
 pub fn named(name: &str) -> Option<Arc<dyn Workload>> {
-    let others = [etcd(), background("liveness"), background("overload")];
+    let others = [etcd(), background("liveness"), background("overload"), background("slow_links")];
     all().into_iter().chain(others).find(|workload| workload.name() == name)
 }
 

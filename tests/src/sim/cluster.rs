@@ -192,7 +192,7 @@ impl SimCluster {
         self.client_with(number, options)
     }
 
-    fn client_with(&self, number: u64, options: ClientOptions) -> Client {
+    pub(crate) fn client_with(&self, number: u64, options: ClientOptions) -> Client {
         let peers = self.living();
         let peers = peers.iter().map(|machine| PeerAddress::from(&record_of(machine.node)));
         let ticket = Ticket { cluster: self.cluster, peers: peers.collect(), grant: None };

@@ -6,6 +6,7 @@
 mod overload;
 mod probe;
 mod sickness;
+mod slow_links;
 mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,6 +73,9 @@ impl Trial {
             Self::SlowDisks { ms } => {
                 let slow = |node: &NodeId| (*node, Sickness::SlowDisk { ms: *ms });
                 voters.iter().flatten().map(slow).collect()
+            }
+            Self::SlowLinks { rate, has_outage } => {
+                return slow_links::play(world, *rate, *has_outage).await;
             }
             Self::Overload => return keeps_leaders(cluster, overload::play(cluster)).await,
         };

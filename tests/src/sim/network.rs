@@ -7,6 +7,7 @@
 //! * An answer travels back under the same faults.
 //! * What is wrong with the network is a set of [`Rule`]s; each fault adds some and removes them.
 
+mod bandwidth;
 mod channel;
 mod letter;
 mod links;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{EndpointKey, NodeId, NodeRecord};
 use madsim::rand::{Rng, thread_rng};
@@ -87,6 +89,7 @@ struct State {
     rules: BTreeMap<FaultId, Vec<Rule>>,
     /// The running processes.
     servers: BTreeMap<NodeId, Server>,
+    limited_links: BTreeMap<(Party, Party), bandwidth::LimitedLink>,
 }
 
 /// Where a running process takes messages from.
@@ -160,12 +163,19 @@ impl SimNetwork {
     }
 
     /// Sends something on its way. `arrive` is called for each copy that arrives.
-    fn carry(self: &Arc<Self>, passage: Passage, arrive: impl Fn() + Send + Sync + 'static) {
+    fn carry(
+        self: &Arc<Self>,
+        passage: Passage,
+        progress: &Progress,
+        arrive: impl Fn() + Send + Sync + 'static,
+    ) {
         let delays = self.delays(passage);
         let arrive = Arc::new(arrive);
         for delay in delays {
-            let (network, arrive) = (self.clone(), arrive.clone());
+            let (network, arrive, progress) = (self.clone(), arrive.clone(), progress.clone());
+            let sending = self.occupy_link(passage);
             self.carrier.spawn(async move {
+                bandwidth::transmit(sending, &progress).await;
                 // The shortest that the simulator can sleep is a millisecond.
                 if delay >= Duration::from_micros(500) {
                     sleep(delay).await;
@@ -199,7 +209,10 @@ impl SimNetwork {
                     let more = Duration::from_millis(random.gen_range(*ms_min..=*ms_max));
                     delays.iter_mut().for_each(|delay| *delay += more);
                 }
-                Effect::Drop { .. } | Effect::Repeat { .. } | Effect::Hold => {}
+                Effect::Drop { .. }
+                | Effect::Repeat { .. }
+                | Effect::Hold
+                | Effect::Bandwidth(_) => {}
             }
         }
         delays

@@ -56,7 +56,7 @@ pub struct Setup {
     /// A rare path that is taken every time.
     #[serde(default)]
     pub(crate) buggify_always: Option<String>,
-    /// What follows the faults in the workloads `liveness` and `overload`.
+    /// What follows the faults in the workloads `liveness`, `overload` and `slow_links`.
     #[serde(default)]
     pub(crate) trial: Option<Trial>,
     /// The planted bug.
@@ -104,6 +104,7 @@ impl Setup {
         match workload {
             "contention" => setup.without_random_delays(),
             "liveness" => setup.for_liveness(),
+            "slow_links" => setup.for_slow_links(),
             "overload" => setup.for_overload(),
             // Longer pauses would outlast the locks that its reads are meant to meet.
             "sharded_lists" => Self { think_ms_max: setup.think_ms_max / 10, ..setup },

@@ -1,4 +1,4 @@
-//! A few fixed seeds of the workloads `liveness` and `overload`, which are not part of `all`.
+//! A few fixed seeds of the workloads of the liveness mode, which are not part of `all`.
 
 use aspen_tests::sim::{Plan, run};
 
@@ -22,4 +22,9 @@ fn slow_overload_degrades_gracefully() {
 #[test]
 fn slow_sick_nodes_are_survived_with_many_seeds() {
     passes("liveness", 0..20);
+}
+
+#[test]
+fn slow_transfers_finish_on_links_with_little_bandwidth() {
+    passes("slow_links", 0..6);
 }

@@ -164,6 +164,11 @@ fn slow_a_transaction_that_starves_without_turns_is_found() {
     is_found("no-turns", "contention", 5);
 }
 
+#[test]
+fn slow_a_fixed_deadline_for_transfers_is_found() {
+    is_found("fixed-transfer-deadline", "slow_links", 2);
+}
+
 /// Each of these bugs needs a certain sickness, so the search starts at a seed that draws it.
 fn is_found_in_liveness(bug: &str, first: u64) {
     let passes = |seed, bug| run(Plan::draw(seed, "liveness", bug), false).verdict.is_ok();

@@ -24,6 +24,8 @@ pub(crate) enum Trial {
     SlowDisks { ms: u64 },
     /// Clients offer ten times what the cluster serves.
     Overload,
+    /// Every link carries `rate` bytes per second, and a follower may miss a large write.
+    SlowLinks { rate: u64, has_outage: bool },
 }
 
 impl Setup {
@@ -77,6 +79,14 @@ impl Setup {
             trial: Some(Trial::Overload),
             ..self.with_sound_majority()
         }
+    }
+
+    /// Turns a setup into one with links so slow that a single value outlasts every timeout.
+    pub(crate) fn for_slow_links(self) -> Self {
+        let random = SeededRandom::new(self.seed ^ 0x5107);
+        let trial =
+            Trial::SlowLinks { rate: 60_000 + random.below(80_000), has_outage: random.one_in(2) };
+        Self { nodes: 3, shards: 1, run_ms: 0, trial: Some(trial), ..self.with_sound_majority() }
     }
 
     /// Removes what would delay healthy nodes, or change the voters.

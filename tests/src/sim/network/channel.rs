@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::Channel;
+use aspen_core::progress::Progress;
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, MESSAGE_BYTES_MAX, codec, runtime};
@@ -72,8 +73,9 @@ pub(super) async fn call<Response: DeserializeOwned>(
         sleep(network.latency.draw(0) * 2).await;
         return Err(CallError::Unreachable("connection refused".to_owned()));
     };
-    let answer = network.send(from, node, kind, bytes);
-    match runtime::timeout(timeout, answered(answer)).await {
+    let progress = Progress::current().unwrap_or_else(|| Progress::until(runtime::now()));
+    let answer = network.send(from, node, kind, bytes, &progress);
+    match progress.timeout(timeout, answered(answer)).await {
         Err(_) => Err(CallError::Timeout),
         Ok(Err(error)) => Err(error),
         Ok(Ok(bytes)) => codec::decode(&bytes).map_err(|error| CallError::Lost(error.to_string())),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aspen_core::NodeId;
+use aspen_core::progress::Progress;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -68,6 +69,7 @@ pub(super) struct ReplyPath {
     network: Arc<SimNetwork>,
     passage: Passage,
     waiter: Waiter,
+    progress: Progress,
 }
 
 impl ReplyPath {
@@ -76,7 +78,7 @@ impl ReplyPath {
         let passage = Passage { len: bytes.len(), ..self.passage };
         let digest = trace::hash_bytes(&bytes);
         let waiter = self.waiter;
-        self.network.carry(passage, move || {
+        self.network.carry(passage, &self.progress, move || {
             passage.record("answered");
             trace::record("answer", [digest, 0, 0, 0]);
             give(&waiter, Answer::Bytes(bytes.clone()));
@@ -87,7 +89,7 @@ impl ReplyPath {
     pub(super) fn nobody_there(self) {
         let waiter = self.waiter;
         let passage = Passage { len: 0, ..self.passage };
-        self.network.carry(passage, move || give(&waiter, Answer::NobodyThere));
+        self.network.carry(passage, &self.progress, move || give(&waiter, Answer::NobodyThere));
     }
 }
 
@@ -107,15 +109,17 @@ impl SimNetwork {
         to: NodeId,
         kind: Kind,
         bytes: Bytes,
+        progress: &Progress,
     ) -> oneshot::Receiver<Answer> {
         let (sender, answer) = oneshot::channel();
         let passage =
             Passage { from, to: Party::Node(to), kind, leg: Leg::Request, len: bytes.len() };
         let back = Passage { from: passage.to, to: from, leg: Leg::Answer, ..passage };
         let waiter = Arc::new(Mutex::new(Some(sender)));
-        let reply = ReplyPath { network: self.clone(), passage: back, waiter };
+        let reply =
+            ReplyPath { network: self.clone(), passage: back, waiter, progress: progress.clone() };
         let (network, digest) = (self.clone(), trace::hash_bytes(&bytes));
-        self.carry(passage, move || {
+        self.carry(passage, progress, move || {
             passage.record("delivered");
             trace::record("message", [digest, 0, 0, 0]);
             let delivery = Delivery { from, kind, bytes: bytes.clone(), reply: reply.clone() };

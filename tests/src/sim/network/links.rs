@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::request::{EncodedRequest, EncodedResponse};
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, JoinReply, JoinRequest, NodeId, NodeRecord, Rights,
@@ -82,7 +83,13 @@ impl Links for SimLinks {
         let node = self.network.node_of(peer.endpoint).ok_or_else(refused)?;
         let bytes =
             codec::encode(&request).map_err(|error| JoinError::Failed(error.to_string()))?;
-        let answer = self.network.send(Party::Node(self.node), node, Kind::Join, bytes);
+        let answer = self.network.send(
+            Party::Node(self.node),
+            node,
+            Kind::Join,
+            bytes,
+            &Progress::default(),
+        );
         match runtime::timeout(timeout, answered(answer)).await {
             Err(_) => Err(JoinError::Timeout),
             Ok(Err(error)) => Err(JoinError::Failed(error.to_string())),

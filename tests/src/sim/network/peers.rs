@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::{
     Lane, MESSAGE_BYTES_MAX, NodeId, PeerRejection, PeerRequest, Transport, TransportError, codec,
     runtime,
@@ -28,9 +29,22 @@ impl Transport for PeerTransport {
     async fn call(
         &self,
         target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        // Progress does not extend the timeout of a plain call.
+        let progress = Progress::until(runtime::now());
+        self.transfer(target, lane, request, timeout, &progress).await
+    }
+
+    async fn transfer(
+        &self,
+        target: NodeId,
         _lane: Lane,
         request: PeerRequest,
         timeout: Duration,
+        progress: &Progress,
     ) -> Result<Bytes, TransportError> {
         let len = request.payload.len();
         if len > MESSAGE_BYTES_MAX {
@@ -41,9 +55,9 @@ impl Transport for PeerTransport {
         }
         let kind = Kind::Peer(request.kind);
         let bytes = codec::encode(&request).map_err(|error| unreachable(target, &error))?;
-        let answer = self.network.send(Party::Node(self.node), target, kind, bytes);
+        let answer = self.network.send(Party::Node(self.node), target, kind, bytes, progress);
         let late = TransportError::Timeout { node: target, timeout_ms: timeout.as_millis() as u64 };
-        match runtime::timeout(timeout, answered(answer)).await {
+        match progress.timeout(timeout, answered(answer)).await {
             Err(_) => Err(late),
             Ok(Answer::NobodyThere) => Err(unreachable(target, "connection refused")),
             Ok(Answer::Bytes(bytes)) => match codec::decode::<PeerAnswer>(&bytes) {

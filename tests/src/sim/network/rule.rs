@@ -28,6 +28,8 @@ pub(crate) enum Effect {
         /// How many of a hundred.
         percent: u32,
     },
+    /// Each link carries this many bytes per second.
+    Bandwidth(u64),
     /// All take longer.
     Slow {
         /// By so many milliseconds at least.
