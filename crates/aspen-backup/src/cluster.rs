@@ -1,6 +1,7 @@
 //! The cluster behind a store: its current parts and its credentials.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aspen_core::request::RequestError;
@@ -15,7 +16,7 @@ use aspen_sharding::ClusterAccess;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use crate::{BackupError, StoreShards};
+use crate::{BackupError, StoreShards, warnings};
 
 /// After this long, the reachable nodes decide: a backup must be possible without the meta group.
 const QUORUM_WAIT: Duration = Duration::from_secs(4);
@@ -28,6 +29,8 @@ pub(crate) trait Cluster: Send + Sync {
     async fn create_etcd(&self) -> Result<StoreShards, BackupError>;
     /// Returns `None` if the ticket or the nodes' version does not allow reading them.
     async fn credentials(&self, is_stale: bool) -> Result<Option<Arc<Credentials>>, BackupError>;
+    /// Returns whether the credentials were last read without a quorum.
+    fn lacked_quorum(&self) -> bool;
     async fn restore_credentials(&self, credentials: Credentials) -> Result<(), BackupError>;
 }
 
@@ -35,6 +38,7 @@ struct Connected<C> {
     access: C,
     /// The credentials that were last read, with the revision of their last change.
     known: Mutex<(Option<Revision>, Option<Arc<Credentials>>)>,
+    lacked_quorum: AtomicBool,
 }
 
 impl StoreShards {
@@ -44,9 +48,8 @@ impl StoreShards {
     /// # Errors
     /// If the cluster cannot be reached.
     pub async fn of_cluster(client: &impl ClusterAccess) -> Result<Self, BackupError> {
-        Arc::new(Connected { access: client.clone(), known: Mutex::default() })
-            .current_store()
-            .await
+        let (known, lacked_quorum) = Default::default();
+        Arc::new(Connected { access: client.clone(), known, lacked_quorum }).current_store().await
     }
 }
 
@@ -54,12 +57,12 @@ impl<C: ClusterAccess> Connected<C> {
     async fn credentials_revision(&self, is_stale: bool) -> Result<Revision, RequestError> {
         let request = GetCredentialsRevision { is_stale };
         if let Ok(Ok(revision)) = runtime::timeout(QUORUM_WAIT, self.access.send(&request)).await {
+            self.lacked_quorum.store(false, Ordering::Relaxed);
             return Ok(revision);
         }
         let revision = self.access.send(&GetCredentialsRevision { is_stale: true }).await?;
-        tracing::warn!(
-            "the meta group has no quorum; recent changes of credentials may be missing"
-        );
+        warnings::log(warnings::STALE_CREDENTIALS);
+        self.lacked_quorum.store(true, Ordering::Relaxed);
         Ok(revision)
     }
 }
@@ -98,6 +101,10 @@ impl<C: ClusterAccess> Cluster for Connected<C> {
         };
         *self.known.lock() = (Some(at_least), credentials.clone());
         Ok(credentials)
+    }
+
+    fn lacked_quorum(&self) -> bool {
+        self.lacked_quorum.load(Ordering::Relaxed)
     }
 
     async fn restore_credentials(&self, credentials: Credentials) -> Result<(), BackupError> {

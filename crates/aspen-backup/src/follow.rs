@@ -8,10 +8,17 @@
 //! * *cuts* among the changes, about one a second: a revision of each shard that together are one
 //!   state, with the time. A restore takes a base and the changes from there to a cut.
 //!
+//! After a rollback of the store or the clock, a subdirectory with the same layout takes over as a
+//! new *branch*.
+//!
 //! The etcd keyspace is recorded as one more shard, and the credentials with the cuts. Objects
 //! cannot be appended to, so in object storage each upload is a segment of its own.
 
+mod ancestry;
+mod branch;
 mod catalog;
+mod choice;
+mod destination;
 mod directory;
 mod feed;
 mod follower;
@@ -22,20 +29,30 @@ mod past_keys;
 mod past_restore;
 mod past_state;
 mod plan;
+mod prefetch;
 mod prune;
+mod readable;
 mod recorder;
+mod retention;
 mod retry;
 mod segment;
 mod segment_writer;
 mod separate_etcd;
+mod tip;
+mod witness;
 
 use aspen_core::runtime;
 use futures_util::future::BoxFuture;
 
 use crate::BackupError;
 
+pub(crate) use choice::Choice;
+pub use destination::Candidate;
 pub use inspection::{Inspection, inspect, inspect_location, last_recorded_ms};
+pub use metrics::last_metrics;
 pub use options::{FollowOptions, FollowStatus};
+pub(crate) use past_keys::{KeyQuery, PastKeys};
+pub(crate) use past_restore::load_past;
 pub use past_restore::restore_past;
 pub use past_state::{PastMoment, PastState};
 pub use plan::{BackupPlan, follow};
@@ -44,7 +61,7 @@ pub use plan::{BackupPlan, follow};
 const GAP_MS: u64 = 5_000;
 
 /// Formats a time to the millisecond, so that `restore --at` finds exactly that cut.
-fn utc(unix_ms: u64) -> String {
+pub(crate) fn utc(unix_ms: u64) -> String {
     // The end of the year 9999, after which RFC 3339 has no times.
     let since = std::time::Duration::from_millis(unix_ms.min(253_402_300_799_999));
     humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + since).to_string()

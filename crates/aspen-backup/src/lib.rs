@@ -2,6 +2,8 @@
 //!
 //! Most applications should use the `aspen-db` crate, which provides backup and restore.
 //!
+//! * [`BackupRequest`] and [`RestoreRequest`] are the entry points. Each returns a report with
+//!   warnings, and is built from the parts below.
 //! * A [`Moment`] is a consistent snapshot of the store: one revision per shard. [`back_up`] writes
 //!   it out while other clients keep writing.
 //! * A backup contains every key with its version, revisions and lease. [`restore`] loads it into
@@ -27,6 +29,7 @@
 )]
 
 mod backup;
+mod backup_request;
 mod closing;
 mod cluster;
 mod error;
@@ -42,20 +45,23 @@ mod progress;
 mod restore;
 mod store_shards;
 mod transfer;
+mod warnings;
 
 pub use backup::{BackupSummary, back_up};
+pub use backup_request::{BackupReport, BackupRequest, BackupTarget};
 pub use error::BackupError;
 pub use file::{BackupHeader, BackupReader, ETCD_SHARD, FileBlock, Manifest, NewFile};
 pub use follow::{
-    BackupPlan, FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow, inspect,
-    inspect_location, last_recorded_ms, restore_past,
+    BackupPlan, Candidate, FollowOptions, FollowStatus, Inspection, PastMoment, PastState, follow,
+    inspect, inspect_location, last_metrics, last_recorded_ms, restore_past,
 };
 pub use lease_ttls::LEASE_TTL_MS_UNKNOWN;
-pub use location::{Location, ObjectStorage, Upload};
+pub use location::{Location, ObjectStorage, StorageFailure, Upload};
 pub use moment::Moment;
 pub use progress::Progress;
 pub use restore::{
-    REVISION_MARGIN, RestoreOptions, RestoreSummary, give_up_restore, restore, restore_blocks,
+    PreparedRestore, REVISION_MARGIN, RestoreOptions, RestoreReport, RestoreRequest, RestoreSource,
+    RestoreSummary, RestoredState, give_up_restore, restore, restore_blocks,
 };
 pub use store_shards::{StoreShard, StoreShards};
 pub use transfer::{Transfer, TransferStart};

@@ -49,10 +49,7 @@ impl Moment {
         let Some(cluster) = &store.cluster else { return Ok(self) };
         let credentials = cluster.credentials(self.header.is_stale).await?;
         if credentials.is_none() {
-            tracing::warn!(
-                "the backup omits named tickets and etcd's users and roles; they need an admin \
-                 ticket and nodes of version 0.1.3 or later"
-            );
+            crate::warnings::log(crate::warnings::OMITTED_CREDENTIALS);
         }
         Ok(Self { manifest: Some(Manifest { credentials, is_followed: false }), ..self })
     }

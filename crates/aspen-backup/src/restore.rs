@@ -1,7 +1,9 @@
 //! The restore of a backup into an empty store.
 
 mod operation;
+mod prepared;
 mod protection;
+mod request;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -19,6 +21,8 @@ use crate::follow::in_background;
 use crate::loader::patience::patiently;
 use crate::{BackupError, BackupHeader, BackupReader, FileBlock, Progress, StoreShards};
 pub(crate) use operation::{RestoreOperation, Selection, Writers};
+pub use prepared::{PreparedRestore, RestoreReport, RestoredState};
+pub use request::{RestoreRequest, RestoreSource};
 pub(crate) use writer::RestoreWriter;
 
 /// How far the revisions of a restored store are above the highest of the backup: more than a
@@ -130,13 +134,22 @@ async fn restore_file(
     store: &StoreShards,
     header: &BackupHeader,
     credentials: Option<&Credentials>,
-    mut blocks: Blocks,
+    blocks: Blocks,
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
     let revisions = header.revisions.clone();
-    let mut operation =
+    let operation =
         RestoreOperation::prepare(store, header, revisions, credentials, options).await?;
+    load_file(operation, blocks, options, progress).await
+}
+
+async fn load_file(
+    mut operation: RestoreOperation,
+    mut blocks: Blocks,
+    options: &RestoreOptions,
+    progress: &Arc<Progress>,
+) -> Result<RestoreSummary, BackupError> {
     // Closing a shard erases its history and ends its watches.
     if options.range != KeyRange::all() {
         let (range, is_etcd) = (options.range.clone(), operation.is_etcd_only);

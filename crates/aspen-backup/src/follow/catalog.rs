@@ -4,16 +4,17 @@
 //! contiguous: each must begin at or before the revisions at which the one before it ends. Files
 //! are read when they are needed, and at most once.
 
+mod objects;
+mod scan;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use aspen_core::request::credentials::Credentials;
-
+use self::scan::{Cut, Scan};
 use super::directory::{BaseFile, FollowDirectory, Listing, SegmentFile};
-use super::segment::{CLUSTER_FORMAT, ChangeRecord, Revisions, SegmentReader, Tail, includes};
-use super::{GAP_MS, PastMoment, PastState, metrics};
-use crate::{BackupError, Location};
+use super::segment::{Revisions, Tail, includes};
+use super::{GAP_MS, PastMoment, PastState, metrics, utc};
+use crate::BackupError;
 
 /// The files of a directory, as far as they matter for one moment.
 pub(super) struct Catalog<'a> {
@@ -26,31 +27,6 @@ pub(super) struct Catalog<'a> {
     scans: BTreeMap<u64, Scan>,
     /// What is wrong with each base that was read.
     base_problems: BTreeMap<PathBuf, Option<String>>,
-}
-
-/// What a segment holds before its first bad frame.
-#[derive(Clone)]
-struct Scan {
-    /// The last cut that the moment admits.
-    cut: Option<Cut>,
-    /// The times of its cuts, each with whether keys have changed since the cut before.
-    times_ms: Vec<(u64, bool)>,
-    /// Whether a cut follows that is too late for the moment.
-    is_passed: bool,
-    /// Whether its last record is a cut, as in every segment that another continues.
-    ends_with_cut: bool,
-    position: Revisions,
-    whole_bytes: u64,
-    tail: Tail,
-}
-
-#[derive(Clone)]
-struct Cut {
-    time_ms: u64,
-    revisions: Revisions,
-    credentials: Option<Arc<Credentials>>,
-    /// The offset at which its frame ends.
-    end: u64,
 }
 
 /// How far the segments lead from a base.
@@ -109,7 +85,7 @@ impl<'a> Catalog<'a> {
         };
         let (mut place, mut read, mut last_needed) = (first, Vec::new(), None);
         loop {
-            let (scan, path) = (self.scan(place), self.segments.usable[place].path.clone());
+            let scan = self.scan(place);
             if let Some(cut) = scan.cut.clone().filter(|cut| includes(&cut.revisions, revisions)) {
                 if cut.time_ms >= state.time_ms || cut.revisions != state.revisions {
                     state.credentials = cut.credentials;
@@ -117,7 +93,7 @@ impl<'a> Catalog<'a> {
                 (state.time_ms, state.revisions) = (cut.time_ms.max(state.time_ms), cut.revisions);
                 last_needed = Some((read.len(), cut.end));
             }
-            read.push((path, scan.whole_bytes));
+            read.push((self.segments.usable[place].clone(), scan.whole_bytes));
             if let Some(end) = self.end_after(place, &scan) {
                 if let Some((last, len_bytes)) = last_needed {
                     read.truncate(last + 1);
@@ -125,6 +101,65 @@ impl<'a> Catalog<'a> {
                     state.segments = read;
                 }
                 return Reach { state, segments: first..place + 1, end };
+            }
+            place += 1;
+        }
+    }
+
+    /// Follows the segments from a base to a cut that includes a position, whatever the moment.
+    pub(super) fn covering(&mut self, base: &BaseFile, position: &Revisions) -> Option<PastState> {
+        let mut state = PastState::of_base(base);
+        let mut place = first_segment(&self.segments.usable, base)?;
+        loop {
+            let (scan, segment) = (self.scan(place), self.segments.usable[place].clone());
+            if let Some(cut) =
+                scan.last_cut.clone().filter(|cut| includes(&cut.revisions, position))
+            {
+                state.segments.push((segment, cut.end));
+                (state.time_ms, state.revisions) = (cut.time_ms, cut.revisions);
+                state.credentials = cut.credentials;
+                return Some(state);
+            }
+            if self.break_after(place, &scan).is_some() {
+                return None;
+            }
+            state.segments.push((segment, scan.whole_bytes));
+            place += 1;
+        }
+    }
+
+    /// Returns a warning if changes between the state and the requested time may be missing.
+    pub(super) fn gap_warning(&mut self, reach: &Reach) -> Result<Option<String>, BackupError> {
+        let last_ms = reach.state.time_ms;
+        let time_ms = match self.moment {
+            PastMoment::Time(time_ms) if *time_ms > last_ms => *time_ms,
+            _ => return Ok(None),
+        };
+        let cut = self.next_cut(reach);
+        let is_seamless = |cut: &Cut| {
+            cut.revisions == reach.state.revisions || cut.time_ms.saturating_sub(last_ms) <= GAP_MS
+        };
+        if cut.as_ref().is_some_and(is_seamless) {
+            return Ok(None);
+        }
+        let bases = self.directory.base_files()?.into_iter().map(|(taken_ms, _)| taken_ms);
+        let later = bases.chain(cut.map(|cut| cut.time_ms)).filter(|at_ms| *at_ms > time_ms);
+        let last = utc(last_ms);
+        let place = match later.min().map(utc) {
+            Some(next) => format!("in a gap without restore points, from {last} to {next}"),
+            None if time_ms - last_ms > GAP_MS => format!("after the last restore point, {last}"),
+            None => return Ok(None),
+        };
+        Ok(Some(format!("the requested time lies {place}; any writes since {last} are missing")))
+    }
+
+    /// Returns the cut of the same chain that follows a state.
+    fn next_cut(&mut self, reach: &Reach) -> Option<Cut> {
+        let mut place = reach.segments.clone().next_back()?;
+        loop {
+            let scan = self.scan(place);
+            if scan.next_cut.is_some() || self.break_after(place, &scan).is_some() {
+                return scan.next_cut;
             }
             place += 1;
         }
@@ -154,10 +189,16 @@ impl<'a> Catalog<'a> {
 
     /// Returns why the way ends with a segment; `None` if the next one continues it.
     fn end_after(&self, place: usize, scan: &Scan) -> Option<End> {
-        let SegmentFile { path, header, .. } = &self.segments.usable[place];
-        if scan.is_passed {
+        if scan.next_cut.is_some() {
             return Some(End::Passed);
         }
+        let passed = || (!self.admits(self.segments.usable.get(place + 1)?)).then_some(End::Passed);
+        self.break_after(place, scan).or_else(passed)
+    }
+
+    /// Like [`Self::end_after`], regardless of the moment.
+    fn break_after(&self, place: usize, scan: &Scan) -> Option<End> {
+        let SegmentFile { path, header, .. } = &self.segments.usable[place];
         if let Tail::Damaged(what) = &scan.tail {
             return Some(End::Broken(format!("{}: {what}", path.display())));
         }
@@ -177,7 +218,7 @@ impl<'a> Catalog<'a> {
             let apart = || format!("{path}: it ends early, or {next} does not continue it");
             return Some(End::Broken(self.gap_before(place + 1).unwrap_or_else(apart)));
         }
-        (!self.admits(next)).then_some(End::Passed)
+        None
     }
 
     /// Returns the problem of the first missing or unusable segment between the usable ones at
@@ -267,7 +308,7 @@ impl<'a> Catalog<'a> {
 
     /// Returns the problem if cuts after `time_ms` were reported as restorable.
     pub(super) fn lost_end(&self, time_ms: u64) -> Option<String> {
-        let recorded = super::utc(self.recorded_ms.filter(|recorded_ms| *recorded_ms > time_ms)?);
+        let recorded = utc(self.recorded_ms.filter(|recorded_ms| *recorded_ms > time_ms)?);
         let last = self.segments.usable.last();
         let next = self.directory.segment_path(last.map_or(1, |it| it.number.saturating_add(1)));
         let cut_off = last.map(|last| format!("{} ends early, or ", last.path.display()));
@@ -323,47 +364,43 @@ pub(super) fn first_segment(segments: &[SegmentFile], base: &BaseFile) -> Option
     (!base.is_standalone()).then_some(place)
 }
 
-impl Scan {
-    fn of(segment: &SegmentFile, moment: &PastMoment) -> Self {
-        let position = segment.header.revisions.clone();
-        let mut scan = Self {
-            cut: None,
-            times_ms: Vec::new(),
-            is_passed: false,
-            ends_with_cut: false,
-            position,
-            whole_bytes: 0,
-            tail: Tail::Clean,
-        };
-        if let Err(error) = scan.read(&segment.path, moment) {
-            scan.tail = Tail::Damaged(error.detail());
-        }
-        scan
-    }
+#[cfg(test)]
+mod tests {
+    use aspen_core::{Revision, ShardId};
 
-    fn read(&mut self, path: &Location, moment: &PastMoment) -> Result<(), BackupError> {
-        let mut reader = SegmentReader::reopen(path)?;
-        // In object storage, a chain begins with an empty segment.
-        self.ends_with_cut = reader.format == CLUSTER_FORMAT;
-        let (mut credentials, mut previous) = (None, reader.position.clone());
-        while let Some(records) = reader.next_records()? {
-            for record in records {
-                self.ends_with_cut = matches!(record, ChangeRecord::Cut { .. });
-                if let ChangeRecord::Credentials(changed) = &record {
-                    credentials.clone_from(changed);
-                }
-                let ChangeRecord::Cut { time_ms, revisions } = record else { continue };
-                self.times_ms.push((time_ms, revisions != previous));
-                previous.clone_from(&revisions);
-                self.is_passed = !moment.admits(time_ms, &revisions);
-                if !self.is_passed {
-                    let (credentials, end) = (credentials.clone(), reader.whole_bytes);
-                    self.cut = Some(Cut { time_ms, revisions, credentials, end });
-                }
+    use super::*;
+    use crate::follow::segment::{CLUSTER_FORMAT, ChangeRecord, SegmentHeader, beginning};
+    use crate::{BackupHeader, Location, frame};
+
+    #[test]
+    fn only_a_pause_in_which_keys_changed_is_a_gap() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = FollowDirectory::new(&Location::local(directory.path()));
+        let at = |revision| Revisions::from([(ShardId::new(0), Revision::new(revision))]);
+        let segments =
+            [(1, 0, 1, [(1, 2), (3, 3), (20, 4)]), (2, 39, 4, [(40, 5), (41, 5), (60, 5)])];
+        for (number, begun, revision, cuts) in segments {
+            let (begun_ms, revisions) = (begun * 1000, at(revision));
+            let header = SegmentHeader { origin: [0; 16], chain: [0; 16], begun_ms, revisions };
+            let mut bytes = beginning(&header, CLUSTER_FORMAT).unwrap();
+            for (seconds, revision) in cuts {
+                let cut = ChangeRecord::Cut { time_ms: seconds * 1000, revisions: at(revision) };
+                bytes.extend(frame::encode(&vec![cut]).unwrap());
             }
+            std::fs::write(files.segment_path(number).path(), bytes).unwrap();
         }
-        (self.position, self.whole_bytes, self.tail) =
-            (reader.position, reader.whole_bytes, reader.tail);
-        Ok(())
+        let header = BackupHeader { id: [0; 16], taken_ms: 0, is_stale: false, revisions: at(1) };
+        let base = BaseFile { path: Location::local("base"), header, manifest: None, len_bytes: 0 };
+        for (seconds, is_gap) in [(2, false), (10, true), (20, false), (30, true), (50, false)] {
+            let moment = PastMoment::Time(seconds * 1000);
+            let mut catalog = Catalog::open(files.clone(), &moment).unwrap();
+            let reach = catalog.reach(&base);
+            let warning = catalog.gap_warning(&reach).unwrap();
+            assert_eq!(
+                warning.map(|text| text.contains("gap")),
+                is_gap.then_some(true),
+                "{seconds}"
+            );
+        }
     }
 }

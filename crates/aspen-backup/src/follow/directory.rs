@@ -1,22 +1,23 @@
 //! The directory of a continuous backup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 
 use aspen_core::InvalidRequest;
 use rustix::fs::{FlockOperation, flock};
 
-use super::segment::{SegmentHeader, SegmentReader};
+use super::branch::{first_segment_in, segment_name};
+use super::segment::{Revisions, SegmentHeader, SegmentReader};
 use crate::file::sync_parent;
-use crate::{BackupError, BackupHeader, BackupReader, Location, Manifest};
+use crate::{BackupError, BackupHeader, BackupReader, Location, Manifest, StorageFailure};
 
 /// How long before a base's time the segment with its first changes may end, in milliseconds.
 const BASE_LEAD_MS: u64 = 60_000;
 
-type BaseReader = BackupReader<Box<dyn Read + Send>>;
+pub(crate) type BaseReader = BackupReader<Box<dyn Read + Send>>;
 
 /// A base with its place.
 #[derive(Clone, Debug)]
@@ -28,8 +29,16 @@ pub(crate) struct BaseFile {
 }
 
 impl BaseFile {
+    /// Reads the header, and returns the reader of the rest too.
+    pub(crate) fn read(path: &Location) -> Result<(Self, BaseReader), BackupError> {
+        let (file, len_bytes) = path.open()?;
+        let reader = BackupReader::open(file).map_err(|error| error.in_file(path))?;
+        let (header, manifest) = (reader.header().clone(), reader.manifest().cloned());
+        Ok((Self { header, manifest, len_bytes, path: path.clone() }, reader))
+    }
+
     pub(crate) fn open(&self) -> Result<BaseReader, BackupError> {
-        Ok(open_base(&self.path)?.0)
+        Ok(Self::read(&self.path)?.1)
     }
 
     /// Returns whether it is a periodic backup, which no segment continues.
@@ -43,21 +52,21 @@ impl BaseFile {
     }
 }
 
-fn open_base(path: &Location) -> Result<(BaseReader, u64), BackupError> {
-    let (file, len_bytes) = path.open()?;
-    Ok((BackupReader::open(file).map_err(|error| error.in_file(path))?, len_bytes))
+/// Returns the first segment that a base needs, if its name says so.
+pub(super) fn first_segment_of(base: &Location) -> Option<u64> {
+    first_segment_in(base.path().file_name()?.to_str()?)
 }
 
 /// A file whose header cannot be used.
 #[derive(Clone, Debug)]
 pub(crate) struct UnusableFile {
-    pub(crate) path: Location,
     /// The number in its name: that of a segment, or the time of a base.
     pub(crate) number: u64,
     /// What is wrong, with the file's name.
     pub(crate) problem: String,
     /// Whether it is cut off before the end of its header, and so holds no data.
     pub(crate) is_stub: bool,
+    pub(crate) is_archived: bool,
 }
 
 /// The bases or the segments of a directory, in the order of their names.
@@ -67,31 +76,60 @@ pub(crate) struct Listing<F> {
 }
 
 impl<F> Listing<F> {
-    /// Sorts files by the result of `open`, which is `None` for a stub.
-    fn of(
-        files: Vec<(u64, Location)>,
-        mut open: impl FnMut(u64, &Location) -> Result<Option<F>, BackupError>,
-    ) -> Result<Self, BackupError> {
-        let mut listing = Self { usable: Vec::new(), unusable: Vec::new() };
-        for (number, path) in files {
-            let (problem, is_stub) = match open(number, &path) {
-                Ok(Some(file)) => {
-                    listing.usable.push(file);
-                    continue;
-                }
-                Ok(None) => (format!("{}: its header is truncated", path.display()), true),
-                Err(error) if path.is_remote() && is_denied(&error) => return Err(error),
-                Err(error) => (error.detail(), false),
-            };
-            listing.unusable.push(UnusableFile { path, number, problem, is_stub });
-        }
-        Ok(listing)
+    pub(super) fn new() -> Self {
+        Self { usable: Vec::new(), unusable: Vec::new() }
+    }
+
+    /// Adds the result of opening a file, which is `None` for a stub.
+    pub(super) fn add(
+        &mut self,
+        number: u64,
+        path: &Location,
+        opened: Result<Option<F>, BackupError>,
+    ) -> Result<(), BackupError> {
+        let (problem, is_stub, is_archived) = match opened {
+            Ok(Some(file)) => {
+                self.usable.push(file);
+                return Ok(());
+            }
+            Ok(None) => (format!("{}: its header is truncated", path.display()), true, false),
+            Err(error) if is_fatal(path, &error) => return Err(error),
+            Err(error) => (error.detail(), false, is_archived(&error)),
+        };
+        self.unusable.push(UnusableFile { number, problem, is_stub, is_archived });
+        Ok(())
     }
 }
 
-fn is_denied(error: &BackupError) -> bool {
-    let BackupError::Io { source, .. } = error else { return false };
-    source.kind() == io::ErrorKind::PermissionDenied
+/// Returns whether an error is the storage's, so that trying other objects would only delay it.
+pub(super) fn is_fatal(path: &Location, error: &BackupError) -> bool {
+    use StorageFailure::{Archived, Missing};
+    path.is_remote() && !matches!(error.storage_failure(), None | Some(Archived | Missing))
+}
+
+pub(super) fn is_archived(error: &BackupError) -> bool {
+    error.storage_failure() == Some(StorageFailure::Archived)
+}
+
+/// The headers of the segments so far, which reveal a copy of an earlier one.
+#[derive(Default)]
+pub(super) struct SeenSegments(BTreeMap<([u8; 16], u64, Revisions), Location>);
+
+impl SeenSegments {
+    pub(super) fn add(
+        &mut self,
+        number: u64,
+        path: &Location,
+        header: SegmentHeader,
+    ) -> Result<SegmentFile, BackupError> {
+        let identity = (header.chain, header.begun_ms, header.revisions.clone());
+        let first = self.0.entry(identity).or_insert_with(|| path.clone());
+        if first.path() != path.path() {
+            let copy = format!("it is a copy of {}", first.display());
+            return Err(BackupError::Damaged(copy).in_file(path));
+        }
+        Ok(SegmentFile { path: path.clone(), number, header })
+    }
 }
 
 /// A segment with its place.
@@ -106,7 +144,7 @@ pub(crate) struct SegmentFile {
 #[derive(Clone, Debug)]
 pub(crate) struct FollowDirectory {
     path: Location,
-    /// The times for which files are listed, in Unix milliseconds, if not all.
+    /// The times for which segments are listed, in Unix milliseconds, if not all.
     window_ms: Option<RangeInclusive<u64>>,
 }
 
@@ -115,25 +153,9 @@ impl FollowDirectory {
         Self { path: path.clone(), window_ms: None }
     }
 
-    /// In object storage, where each header costs a request, hides the files of other times.
+    /// In object storage, where each header costs a request, hides the segments of other times.
     pub(crate) fn within(&self, window_ms: RangeInclusive<u64>) -> Self {
         Self { path: self.path.clone(), window_ms: self.path.is_remote().then_some(window_ms) }
-    }
-
-    /// Like [`Self::within`], from the last base before a time up to that time.
-    pub(crate) fn near(&self, time_ms: u64) -> Result<Self, BackupError> {
-        Ok(self.within(self.last_base_ms(time_ms)?.unwrap_or(0)..=time_ms))
-    }
-
-    /// Returns the time of the last base that is no later than `time_ms`.
-    pub(crate) fn last_base_ms(&self, time_ms: u64) -> Result<Option<u64>, BackupError> {
-        let bases = self.files("base-", ".aspen")?;
-        Ok(bases.iter().map(|(taken_ms, _)| *taken_ms).rfind(|taken_ms| *taken_ms <= time_ms))
-    }
-
-    /// Returns a number that no segment has had, whether it is usable or not.
-    pub(crate) fn next_number(&self) -> Result<u64, BackupError> {
-        Ok(self.segment_files()?.last().map_or(1, |(last, _)| last.saturating_add(1)))
     }
 
     pub(crate) fn path(&self) -> &Location {
@@ -178,73 +200,61 @@ impl FollowDirectory {
         Ok(())
     }
 
-    /// Returns the first of a base and its segments that is not in the directory.
-    pub(crate) fn find_missing(
-        &self,
-        base: Location,
-        segments: Range<u64>,
-    ) -> Result<Option<Location>, BackupError> {
-        let found: BTreeSet<_> =
-            self.path.list()?.iter().map(|name| self.path.path().join(name)).collect();
-        let mut needed = [base].into_iter().chain(segments.map(|number| self.segment_path(number)));
-        Ok(needed.find(|file| !found.contains(file.path())))
-    }
-
-    /// Where a base goes.
-    pub(crate) fn base_path(&self, header: &BackupHeader) -> Location {
-        let id = data_encoding::HEXLOWER.encode(&header.id[..4]);
-        self.path.join(format!("base-{:014}-{id}.aspen", header.taken_ms))
-    }
-
     /// Where a segment goes.
     pub(crate) fn segment_path(&self, number: u64) -> Location {
-        self.path.join(format!("changes-{number:012}.aspen"))
+        self.path.join(segment_name(number))
     }
 
     /// Lists the bases, the oldest first.
     pub(crate) fn bases(&self) -> Result<Listing<BaseFile>, BackupError> {
-        let mut files = self.files("base-", ".aspen")?;
-        if let Some(window_ms) = &self.window_ms {
-            files.retain(|(taken_ms, _)| window_ms.contains(taken_ms));
+        let mut bases = Listing::new();
+        for (number, path) in self.base_files()? {
+            bases.add(number, &path, BaseFile::read(&path).map(|(base, _)| Some(base)))?;
         }
-        Listing::of(files, |_, path| {
-            let (reader, len_bytes) = open_base(path)?;
-            let (header, manifest) = (reader.header().clone(), reader.manifest().cloned());
-            Ok(Some(BaseFile { header, manifest, len_bytes, path: path.clone() }))
-        })
+        Ok(bases)
+    }
+
+    /// Returns the bases with the times in their names, the oldest first.
+    pub(super) fn base_files(&self) -> Result<Vec<(u64, Location)>, BackupError> {
+        self.files("base-", ".aspen")
     }
 
     /// Lists the segments. A copy of an earlier one is unusable.
     pub(crate) fn segments(&self) -> Result<Listing<SegmentFile>, BackupError> {
-        let mut files = self.segment_files()?;
+        let mut files = self.segment_files(0)?;
         if let Some(window_ms) = &self.window_ms {
-            narrow(&mut files, window_ms);
+            narrow(&mut files, window_ms)?;
         }
-        let mut seen = BTreeMap::new();
-        Listing::of(files, |number, path| {
-            let Some(header) = SegmentReader::open(path)?.map(|reader| reader.header) else {
-                return Ok(None);
-            };
-            let identity = (header.chain, header.begun_ms, header.revisions.clone());
-            let first = *seen.entry(identity).or_insert(number);
-            if first != number {
-                let copy = format!("it is a copy of {}", self.segment_path(first).display());
-                return Err(BackupError::Damaged(copy).in_file(path));
-            }
-            Ok(Some(SegmentFile { path: path.to_owned(), number, header }))
-        })
+        let (mut segments, mut seen) = (Listing::new(), SeenSegments::default());
+        for (number, path) in files {
+            let add = |reader: SegmentReader| seen.add(number, &path, reader.header);
+            let opened = SegmentReader::open(&path).and_then(|reader| reader.map(add).transpose());
+            segments.add(number, &path, opened)?;
+        }
+        Ok(segments)
     }
 
-    fn segment_files(&self) -> Result<Vec<(u64, Location)>, BackupError> {
-        let mut files = self.files("changes-", ".aspen")?;
+    /// Returns the segments from a number on.
+    pub(super) fn segment_files(&self, first: u64) -> Result<Vec<(u64, Location)>, BackupError> {
+        let names = self.path.list_from("changes-", &format!("changes-{first:012}"), usize::MAX)?;
+        let mut files = self.numbered(&names, "changes-", ".aspen");
         files.retain(|(number, file)| file.path() == self.segment_path(*number).path());
         Ok(files)
     }
 
-    /// The files whose names are `beginning`, a number, anything and `end`, with that number.
     fn files(&self, beginning: &str, end: &str) -> Result<Vec<(u64, Location)>, BackupError> {
+        Ok(self.numbered(&self.path.list_from(beginning, "", usize::MAX)?, beginning, end))
+    }
+
+    /// The files whose names are `beginning`, a number, anything and `end`, with that number.
+    pub(super) fn numbered(
+        &self,
+        names: &[String],
+        beginning: &str,
+        end: &str,
+    ) -> Vec<(u64, Location)> {
         let mut found = Vec::new();
-        for name in self.path.list()? {
+        for name in names {
             let rest = name.strip_prefix(beginning).filter(|_| name.ends_with(end));
             let digits = rest.and_then(|rest| rest.split(|c: char| !c.is_ascii_digit()).next());
             if let Some(number) = digits.and_then(|digits| digits.parse().ok()) {
@@ -252,16 +262,32 @@ impl FollowDirectory {
             }
         }
         found.sort();
-        Ok(found.into_iter().map(|(number, name)| (number, self.path.join(name))).collect())
+        found.into_iter().map(|(number, name)| (number, self.path.join(name))).collect()
     }
 }
 
-/// Keeps the segments of a time span and one more on each side. Unreadable ones widen the result.
-fn narrow(files: &mut Vec<(u64, Location)>, window_ms: &RangeInclusive<u64>) {
-    let begun_ms = |file: &Location| Some(SegmentReader::open(file).ok()??.header.begun_ms);
-    let end = files.partition_point(|(_, file)| begun_ms(file) <= Some(*window_ms.end()));
-    files.truncate(end + 1);
+/// Keeps the segments of a time span and one more on each side. Archived ones count as earlier, and
+/// damaged ones widen the result. Returns the readers that it has opened, by number.
+pub(super) fn narrow(
+    files: &mut Vec<(u64, Location)>,
+    window_ms: &RangeInclusive<u64>,
+) -> Result<BTreeMap<u64, SegmentReader>, BackupError> {
+    let (mut readers, mut failure) = (BTreeMap::<u64, SegmentReader>::new(), None);
+    let mut begun_ms = |(number, file): &(u64, Location)| {
+        if failure.is_none() && !readers.contains_key(number) {
+            match SegmentReader::open(file) {
+                Ok(reader) => readers.extend(reader.map(|reader| (*number, reader))),
+                Err(error) if is_archived(&error) => return Some(0),
+                Err(error) => failure = is_fatal(file, &error).then_some(error),
+            }
+        }
+        readers.get(number).map(|reader| reader.header.begun_ms)
+    };
+    if *window_ms.end() < u64::MAX {
+        files.truncate(files.partition_point(|file| begun_ms(file) <= Some(*window_ms.end())) + 1);
+    }
     let first_ms = window_ms.start().saturating_sub(BASE_LEAD_MS);
-    let start = files.partition_point(|(_, file)| begun_ms(file).is_some_and(|at| at < first_ms));
+    let start = files.partition_point(|file| begun_ms(file).is_some_and(|at| at < first_ms));
     files.drain(..start.saturating_sub(1));
+    failure.map_or(Ok(readers), Err)
 }

@@ -6,9 +6,11 @@ use std::path::Path;
 
 use aspen_core::InvalidRequest;
 
+use super::branch::branches;
 use super::catalog::{Catalog, End};
+use super::destination::{Archive, archives};
 use super::directory::FollowDirectory;
-use super::{PastMoment, plan, separate_etcd};
+use super::{Candidate, PastMoment, metrics, separate_etcd};
 use crate::{BackupError, Location};
 
 /// The result of [`inspect`].
@@ -23,6 +25,11 @@ pub struct Inspection {
     pub has_credentials: bool,
     /// The damaged and missing files, one sentence each.
     pub problems: Vec<String>,
+    /// The backups in the directory, if there are several. The other fields cover all that are
+    /// not single files.
+    pub candidates: Vec<Candidate>,
+    /// Whether old objects were skipped because they are in archive storage.
+    pub has_archived: bool,
 }
 
 /// Reads every file in the directory of a continuous backup. It blocks while it does.
@@ -38,9 +45,24 @@ pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
 /// # Errors
 /// As [`inspect`].
 pub fn inspect_location(directory: &Location) -> Result<Inspection, BackupError> {
-    let directory = plan::only_cluster(directory)?;
-    let mut found = inspect_chains(&directory)?;
-    if let Some(etcd) = separate_etcd::directory(&directory)? {
+    let mut all = archives(directory)?;
+    let candidates =
+        all.iter().filter(|_| all.len() > 1).map(|archive| archive.candidate.clone()).collect();
+    all.retain(Archive::is_branch);
+    let mut found = inspect_branch(&all.pop().map_or(directory.clone(), |last| last.location))?;
+    for archive in all {
+        let other = inspect_branch(&archive.location)?;
+        found.spans_ms = merged([found.spans_ms, other.spans_ms].concat());
+        found.etcd_spans_ms = merged([found.etcd_spans_ms, other.etcd_spans_ms].concat());
+        found.problems.extend(other.problems);
+        found.has_archived |= other.has_archived;
+    }
+    Ok(Inspection { candidates, ..found })
+}
+
+fn inspect_branch(directory: &Location) -> Result<Inspection, BackupError> {
+    let mut found = inspect_chains(directory)?;
+    if let Some(etcd) = separate_etcd::directory(directory)? {
         let etcd = inspect_chains(&etcd)?;
         found
             .problems
@@ -51,7 +73,12 @@ pub fn inspect_location(directory: &Location) -> Result<Inspection, BackupError>
 }
 
 fn inspect_chains(directory: &Location) -> Result<Inspection, BackupError> {
-    let mut catalog = Catalog::open(FollowDirectory::new(directory), &PastMoment::Latest)?;
+    let files = FollowDirectory::new(directory);
+    let (mut catalog, has_archived) = if directory.is_remote() {
+        Catalog::of_all_objects(files, &PastMoment::Latest)?
+    } else {
+        (Catalog::open(files, &PastMoment::Latest)?, false)
+    };
     let (mut etcd_spans, mut has_credentials) = (Vec::new(), None);
     let (mut spans, mut problems, mut reached) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for base in catalog.admitted_bases() {
@@ -87,13 +114,20 @@ fn inspect_chains(directory: &Location) -> Result<Inspection, BackupError> {
         etcd_spans_ms: merged(etcd_spans),
         has_credentials: has_credentials == Some(true),
         problems: problems.into_iter().collect(),
+        candidates: Vec::new(),
+        has_archived,
     })
 }
 
 /// Returns the last moment that a continuous backup has reported as restorable, in Unix
 /// milliseconds; `None` if it has reported none. It reads one small file, and blocks while it does.
 pub fn last_recorded_ms(directory: &Path) -> Option<u64> {
-    super::metrics::last_time_ms(&FollowDirectory::new(&Location::local(directory)))
+    let directory = Location::local(directory);
+    let branches = branches(&directory, &directory.list().unwrap_or_default());
+    branches
+        .iter()
+        .rev()
+        .find_map(|branch| metrics::last_time_ms(&FollowDirectory::new(&branch.path)))
 }
 
 fn merged(mut spans: Vec<RangeInclusive<u64>>) -> Vec<RangeInclusive<u64>> {

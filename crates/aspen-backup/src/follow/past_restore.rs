@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::KeyRange;
 
-use super::past_keys::PastKeys;
-use super::segment::SegmentReader;
+use super::past_keys::{KeyQuery, PastKeys};
 use super::{PastState, in_background};
 use crate::restore::{RestoreOperation, Writers, blocks_of, load_blocks};
 use crate::{BackupError, ETCD_SHARD, Progress, RestoreOptions, RestoreSummary, StoreShards};
@@ -21,26 +20,34 @@ pub async fn restore_past(
     options: &RestoreOptions,
     progress: &Arc<Progress>,
 ) -> Result<RestoreSummary, BackupError> {
-    let (header, mut revisions) = (&state.base.header, state.revisions.clone());
-    if let Some(etcd) = &state.separate_etcd {
-        revisions.extend(etcd.revisions.values().map(|revision| (ETCD_SHARD, *revision)));
-    }
-    let mut operation =
+    let (header, revisions) = (&state.base.header, state.all_revisions());
+    let operation =
         RestoreOperation::prepare(store, header, revisions, state.credentials(), options).await?;
-    let (owned, range) = (state.clone(), options.range.clone());
-    let [shards, etcd] = in_background(move || PastKeys::read(&owned, &range)).await?;
-    let has_keys = if operation.is_etcd_only { etcd.has_keys } else { shards.has_keys };
-    if options.range != KeyRange::all() && !has_keys {
+    let (owned, query) = (state.clone(), KeyQuery::of(&options.range));
+    let keys = in_background(move || PastKeys::read(&owned, &query)).await?;
+    load_past(operation, state, keys, &options.range, progress).await
+}
+
+/// Loads a state whose files have been verified.
+pub(crate) async fn load_past(
+    mut operation: RestoreOperation,
+    state: &PastState,
+    keys: PastKeys,
+    range: &KeyRange,
+    progress: &Arc<Progress>,
+) -> Result<RestoreSummary, BackupError> {
+    if !keys.has_keys(operation.is_etcd_only) {
         return Ok(operation.summary(0));
     }
+    let [shards, etcd] = keys.leases();
     let mut writers = operation.close(progress).await?.map(|writers| Writers {
-        shards: writers.shards.map(|writer| writer.with_only(shards.leases())),
-        etcd: writers.etcd.map(|writer| writer.with_only(etcd.leases())),
+        shards: writers.shards.map(|writer| writer.with_only(shards)),
+        etcd: writers.etcd.map(|writer| writer.with_only(etcd)),
     });
     if let Some(writers) = &mut writers {
-        load(writers, state, &options.range, false, progress).await?;
+        load(writers, state, range, false, progress).await?;
         if let Some(etcd) = state.separate_etcd.as_ref().filter(|_| operation.restores_etcd) {
-            load(writers, etcd, &options.range, true, progress).await?;
+            load(writers, etcd, range, true, progress).await?;
         }
     }
     operation.open(writers).await?;
@@ -55,21 +62,20 @@ async fn load(
     is_separate_etcd: bool,
     progress: &Arc<Progress>,
 ) -> Result<(), BackupError> {
-    let base = state.base.clone();
-    let blocks = blocks_of(in_background(move || base.open()).await?, progress.clone());
+    let owned = state.clone();
+    let blocks = blocks_of(in_background(move || owned.reopen_base()).await?, progress.clone());
     load_blocks(writers, blocks, range, is_separate_etcd).await?;
-    for (path, len_bytes) in state.segments.clone() {
-        let mut reader = in_background(move || SegmentReader::reopen(&path)).await?;
-        while let (Some(records), rest) =
-            in_background(move || Ok((reader.next_records_within(len_bytes)?, reader))).await?
-        {
-            reader = rest;
-            for record in records {
-                if let Some((is_etcd, entries)) = state.changes(record, range)
-                    && let Some(writer) = writers.of(is_etcd || is_separate_etcd)
-                {
-                    writer.changes(entries).await?;
-                }
+    let mut frames = state.records();
+    while let (Some(records), rest) =
+        in_background(move || Ok((frames.next().transpose()?, frames))).await?
+    {
+        frames = rest;
+        for record in records {
+            if let Some((shard, mut entries)) = state.changes(record)
+                && let Some(writer) = writers.of(shard == ETCD_SHARD || is_separate_etcd)
+            {
+                entries.retain(|entry| range.contains(entry.key().as_bytes()));
+                writer.changes(entries).await?;
             }
         }
     }

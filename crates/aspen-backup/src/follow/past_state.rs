@@ -7,11 +7,19 @@ use aspen_core::request::credentials::Credentials;
 use aspen_core::{InvalidRequest, KeyRange, LoadEntry, ShardId};
 
 use super::catalog::Catalog;
-use super::directory::{BaseFile, FollowDirectory};
+use super::choice::{self, Choice};
+use super::directory::{BaseFile, BaseReader, FollowDirectory, SegmentFile};
+use super::past_keys::{KeyQuery, PastKeys, Survey};
+use super::prefetch::Prefetch;
 use super::segment::{ChangeRecord, Revisions, SegmentReader, includes};
-use super::{plan, separate_etcd, utc};
+use super::{separate_etcd, utc};
 use crate::restore::Selection;
-use crate::{BackupError, ETCD_SHARD, Location, StoreShards};
+use crate::{BackupError, ETCD_SHARD, Location, StorageFailure, StoreShards};
+
+/// How many damaged or missing files an error names.
+const PROBLEMS_SHOWN: usize = 8;
+
+const CHANGED: &str = "it has changed since it was verified";
 
 /// A moment to go back to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +54,7 @@ impl PastMoment {
 }
 
 /// Adds the etcd keyspace's revision to a position that names only the shards.
-fn completed(position: &Revisions, revisions: &Revisions) -> Revisions {
+pub(super) fn completed(position: &Revisions, revisions: &Revisions) -> Revisions {
     let etcd = revisions.get_key_value(&ETCD_SHARD);
     etcd.into_iter().chain(position).map(|(shard, revision)| (*shard, *revision)).collect()
 }
@@ -58,13 +66,15 @@ pub struct PastState {
     pub time_ms: u64,
     /// The revision of each shard, and that of the etcd keyspace as [`ETCD_SHARD`].
     pub revisions: Revisions,
-    pub(super) base: BaseFile,
+    pub(crate) base: BaseFile,
     /// The segments to read, each up to a length in bytes.
-    pub(super) segments: Vec<(Location, u64)>,
+    pub(super) segments: Vec<(SegmentFile, u64)>,
     pub(super) credentials: Option<Arc<Credentials>>,
     /// The etcd keyspace, if it was recorded in a directory of its own.
     pub(super) separate_etcd: Option<Box<PastState>>,
     warnings: Vec<String>,
+    /// How it may differ from the state that was asked for.
+    pub(crate) caveats: Vec<String>,
 }
 
 impl PastState {
@@ -72,10 +82,11 @@ impl PastState {
     /// verifies the files that lead to it. If a base is damaged, it uses an earlier one.
     ///
     /// # Errors
-    /// `Invalid` if no state is old enough. [`BackupError::Damaged`] if a damaged or missing file
-    /// hides that state; it names the file and the last restorable time.
+    /// `Invalid` if no state is old enough, or several [candidates](crate::Candidate) have one.
+    /// [`BackupError::Damaged`] if a damaged or missing file hides that state; it names the file
+    /// and the last restorable time.
     pub fn find(directory: &Path, moment: &PastMoment) -> Result<Self, BackupError> {
-        Self::search(&Location::local(directory), moment)
+        Self::search(&Choice::directory(&Location::local(directory), moment)?, moment)
     }
 
     /// Like [`PastState::find`], for any location and for all parts that are to be restored into
@@ -88,10 +99,41 @@ impl PastState {
         moment: &PastMoment,
         target: &StoreShards,
     ) -> Result<Self, BackupError> {
-        let directory = &plan::only_cluster(directory)?;
+        let directory = Choice::directory(directory, moment)?;
+        let (mut catalog, _) = catalog(&directory, moment, None)?;
+        let state = Self::select(&mut catalog, &directory, moment, target.selection)?;
+        state.caveats.iter().for_each(|caveat| crate::warnings::log(caveat));
+        Ok(state)
+    }
+
+    /// Like [`PastState::locate`] within one branch, and also answers a query about the keys.
+    pub(crate) fn with_keys(
+        directory: &Location,
+        moment: &PastMoment,
+        selection: Selection,
+        query: &KeyQuery,
+    ) -> Result<(Self, PastKeys), BackupError> {
+        let (mut catalog, survey) = catalog(directory, moment, Some(query))?;
+        let state = Self::select(&mut catalog, directory, moment, selection)?;
+        let keys = match survey.and_then(|survey| survey.finish(&state)) {
+            Some(keys) => keys,
+            None => PastKeys::read(&state, query)?,
+        };
+        Ok((state, keys))
+    }
+
+    fn select(
+        catalog: &mut Catalog<'_>,
+        directory: &Location,
+        moment: &PastMoment,
+        selection: Selection,
+    ) -> Result<Self, BackupError> {
         separate_etcd::require_parent(directory)?;
-        let mut state = Self::search(directory, moment)?;
-        let wants_etcd = target.selection != Selection::Shards;
+        let mut state = Self::search_catalog(catalog, directory)?;
+        if *moment == PastMoment::Latest {
+            choice::require_ordered(directory, &state)?;
+        }
+        let wants_etcd = selection != Selection::Shards;
         if wants_etcd && state.base.manifest.is_none() && !state.base.header.has_etcd() {
             state.separate_etcd = separate_etcd::find(directory, moment)?.map(Box::new);
             state
@@ -103,32 +145,29 @@ impl PastState {
         if wants_etcd && complete != *position {
             return Err(separate_etcd::position_without_etcd());
         }
-        state.advanced_to(directory, complete)
+        state.advanced_to(catalog, complete)
     }
 
     /// Adds the changes from this restore point up to a position.
     fn advanced_to(
         mut self,
-        directory: &Location,
+        catalog: &mut Catalog<'_>,
         position: Revisions,
     ) -> Result<Self, BackupError> {
         if self.revisions == position {
             return Ok(self);
         }
-        let mut catalog = Catalog::open(FollowDirectory::new(directory), &PastMoment::Latest)?;
-        let last = catalog.reach(&self.base).state;
-        if !includes(&last.revisions, &position) {
+        let Some(last) = catalog.covering(&self.base, &position) else {
             let detail = format!(
                 "the changes up to that position were not recorded; the last restorable time \
                  before it is {}",
                 utc(self.time_ms)
             );
             return Err(InvalidRequest::new(detail).into());
-        }
+        };
         if position.range(..ETCD_SHARD).count() > 1 {
-            tracing::warn!(
-                "the position is no restore point, so it may split a cross-shard commit"
-            );
+            let caveat = "the position is no restore point, so it may split a cross-shard commit";
+            self.caveats.push(caveat.to_owned());
         }
         // Authentication may have been enabled at any time since the restore point.
         let is_protected =
@@ -139,55 +178,51 @@ impl PastState {
         Ok(Self { revisions: position, segments: last.segments, ..self })
     }
 
-    /// In object storage, tries the nearest base first, to avoid a request for every file.
+    /// Like [`PastState::find`] within one branch.
     pub(super) fn search(directory: &Location, moment: &PastMoment) -> Result<Self, BackupError> {
-        let files = FollowDirectory::new(directory);
-        let time_ms = if let PastMoment::Time(time_ms) = moment { *time_ms } else { u64::MAX };
-        if directory.is_remote()
-            && let Ok(state) = Self::search_files(&files.near(time_ms)?, moment)
-        {
-            return Ok(state);
-        }
-        Self::search_files(&files, moment)
+        Self::search_catalog(&mut catalog(directory, moment, None)?.0, directory)
     }
 
-    fn search_files(files: &FollowDirectory, moment: &PastMoment) -> Result<Self, BackupError> {
-        let (directory, mut catalog) = (files.path(), Catalog::open(files.clone(), moment)?);
+    fn search_catalog(
+        catalog: &mut Catalog<'_>,
+        directory: &Location,
+    ) -> Result<Self, BackupError> {
         let mut short = Vec::new();
         for base in catalog.admitted_bases() {
             let reach = catalog.reach(&base);
             match catalog.hidden_after(&reach) {
                 Some(problem) => short.push((reach.state, problem)),
                 None if catalog.base_problem(&base).is_some() => {}
-                None => return Ok(Self { warnings: catalog.known_problems(), ..reach.state }),
+                None => {
+                    let caveats = catalog.gap_warning(&reach)?.into_iter().collect();
+                    return Ok(Self { warnings: catalog.known_problems(), caveats, ..reach.state });
+                }
             }
         }
         short.sort_by_key(|(state, _)| std::cmp::Reverse(state.time_ms));
         let last = short.iter().find(|(state, _)| catalog.base_problem(&state.base).is_none());
         let mut problems = catalog.known_problems();
-        let Some((last, problem)) = last else {
+        let outcome = if let Some((last, problem)) = last {
+            problems.retain(|other| other != problem);
+            problems.insert(0, problem.clone());
+            format!("the last restorable time before that is {}", utc(last.time_ms))
+        } else {
             problems.extend(catalog.first_segment_without_base());
-            if problems.is_empty() {
-                let has_files = directory.list()?.iter().any(|name| name.ends_with(".backup"));
-                let holds = if has_files && catalog.bases.usable.is_empty() {
-                    "single backups; name one of its files"
-                } else {
-                    "no state that is old enough"
-                };
-                let detail = format!("{} holds {holds}", directory.display());
-                return Err(InvalidRequest::new(detail).into());
-            }
-            let problems = problems.join("; ");
-            return Err(BackupError::Damaged(format!(
-                "{problems}; nothing up to the requested time can be restored"
-            )));
+            "nothing up to the requested time can be restored".to_owned()
         };
-        problems.retain(|other| other != problem);
-        problems.insert(0, problem.clone());
-        let (problems, last) = (problems.join("; "), utc(last.time_ms));
-        Err(BackupError::Damaged(format!(
-            "{problems}; the last restorable time before that is {last}"
-        )))
+        if problems.is_empty() {
+            let detail = format!("{} holds no state that is old enough", directory.display());
+            return Err(InvalidRequest::new(detail).into());
+        }
+        if problems.len() > PROBLEMS_SHOWN {
+            problems.truncate(PROBLEMS_SHOWN);
+            problems.push("more files are affected".to_owned());
+        }
+        let detail = format!("{}; {outcome}", problems.join("; "));
+        if catalog.has_archived() {
+            return Err(directory.failed("restore from")(StorageFailure::Archived.error(detail)));
+        }
+        Err(BackupError::Damaged(detail))
     }
 
     pub(super) fn of_base(base: &BaseFile) -> Self {
@@ -199,6 +234,7 @@ impl PastState {
             credentials: base.manifest.as_ref().and_then(|manifest| manifest.credentials.clone()),
             separate_etcd: None,
             warnings: Vec::new(),
+            caveats: Vec::new(),
         }
     }
 
@@ -239,22 +275,50 @@ impl PastState {
     /// [`BackupError::Damaged`] names the file.
     pub fn verify(&self) -> Result<(), BackupError> {
         self.base.verify()?;
-        for (path, len_bytes) in &self.segments {
-            let mut reader = SegmentReader::reopen(path)?;
-            while reader.next_records_within(*len_bytes)?.is_some() {}
-        }
+        self.records().try_for_each(|records| records.map(drop))?;
         self.separate_etcd.as_deref().map_or(Ok(()), Self::verify)
     }
 
-    /// Returns the changes of a range that a record adds to the base, and whether they are etcd's.
-    pub(super) fn changes(
+    /// Returns the revisions with that of a separately recorded etcd keyspace.
+    pub(crate) fn all_revisions(&self) -> Revisions {
+        let etcd = self.separate_etcd.iter().flat_map(|etcd| etcd.revisions.values());
+        self.revisions.clone().into_iter().chain(etcd.map(|at| (ETCD_SHARD, *at))).collect()
+    }
+
+    /// Opens the base, unless another backup has replaced it.
+    pub(crate) fn reopen_base(&self) -> Result<BaseReader, BackupError> {
+        let reader = Some(self.base.open()?).filter(|reader| *reader.header() == self.base.header);
+        reader.ok_or_else(|| BackupError::Damaged(CHANGED.to_owned()).in_file(&self.base.path))
+    }
+
+    /// Returns the records of the segments, frame by frame. The iterator blocks.
+    pub(super) fn records(
         &self,
-        record: ChangeRecord,
-        range: &KeyRange,
-    ) -> Option<(bool, Vec<LoadEntry>)> {
+    ) -> Box<dyn Iterator<Item = Result<Vec<ChangeRecord>, BackupError>> + Send> {
+        let downloads =
+            Prefetch::new(self.segments.iter().map(|(file, _)| (file.path.clone(), None)));
+        let mut segments = self.segments.clone().into_iter().zip(downloads);
+        let mut current: Option<(SegmentReader, u64)> = None;
+        let mut next = move || loop {
+            if let Some((reader, len_bytes)) = &mut current
+                && let Some(records) = reader.next_records_within(*len_bytes)?
+            {
+                return Ok(Some(records));
+            }
+            let Some(((file, len_bytes), opened)) = segments.next() else { return Ok(None) };
+            let Some(reader) = opened?.filter(|reader| reader.header == file.header) else {
+                return Err(BackupError::Damaged(CHANGED.to_owned()).in_file(&file.path));
+            };
+            current = Some((reader, len_bytes));
+        };
+        Box::new(std::iter::from_fn(move || next().transpose()))
+    }
+
+    /// Returns the changes that a record adds to the base, with their shard.
+    pub(super) fn changes(&self, record: ChangeRecord) -> Option<(ShardId, Vec<LoadEntry>)> {
         let ChangeRecord::Changes { shard, mut entries, .. } = record else { return None };
-        entries.retain(|entry| self.adds(shard, entry) && range.contains(entry.key().as_bytes()));
-        Some((shard == ETCD_SHARD, entries))
+        entries.retain(|entry| self.adds(shard, entry));
+        Some((shard, entries))
     }
 
     /// Whether a change of a shard belongs to the state and not to its base.
@@ -263,4 +327,17 @@ impl PastState {
         entry.revision() > of(&self.base.header.revisions)
             && entry.revision() <= of(&self.revisions)
     }
+}
+
+fn catalog<'a>(
+    directory: &Location,
+    moment: &'a PastMoment,
+    query: Option<&KeyQuery>,
+) -> Result<(Catalog<'a>, Option<Survey>), BackupError> {
+    let files = FollowDirectory::new(directory);
+    if !directory.is_remote() {
+        return Ok((Catalog::open(files, moment)?, None));
+    }
+    let nothing = KeyQuery { finds_leases: false, ..KeyQuery::of(&KeyRange::all()) };
+    Catalog::of_needed_objects(files, moment, query.unwrap_or(&nothing))
 }

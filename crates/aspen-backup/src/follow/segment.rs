@@ -145,6 +145,18 @@ impl SegmentReader {
         Self::open(path)?.ok_or_else(|| damaged(path, frame::ENDS_EARLY))
     }
 
+    /// Downloads up to `len_bytes` bytes into memory, where later reads find them.
+    pub(crate) fn read_ahead(self, len_bytes: u64) -> Result<Self, BackupError> {
+        let (limit, mut ahead) = (self.source.limit(), Vec::new());
+        let mut rest = self.source.into_inner();
+        (&mut rest).take(len_bytes).read_to_end(&mut ahead).map_err(self.path.failed("read"))?;
+        let is_whole = (ahead.len() as u64) < len_bytes;
+        let ahead = std::io::Cursor::new(ahead);
+        let source: Box<dyn Read + Send> =
+            if is_whole { Box::new(ahead) } else { Box::new(ahead.chain(rest)) };
+        Ok(Self { source: BufReader::new(source).take(limit), ..self })
+    }
+
     /// The next records; `None` after the last whole frame.
     pub(crate) fn next_records(&mut self) -> Result<Option<Vec<ChangeRecord>>, BackupError> {
         let records: Vec<ChangeRecord> =

@@ -13,7 +13,8 @@ const MARKER: &str = "has-etcd";
 
 /// Returns where a backup should have the keyspace, if it has recorded one separately.
 pub(super) fn directory(backup: &Location) -> Result<Option<Location>, BackupError> {
-    let is_recorded = backup.list()?.iter().any(|name| name == DIRECTORY || name == MARKER);
+    let is_recorded =
+        super::destination::outline(backup)?.iter().any(|name| name == DIRECTORY || name == MARKER);
     Ok(is_recorded.then(|| backup.join(DIRECTORY)))
 }
 

@@ -141,6 +141,11 @@ impl RestoreOperation {
         closing::open(&self.store, self.load).await
     }
 
+    /// Returns the warning about etcd's protection, which [`Self::open`] logs.
+    pub(super) fn notice(&self) -> Option<&'static str> {
+        self.protection.notice
+    }
+
     pub(crate) fn summary(&self, keys: u64) -> RestoreSummary {
         RestoreSummary { keys, revision: self.revision, is_continued: self.is_continued }
     }

@@ -19,7 +19,7 @@ const ADMITTED_REQUESTS_END_AFTER: Duration = Duration::from_secs(8);
 pub(super) struct Protection {
     cluster: Option<Arc<dyn Cluster>>,
     credentials: Credentials,
-    notice: Option<&'static str>,
+    pub(super) notice: Option<&'static str>,
 }
 
 impl Protection {
