@@ -88,11 +88,15 @@ pub(crate) struct RestoreArgs {
     /// Defaults to the latest point.
     #[arg(long, value_name = "TIME|POSITION")]
     pub(crate) at: Option<String>,
+    /// Choose among several backups in one destination, such as the branches after a rollback, or
+    /// those of several clusters. `aspen backup inspect` lists their names and times.
+    #[arg(long, value_name = "NAME", conflicts_with = "give_up")]
+    pub(crate) branch: Option<String>,
     /// Restore only keys with this prefix. The cluster may contain other keys.
     #[arg(long)]
     pub(crate) prefix: Option<OsString>,
     /// Restore only this document collection, with its schema and indexes. The cluster may contain
-    /// other collections. Needs a backup file, not a `--follow` directory.
+    /// other collections.
     #[arg(long, value_name = "COLLECTION", conflicts_with = "prefix")]
     pub(crate) collection: Option<String>,
     /// Restore only the etcd keyspace and its users. The cluster may contain other keys.

@@ -3,13 +3,16 @@
 pub(super) mod follow;
 mod inspect;
 pub(super) mod shown;
+mod source;
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
-use aspen_backup::{BackupError, BackupSummary, Location, Moment, Progress, StoreShards, back_up};
+use aspen_backup::{
+    BackupError, BackupReport, BackupRequest, BackupSummary, BackupTarget, Location, StoreShards,
+};
 use aspen_client::Client;
 use aspen_core::runtime;
 use serde_json::json;
@@ -47,72 +50,61 @@ async fn to_path(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let store = StoreShards::of_cluster(&*client).await.map_err(failed)?.backing_up_at(args.rate());
-    let is_stale = args.stale;
-    let moment = match is_stale {
-        true => Moment::stale(&store).await,
-        false => Moment::newest(&store).await,
-    };
-    let moment = moment.map_err(failed)?;
-    if is_stale {
-        eprintln!(
-            "aspen: read from individual nodes without a majority: the last writes may be missing, \
-             and cross-shard transactions may be incomplete"
-        );
-    } else if !moment.is_pinned() {
-        eprintln!(
-            "aspen: cannot pin the state (insufficient rights or space): the backup will fail if \
-             it outlasts the history retention"
-        );
+    let report = write(&store, to, args.stale, &mut interrupt::signals()?).await?;
+    if to.as_os_str() == "-" {
+        return Ok(());
     }
-    let written = write(&store, &moment, to, &mut interrupt::signals()?).await;
-    let mut header = moment.header().clone();
+    let BackupReport { file, mut header, summary, has_credentials, warnings, .. } = report;
     let etcd_revision = header.revisions.remove(&aspen_backup::ETCD_SHARD);
-    let has_credentials =
-        moment.manifest().is_some_and(|manifest| manifest.credentials().is_some());
-    moment.release().await;
-    let (path, summary) = written?;
-    let Some(path) = path else { return Ok(()) };
+    let path = file.as_deref().unwrap_or(to);
     let BackupSummary { keys, leases, len_bytes } = summary;
     if output.is_json() {
         return output.json(&json!({
             "file": path, "keys": keys, "leases": leases, "bytes": len_bytes,
             "taken_ms": header.taken_ms, "stale": header.is_stale,
             "revisions": header.revisions.values().map(|it| it.get()).collect::<Vec<_>>(),
-            "etcd_revision": etcd_revision, "credentials": has_credentials,
+            "etcd_revision": etcd_revision, "credentials": has_credentials, "warnings": warnings,
         }));
     }
     let (taken, path) = (utc(header.taken_ms), path.display());
     output.line(format!("{keys} keys as of {taken} in {path} ({len_bytes} bytes)"))
 }
 
-/// Writes the backup until a signal; returns its path, unless it went to standard output.
+/// Writes the backup until a signal arrives.
 async fn write(
     store: &StoreShards,
-    moment: &Moment,
     to: &Path,
+    is_stale: bool,
     interrupts: &mut Interrupts,
-) -> Result<(Option<PathBuf>, BackupSummary), CliError> {
+) -> Result<BackupReport, CliError> {
+    let mut request = BackupRequest::new(interrupts.or_end(target(to)).await?);
+    request.is_stale = is_stale;
+    request.warn = warn;
+    let interrupt = Box::pin(async {
+        let signal = interrupts.next().await.as_raw();
+        let source = io::Error::other(format!("interrupted by signal {signal}"));
+        BackupError::Io { what: "cannot finish the backup".to_owned(), source }
+    });
+    let progress = request.progress.clone();
+    watched(&counter(), &progress, request.run_until(store, interrupt)).await.map_err(failed)
+}
+
+async fn target(to: &Path) -> Result<BackupTarget, CliError> {
     if to.as_os_str() == "-" {
-        return Ok((None, interrupts.or_end(write_to(store, moment, io::stdout())).await?));
+        return Ok(BackupTarget::Stream(Box::new(io::stdout())));
     }
     // Devices and pipes are written directly.
     if fs::metadata(to).is_ok_and(|found| !found.is_dir() && !found.is_file()) {
         let device = OpenOptions::new().write(true).open(to).map_err(unwritable(to))?;
-        let summary = interrupts.or_end(write_to(store, moment, device)).await?;
-        return Ok((Some(to.to_owned()), summary));
+        return Ok(BackupTarget::Stream(Box::new(device)));
     }
-    let writing = async {
-        let (to, progress) = (locate(to)?, Arc::<Progress>::default());
-        let file = if blocking(&to, Location::is_directory).await? {
-            to.join(file_name(moment))
-        } else {
-            to
-        };
-        let work = file.write_backup(store, moment, &progress);
-        let summary = watched(&counter(), &progress, work).await.map_err(failed)?;
-        Ok((Some(file.path().to_owned()), summary))
-    };
-    interrupts.or_end(writing).await
+    let to = locate(to)?;
+    let is_directory = blocking(&to, Location::is_directory).await?;
+    Ok(if is_directory { BackupTarget::Directory(to) } else { BackupTarget::File(to) })
+}
+
+pub(super) fn warn(warning: &str) {
+    eprintln!("aspen: warning: {warning}");
 }
 
 pub(super) fn locate(path: &Path) -> Result<Location, CliError> {
@@ -131,24 +123,6 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 fn unwritable(path: &Path) -> impl FnOnce(io::Error) -> CliError {
     CliError::io(format!("cannot write {}", path.display()))
-}
-
-async fn write_to<W: Write + Send + 'static>(
-    store: &StoreShards,
-    moment: &Moment,
-    sink: W,
-) -> Result<BackupSummary, CliError> {
-    let progress = Arc::<Progress>::default();
-    let work = back_up(store, moment, sink, &progress);
-    let (_, summary) = watched(&counter(), &progress, work).await.map_err(failed)?;
-    Ok(summary)
-}
-
-/// A name that sorts by time, and that no other backup has.
-fn file_name(moment: &Moment) -> String {
-    let header = moment.header();
-    let taken = utc(header.taken_ms).replace(['-', ':'], "");
-    format!("aspen-{taken}-{}.backup", crate::text::hex(&header.id[..4]))
 }
 
 /// The error of a backup or a restore as the command reports it.

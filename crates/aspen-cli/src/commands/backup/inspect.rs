@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use aspen_backup::{ETCD_SHARD, FileBlock, Location, Manifest, inspect_location};
+use aspen_backup::{Candidate, ETCD_SHARD, FileBlock, Location, Manifest, inspect_location};
 use aspen_client::txn::Database;
 use aspen_core::ShardId;
 use aspen_layers::document::{Collections, DocumentError};
@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::blocking;
 use super::shown::{utc, utc_ms};
-use crate::commands::restore::source::{Directories, open, read_all};
+use super::source::{Directories, open, read_all};
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::text;
@@ -31,8 +31,8 @@ pub(super) async fn run(file: &Location, output: &mut Output) -> Result<(), CliE
         return directory(file, output).await;
     }
     let source = open(file).await?;
-    let manifest = source.reader.manifest().cloned();
-    let header = source.reader.header().clone();
+    let manifest = source.manifest().cloned();
+    let header = source.header().clone();
     let mut shards: BTreeMap<ShardId, ShardContents> =
         header.revisions.keys().map(|shard| (*shard, ShardContents::default())).collect();
     let (mut leases, mut directories) = (0, Directories::default());
@@ -99,15 +99,29 @@ async fn directory(path: &Location, output: &mut Output) -> Result<(), CliError>
             spans.iter().map(|it| json!({"from_ms": it.start(), "to_ms": it.end()})).collect()
         };
         let (spans, etcd) = (shown(&found.spans_ms), etcd_spans.as_deref().map(shown));
+        let branch = |candidate: &Candidate| {
+            let Candidate { name, first_ms, last_ms, .. } = candidate;
+            json!({"name": name, "from_ms": first_ms, "to_ms": last_ms})
+        };
         output.json(&json!({
             "spans": spans, "etcd_spans": etcd, "problems": found.problems,
-            "credentials": found.has_credentials,
+            "credentials": found.has_credentials, "archived": found.has_archived,
+            "branches": found.candidates.iter().map(branch).collect::<Vec<_>>(),
         }))?;
     } else {
         let row = |span: &RangeInclusive<u64>| vec![utc_ms(*span.start()), utc_ms(*span.end())];
         output.table(&["restorable from", "to"], found.spans_ms.iter().map(row))?;
         if let Some(spans) = etcd_spans {
             output.table(&["etcd keyspace from", "to"], spans.iter().map(row))?;
+        }
+        if !found.candidates.is_empty() {
+            let row = |Candidate { name, first_ms, last_ms, .. }: &Candidate| {
+                vec![name.clone(), utc_ms(*first_ms), utc_ms(*last_ms)]
+            };
+            output.table(&["branch", "from", "to"], found.candidates.iter().map(row))?;
+        }
+        if found.has_archived {
+            output.line("earlier objects are archived, and were not checked")?;
         }
         let credentials = if found.has_credentials { "included" } else { OMITTED };
         output.line(format!("credentials: {credentials}"))?;

@@ -55,6 +55,7 @@ pub(in crate::commands) fn utc(unix_ms: u64) -> String {
 
 /// The same with milliseconds, so that `restore --at` finds exactly that moment.
 pub(in crate::commands) fn utc_ms(unix_ms: u64) -> String {
-    let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(unix_ms);
+    let time =
+        std::time::UNIX_EPOCH + std::time::Duration::from_millis(unix_ms.min(253_402_300_799_999));
     humantime::format_rfc3339_millis(time).to_string()
 }

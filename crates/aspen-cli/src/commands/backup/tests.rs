@@ -16,10 +16,9 @@ async fn back_up_to(path: &Path, signals: &[Signal]) -> Result<(), CliError> {
     let store = Arc::new(MemoryStore::new());
     store.set(Key::try_from("a").unwrap(), Value::try_from("1").unwrap()).await.unwrap();
     let shards = StoreShards::new(&ShardedStore::new(vec![store]).unwrap());
-    let moment = Moment::newest(&shards).await.unwrap();
     let (send, arriving) = mpsc::channel(signals.len().max(1));
     signals.iter().for_each(|signal| send.try_send(*signal).unwrap());
-    write(&shards, &moment, path, &mut Interrupts::from(arriving)).await.map(drop)
+    write(&shards, path, false, &mut Interrupts::from(arriving)).await.map(drop)
 }
 
 #[tokio::test]

@@ -1,70 +1,32 @@
-//! The restore of a continuous backup to a moment of the past.
+//! The moment that a restore is asked for, and the state that it finds.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_backup::{
-    Location, PastMoment, PastState, Progress, RestoreOptions, RestoreSummary, StoreShards,
-    restore_past,
-};
+use aspen_backup::{PastMoment, RestoredState};
 use aspen_core::{Revision, ShardId};
 use aspen_import::{Time, unambiguous_time};
 
-use crate::args::backup::RestoreArgs;
-use crate::commands::backup::blocking;
 use crate::commands::backup::follow::position;
-use crate::commands::backup::shown::{counter, utc_ms, watched};
+use crate::commands::backup::shown::utc_ms;
 use crate::exit::CliError;
 
-/// The recorded state that stands in for a requested moment.
-pub(super) struct RestoredMoment {
-    pub(super) time_ms: u64,
-    pub(super) position: String,
-    pub(super) requested_ms: Option<u64>,
-}
-
-pub(super) async fn restore_at(
-    store: StoreShards,
-    directory: &Location,
-    args: &RestoreArgs,
-    options: &RestoreOptions,
-) -> Result<(RestoreSummary, RestoredMoment), CliError> {
-    if args.collection.is_some() {
-        let detail = "--collection requires a single backup: specify one of the base backups in \
-                      the directory";
-        return Err(CliError::Invalid(detail.to_owned()));
-    }
-    let moment = args.at.as_deref().map_or(Ok(PastMoment::Latest), parse)?;
-    let store =
-        if args.prefix.is_some() && !args.etcd { store.restoring_only_shards() } else { store };
-    let (wanted, target) = (moment.clone(), store.clone());
-    let state = blocking(directory, move |from| PastState::locate(from, &wanted, &target)).await?;
-    for problem in state.warnings() {
-        eprintln!("aspen: warning: {problem}; this restore does not need that file");
-    }
-    let shown = state.separate_etcd().filter(|_| args.etcd).unwrap_or(&state);
-    let (time, at) = (utc_ms(shown.time_ms), position(&shown.revisions));
-    // The latest state changes while the backup runs.
-    let is_moving = moment == PastMoment::Latest && state.has_manifest();
-    let again = if is_moving { format!("give --at {time}") } else { "run this again".to_owned() };
+/// Names the state before it is loaded, so that an interrupted restore can ask for it again.
+pub(super) fn announce(moment: &PastMoment, state: &RestoredState) {
+    let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
+    let again =
+        if state.may_advance { format!("give --at {time}") } else { "run this again".to_owned() };
     let name = if matches!(moment, PastMoment::Position(_)) { &at } else { &time };
     eprintln!("aspen: restoring the state of {name}; after an interruption, {again}");
-    if let Some(difference) = difference(&moment, shown) {
+    if let Some(source) = state.source.as_ref().filter(|_| state.file_bytes.is_none()) {
+        eprintln!("aspen: it is read from {}", source.display());
+    }
+    if let Some(difference) = difference(moment, state) {
         eprintln!("aspen: {difference}");
     }
-    super::describe_parts(state.has_manifest(), state.credentials(), options);
-    let progress = Arc::<Progress>::default();
-    let work = restore_past(&store, &state, options, &progress);
-    let summary = super::outcome(watched(&counter(), &progress, work).await, options)?;
-    let requested_ms = match moment {
-        PastMoment::Time(time_ms) => Some(time_ms),
-        PastMoment::Latest | PastMoment::Position(_) => None,
-    };
-    Ok((summary, RestoredMoment { time_ms: shown.time_ms, position: at, requested_ms }))
 }
 
 /// Describes how the state differs from the requested moment.
-fn difference(moment: &PastMoment, state: &PastState) -> Option<String> {
+fn difference(moment: &PastMoment, state: &RestoredState) -> Option<String> {
     match moment {
         PastMoment::Time(time_ms) if *time_ms > state.time_ms => {
             let earlier =
@@ -76,7 +38,7 @@ fn difference(moment: &PastMoment, state: &PastState) -> Option<String> {
 }
 
 /// A time or a position.
-fn parse(text: &str) -> Result<PastMoment, CliError> {
+pub(super) fn parse(text: &str) -> Result<PastMoment, CliError> {
     if let Some(revisions) = text.split(',').map(shard_revision).collect::<Option<_>>() {
         return Ok(PastMoment::Position(revisions));
     }

@@ -17,34 +17,23 @@ use crate::exit::CliError;
 const DIRECTORIES: u8 = 0xfe;
 
 /// Where a backup is read from.
-pub(in crate::commands) type Source = Box<dyn Read + Send>;
-
-/// An open backup.
-pub(in crate::commands) struct OpenBackup {
-    pub(in crate::commands) reader: BackupReader<Source>,
-    /// The length of a regular file.
-    pub(in crate::commands) total_bytes: Option<u64>,
-}
+pub(super) type Source = Box<dyn Read + Send>;
 
 /// Opens a file, or standard input for `-`.
-pub(in crate::commands) async fn open(file: &Location) -> Result<OpenBackup, CliError> {
+pub(super) async fn open(file: &Location) -> Result<BackupReader<Source>, CliError> {
     let opened = blocking(file, |file| {
         let is_stdin = file.path().as_os_str() == "-";
-        let (source, len_bytes) =
-            if is_stdin { (Box::new(std::io::stdin()) as Source, 0) } else { file.open()? };
-        Ok((BackupReader::open(source), len_bytes))
+        let source = if is_stdin { Box::new(std::io::stdin()) as Source } else { file.open()?.0 };
+        Ok(BackupReader::open(source))
     });
-    let (reader, len_bytes) = opened.await?;
-    let reader = reader.map_err(|error| failed(error).at(file.display().to_string()))?;
-    Ok(OpenBackup { reader, total_bytes: (len_bytes > 0).then_some(len_bytes) })
+    opened.await?.map_err(|error| failed(error).at(file.display().to_string()))
 }
 
 /// Reads a whole backup, which verifies it; returns its length in bytes.
-pub(in crate::commands) async fn read_all(
-    backup: OpenBackup,
+pub(super) async fn read_all(
+    mut reader: BackupReader<Source>,
     mut see: impl FnMut(&FileBlock),
 ) -> Result<u64, CliError> {
-    let mut reader = backup.reader;
     loop {
         let read = runtime::spawn_blocking(move || {
             let block = reader.next_block();
@@ -61,12 +50,12 @@ pub(in crate::commands) async fn read_all(
 
 /// The keys of a backup by which the directory layer finds its directories.
 #[derive(Default)]
-pub(in crate::commands) struct Directories {
+pub(super) struct Directories {
     by_namespace: BTreeMap<Vec<u8>, Vec<Operation>>,
 }
 
 impl Directories {
-    pub(in crate::commands) fn add(&mut self, block: &FileBlock) {
+    pub(super) fn add(&mut self, block: &FileBlock) {
         let entries = match block {
             FileBlock::Keys { entries, .. } if !block.has_etcd_keys() => entries,
             _ => return,
@@ -81,15 +70,12 @@ impl Directories {
     }
 
     /// Returns the namespaces that have directories, the default one first.
-    pub(in crate::commands) fn namespaces(&self) -> impl Iterator<Item = Namespace> {
+    pub(super) fn namespaces(&self) -> impl Iterator<Item = Namespace> {
         self.by_namespace.keys().filter_map(|prefix| Namespace::new(prefix.clone()).ok())
     }
 
     /// Returns a store that holds the directories of a namespace and nothing else.
-    pub(in crate::commands) async fn store(
-        &self,
-        namespace: &Namespace,
-    ) -> Result<MemoryStore, CliError> {
+    pub(super) async fn store(&self, namespace: &Namespace) -> Result<MemoryStore, CliError> {
         let store = MemoryStore::new();
         let puts = self.by_namespace.get(&namespace.join("")[..]).map_or(&[][..], Vec::as_slice);
         for operations in puts.chunks(TRANSACTION_OPERATIONS_MAX) {
