@@ -130,7 +130,11 @@ impl Aspen {
         fn delete_prefix(prefix: impl AsRef<[u8]>) -> ();
         fn sql(query: impl Into<String>) -> Rows;
         fn backup(path: impl AsRef<Path>) -> u64;
+        fn backup_with_report(path: impl AsRef<Path>) -> crate::BackupReport;
         fn restore(path: impl AsRef<Path>) -> u64;
+        fn restore_with(
+            path: impl AsRef<Path>, options: crate::RestoreOptions
+        ) -> crate::RestoreReport;
         fn ticket(rights: Rights) -> String;
         fn lock(name: impl AsRef<[u8]>) -> crate::coordination::LockGuard;
         fn try_lock(name: impl AsRef<[u8]>) -> Option<crate::coordination::LockGuard>;

@@ -35,7 +35,7 @@
 //! | query by field | `Aspen::collection` |
 //! | record metrics | `Aspen::time_series` |
 //! | run read-only SQL | [`Aspen::sql`] |
-//! | back up and restore | [`Aspen::backup`], [`Aspen::restore`] |
+//! | back up and restore | [`Aspen::backup`], [`Aspen::restore`], [`Aspen::restore_with`] |
 //! | grow into a cluster | `Aspen::builder` |
 //! | use the lower-level crates | [`raw`], and the examples in [`guide`] |
 //!
@@ -94,10 +94,12 @@ mod table_key;
 mod transaction;
 mod watch;
 
+pub use aspen_backup::{BackupReport, RestoreReport};
 pub use aspen_core::{ClassifiedError, ErrorKind, Rights, SqlValue};
 pub use aspen_layers::tuple;
 pub use bytes::Bytes;
 
+pub use backup::RestoreOptions;
 pub use bounds::KeyBounds;
 #[cfg(feature = "node")]
 pub use builder::Builder;
@@ -118,6 +120,9 @@ pub mod raw {
     pub use aspen_layers as layers;
     #[cfg(feature = "node")]
     pub use aspen_node as node;
+    #[cfg(feature = "node")]
+    #[doc(hidden)]
+    pub use aspen_storage::own_files::reserve_standard_streams;
     pub use aspen_txn as txn;
 }
 

@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_db::raw::core::runtime;
-use aspen_db::{Aspen, Rights};
+use aspen_db::{Aspen, RestoreOptions, Rights};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -166,11 +167,39 @@ impl Database {
     }
 
     fn backup(&self, path: PathBuf) -> Result<Call> {
-        self.0.call(|db| async move { Ok(db.backup(path).await?) })?.spawned()
+        let call = self.0.call(|db| async move {
+            let report = db.backup_with_report(path).await?;
+            Ok((report.summary.keys, report.header.taken_ms, report.warnings))
+        });
+        call?.spawned()
     }
 
-    fn restore(&self, path: PathBuf) -> Result<Call> {
-        self.0.call(|db| async move { Ok(db.restore(path).await?) })?.spawned()
+    fn restore(
+        &self,
+        path: PathBuf,
+        at_ms: Option<u64>,
+        branch: Option<String>,
+        prefix: Option<Data>,
+        collection: Option<String>,
+    ) -> Result<Call> {
+        let mut options = RestoreOptions::default();
+        if let Some(at_ms) = at_ms {
+            options = options.at(UNIX_EPOCH + Duration::from_millis(at_ms));
+        }
+        if let Some(branch) = branch {
+            options = options.branch(branch);
+        }
+        if let Some(prefix) = prefix {
+            options = options.prefix(prefix);
+        }
+        if let Some(collection) = collection {
+            options = options.collection(collection);
+        }
+        let call = self.0.call(|db| async move {
+            let report = db.restore_with(path, options).await?;
+            Ok((report.summary.keys, report.state.time_ms, report.warnings))
+        });
+        call?.spawned()
     }
 
     fn ticket(&self, rights: &str) -> Result<Call> {

@@ -6,6 +6,7 @@ Start with `open`, `connect` or `memory`. `aspen_db.aio` has the same API for as
 import importlib
 from typing import TYPE_CHECKING
 
+from aspen_db._backups import BackupReport
 from aspen_db._blocking.coordination import Election, Guard, Message, Queue
 from aspen_db._blocking.database import Database, connect, memory, open
 from aspen_db._blocking.documents import Collection, SnapshotCollection, TransactionCollection
@@ -32,6 +33,7 @@ from aspen_db.errors import (
 )
 
 __all__ = [
+    "BackupReport",
     "Change",
     "ClosedError",
     "Collection",

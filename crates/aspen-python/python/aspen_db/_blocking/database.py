@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from datetime import datetime
 from os import fspath
 from typing import Any, Concatenate, ParamSpec
 
-from aspen_db import _native
+from aspen_db import _logging, _native
+from aspen_db._backups import BackupReport, encode_moment
 from aspen_db._base import in_time, wrap_body
 from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.coordination import Election, Guard, Queue
@@ -49,11 +51,13 @@ def open(
 
 def connect(ticket: str) -> Database:
     """Connect to a cluster, with a ticket from `aspen ticket` or `Database.ticket`."""
+    _logging.start()
     return Database(_native.connect(ticket).wait())
 
 
 def memory(*, shards: int = 1) -> Database:
     """Create an empty database in memory."""
+    _logging.start()
     return Database(_native.memory(shards).wait())
 
 
@@ -211,13 +215,26 @@ class Database:
         """Return a handle that keeps everything but plain keys under a prefix."""
         return Database(self._handle.namespace(prefix))
 
-    def backup(self, path: Path) -> int:
+    def backup(self, path: Path) -> BackupReport:
         """Write a consistent backup to a file or an s3:// URL. Return the number of keys."""
-        return self._handle.backup(fspath(path)).wait()
+        return BackupReport(*self._handle.backup(fspath(path)).wait())
 
-    def restore(self, path: Path) -> int:
-        """Restore a backup into this database, which must be empty. Return the number of keys."""
-        return self._handle.restore(fspath(path)).wait()
+    def restore(
+        self,
+        path: Path,
+        *,
+        at: datetime | None = None,
+        branch: str | None = None,
+        prefix: Data | None = None,
+        collection: str | None = None,
+    ) -> BackupReport:
+        """Restore a backup file or a directory of backups. Return the number of keys.
+
+        In a directory, `at` selects an earlier time, and `branch` one of several histories. The
+        database must be empty, unless only a `prefix` or a `collection` is restored.
+        """
+        call = self._handle.restore(fspath(path), encode_moment(at), branch, prefix, collection)
+        return BackupReport(*call.wait())
 
     def ticket(self, rights: Rights) -> str:
         """Issue a ticket to connect or join with. An embedded database needs `listen` for this."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from datetime import datetime
 from os import fspath
 from typing import Any, Concatenate, ParamSpec
 
-from aspen_db import _native
+from aspen_db import _logging, _native
+from aspen_db._backups import BackupReport, encode_moment
 from aspen_db._base import in_time, wrap_body
 from aspen_db._process import open_directory
 from aspen_db._query import Index
@@ -40,11 +42,13 @@ async def open(
 
 @acquiring
 async def connect(ticket: str) -> Database:
+    _logging.start()
     return Database(await wait(_native.connect(ticket)))
 
 
 @acquiring
 async def memory(*, shards: int = 1) -> Database:
+    _logging.start()
     return Database(await wait(_native.memory(shards)))
 
 
@@ -157,11 +161,20 @@ class Database:
     def namespace(self, prefix: Data) -> Database:
         return Database(self._handle.namespace(prefix))
 
-    async def backup(self, path: Path) -> int:
-        return await wait(self._handle.backup(fspath(path)))
+    async def backup(self, path: Path) -> BackupReport:
+        return BackupReport(*await wait(self._handle.backup(fspath(path))))
 
-    async def restore(self, path: Path) -> int:
-        return await wait(self._handle.restore(fspath(path)))
+    async def restore(
+        self,
+        path: Path,
+        *,
+        at: datetime | None = None,
+        branch: str | None = None,
+        prefix: Data | None = None,
+        collection: str | None = None,
+    ) -> BackupReport:
+        call = self._handle.restore(fspath(path), encode_moment(at), branch, prefix, collection)
+        return BackupReport(*await wait(call))
 
     async def ticket(self, rights: Rights) -> str:
         return await wait(self._handle.ticket(rights))
