@@ -112,7 +112,14 @@ impl Registry {
 
     /// Reads the registry from the meta group.
     pub(crate) async fn load(meta: &Group, consistency: Consistency) -> Result<Self, ReadError> {
-        Self::read_pages(consistency, |request| meta.scan(request)).await
+        let read = |consistency| Self::read_pages(consistency, |request| meta.scan(request));
+        let loaded = read(consistency).await;
+        if !matches!(loaded, Err(ReadError::NotLeader(_))) {
+            return loaded;
+        }
+        // A lagging follower redirects scans, but the node needs its own replica.
+        meta.read_revision().await?;
+        read(Consistency::Stale).await
     }
 
     /// Reads the registry from a state of the meta group that no replica uses.

@@ -100,7 +100,8 @@ impl Group {
 
     /// Reads: the same order, one result per request. All linearizable requests share one ReadIndex
     /// round. Any replica answers: one that does not lead asks its leader for the read index, waits
-    /// until it has applied that much and answers from its own state.
+    /// until it has applied that much and answers from its own state. A follower that lags
+    /// redirects to the leader instead of waiting.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -184,9 +185,13 @@ impl Group {
     }
 
     /// Waits until this replica is a follower whose storage has stalled, and returns the error for
-    /// its clients.
+    /// its clients. Returns at once if its apply lag is as long as a stall.
     pub fn stalled(&self) -> BoxFuture<'_, ReadError> {
-        let stall = || self.replica.check_storage().err();
+        let lag = || {
+            let ailment = self.replica.lag_ailment().filter(|_| !self.replica.is_leader())?;
+            Some(ReadError::Unavailable(format!("node {}: {}", self.replica.node, ailment.detail)))
+        };
+        let stall = move || self.replica.check_storage().err().or_else(lag);
         Box::pin(runtime::wait_for(&self.replica.standing.stalled, stall))
     }
 
@@ -314,6 +319,11 @@ impl Group {
         // A message counts after up to two syncs, and the next one a sync later.
         let delay = 3 * self.replica.vitals.slowness().unwrap_or_default();
         self.replica.hears_majority(self.replica.options.lease() * 2 + delay)
+    }
+
+    /// Returns how long the oldest entry that another leader has committed has waited for `apply`.
+    pub fn apply_lag(&self) -> Duration {
+        self.replica.apply_lag()
     }
 
     /// The last committed entry that the leader has reported; this replica may lack it.

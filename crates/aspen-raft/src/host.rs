@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
 
+use crate::adapter::entry_memory::EntryMemory;
 use crate::error::OpenError;
 use crate::group::Group;
 use crate::health::timed_log::TimedLog;
@@ -46,6 +47,7 @@ pub struct RaftHost {
     timer: SharedTimer,
     lease_homes: SharedLeaseHomes,
     pub(crate) pacing: SnapshotPacing,
+    entry_memory: EntryMemory,
     counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
     /// The open ones, by id.
@@ -68,6 +70,7 @@ impl RaftHost {
             timer: SharedTimer::start(),
             lease_homes: SharedLeaseHomes::default(),
             pacing: SnapshotPacing::default(),
+            entry_memory: EntryMemory::default(),
             counters: Arc::default(),
             groups: RwLock::default(),
             quarantined: RwLock::default(),
@@ -117,6 +120,7 @@ impl RaftHost {
             timer: self.timer,
             lease_homes: self.lease_homes.clone(),
             pacing: self.pacing.clone(),
+            entry_memory: self.entry_memory.clone(),
             counters: self.counters.clone(),
             vitals: self.vitals.clone(),
             log: Arc::new(TimedLog { log, group, vitals: self.vitals.clone() }),
@@ -126,6 +130,12 @@ impl RaftHost {
         self.groups.write().insert(group, opened.clone());
         self.end_quarantine(group);
         Ok(opened)
+    }
+
+    /// Limits the log entries that all groups together cache or read ahead, in bytes. By default,
+    /// only each group has a limit.
+    pub fn limit_entry_memory(&self, bytes_max: usize) {
+        self.entry_memory.set_limit(bytes_max);
     }
 
     /// Makes snapshot transfers yield to a store's clients. Only the first call has an effect.
@@ -182,7 +192,10 @@ impl RaftHost {
 
     /// Returns what is wrong with this node's storage or scheduling. It never waits for the disk.
     pub fn ailments(&self) -> Vec<Ailment> {
-        self.vitals.ailments()
+        let mut ailments = self.vitals.ailments();
+        ailments.extend(self.groups().iter().find_map(|group| group.replica.lag_ailment()));
+        ailments.extend(self.counters.slowdowns.ailment());
+        ailments
     }
 
     /// Returns how long this node's syncs take or its timers are late, if it has been slow a while.

@@ -1,9 +1,12 @@
 //! Metrics of a node's replicas, those of all groups together.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use aspen_core::runtime::Instant;
 use aspen_core::{DurationCounts, DurationHistogram, ErrorKind, Reply, WriteError};
+
+use crate::flow::slowdowns::Slowdowns;
 
 /// What the replicas of a [`RaftHost`](crate::RaftHost) have done since it was made.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -31,6 +34,8 @@ pub struct HostMetrics {
     pub snapshot_bytes_sent: u64,
     /// Snapshots installed here.
     pub snapshots_installed: u64,
+    /// How long writes were delayed, by cause: `flush`, `checkpoint`, `compaction` or `follower`.
+    pub write_delays: Vec<(&'static str, Duration)>,
 }
 
 /// The live metrics.
@@ -46,6 +51,7 @@ pub(crate) struct HostCounters {
     snapshots_sent: AtomicU64,
     snapshot_bytes_sent: AtomicU64,
     snapshots_installed: AtomicU64,
+    pub(crate) slowdowns: Slowdowns,
 }
 
 impl HostCounters {
@@ -110,6 +116,7 @@ impl HostCounters {
             snapshots_sent: self.snapshots_sent.load(Relaxed),
             snapshot_bytes_sent: self.snapshot_bytes_sent.load(Relaxed),
             snapshots_installed: self.snapshots_installed.load(Relaxed),
+            write_delays: self.slowdowns.totals(),
         }
     }
 }

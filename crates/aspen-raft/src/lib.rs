@@ -85,6 +85,7 @@
 mod adapter;
 mod closed_replica;
 mod error;
+mod flow;
 mod group;
 mod health;
 mod host;

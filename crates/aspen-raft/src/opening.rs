@@ -8,6 +8,7 @@ use aspen_storage::{GroupLog, StateMachine};
 use tokio::sync::Notify;
 
 use crate::adapter::durability::Durability;
+use crate::adapter::entry_memory::EntryMemory;
 use crate::adapter::log::LogAdapter;
 use crate::adapter::log_end::LogEnd;
 use crate::adapter::network::PeerFactory;
@@ -17,7 +18,6 @@ use crate::error::OpenError;
 use crate::group::Group;
 use crate::health::vitals::Vitals;
 use crate::host_metrics::HostCounters;
-use crate::integrity::digest_round::DigestRounds;
 use crate::integrity::snapshot_files::SnapshotFiles;
 use crate::leases::homes::SharedLeaseHomes;
 use crate::options::RaftOptions;
@@ -44,6 +44,7 @@ pub(crate) struct ReplicaBuilder {
     pub(crate) timer: SharedTimer,
     pub(crate) lease_homes: SharedLeaseHomes,
     pub(crate) pacing: SnapshotPacing,
+    pub(crate) entry_memory: EntryMemory,
     pub(crate) counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
     pub(crate) log: Arc<dyn GroupLog>,
@@ -79,7 +80,7 @@ impl ReplicaBuilder {
         let state = StateAdapter::new(self.state.clone(), applied.clone(), self.log.clone())
             .with_counters(self.counters.clone())
             .with_vitals(self.vitals.clone(), self.group);
-        let digests: Arc<DigestRounds> = state.digests();
+        let (digests, meter, backlog) = (state.digests(), state.meter(), state.backlog());
         let raft = self.build(state, shared_index.clone(), durability.clone(), peers).await?;
         let replica = Arc::new(Replica {
             group: self.group,
@@ -88,6 +89,10 @@ impl ReplicaBuilder {
             log: self.log,
             state: self.state,
             applied,
+            apply_meter: meter,
+            apply_backlog: backlog,
+            lag: Arc::default(),
+            throttle: Default::default(),
             shared_index,
             fastest_followers: Default::default(),
             old_leader_until: Default::default(),
@@ -113,10 +118,7 @@ impl ReplicaBuilder {
             keeps_history: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
         });
-        start(&replica).await?;
-        let group = Arc::new(Group::new(replica));
-        runtime::spawn(crate::upkeep::maintenance::run(Arc::downgrade(&group), self.timer));
-        Ok(group)
+        start(replica, self.timer).await
     }
 
     /// A replica saves a vote before it applies anything. One that has applied entries and has none
@@ -142,6 +144,7 @@ impl ReplicaBuilder {
         let log =
             log.with_end(peers.log_end.clone()).of_node(self.node, self.options.overlap_syncs);
         let log = log.with_acks(peers.acks_by_follower.clone()).with_backlog(state.backlog());
+        let log = log.within(&self.entry_memory);
         let holds_off = self.options.silent_start && !runtime::planted("no-silence");
         let log = if holds_off { log } else { log.without_vote_holdoff() };
         let node = self.node.get();
@@ -150,8 +153,8 @@ impl ReplicaBuilder {
     }
 }
 
-/// Starts consensus.
-async fn start(replica: &Arc<Replica>) -> Result<(), OpenError> {
+/// Starts consensus and the group's tasks.
+async fn start(replica: Arc<Replica>, timer: SharedTimer) -> Result<Arc<Group>, OpenError> {
     let raft = &replica.raft;
     raft.runtime_config().elect(false);
     raft.run();
@@ -166,7 +169,9 @@ async fn start(replica: &Arc<Replica>) -> Result<(), OpenError> {
         elected.map_err(|error| storage_error(replica.group, error))?;
     }
     raft.runtime_config().elect(true);
-    Ok(())
+    let group = Arc::new(Group::new(replica));
+    runtime::spawn(crate::upkeep::maintenance::run(Arc::downgrade(&group), timer));
+    Ok(group)
 }
 
 fn storage_error(group: GroupId, error: impl ToString) -> OpenError {

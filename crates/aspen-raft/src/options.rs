@@ -24,13 +24,14 @@ pub struct RaftOptions {
     /// tolerates slow links.
     pub vote_timeout_ms: u64,
     /// How long an append of entries or a snapshot chunk may take. Longer lets slow disks finish;
-    /// shorter resends sooner.
+    /// shorter resends sooner. It restarts while the message is crossing a slow link.
     pub append_timeout_ms: u64,
     /// How long a follower may take to verify and install a snapshot it has received. Longer
-    /// tolerates larger states; shorter retries a stuck follower sooner.
+    /// tolerates larger states; shorter retries a stuck follower sooner. It applies per 256 MiB.
     pub install_timeout_ms: u64,
     /// How long a proposal may take before its caller hears that its outcome is unknown. Longer
-    /// rides out a change of leader; shorter answers sooner.
+    /// rides out a change of leader; shorter answers sooner. It restarts while the group's entries
+    /// are crossing a slow link.
     pub proposal_timeout_ms: u64,
     /// How long a read may wait for its turn. Longer rides out a change of leader; shorter answers
     /// sooner.
@@ -190,6 +191,8 @@ impl RaftOptions {
             // Snapshots and purges are decided by the maintenance task, by bytes, not by counts.
             snapshot_policy: openraft::SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,
+            // While this queue is full, openraft answers no append, heartbeat or vote.
+            state_machine_channel_size: Some(2 * UNAPPLIED_ENTRIES_MAX),
             enable_pre_vote: Some(true),
             // A restarted leader would campaign without a pre-vote, and disturb its successor.
             enable_leader_restore: Some(false),
@@ -228,7 +231,7 @@ impl RaftOptions {
         Duration::from_millis(self.membership_timeout_ms)
     }
 
-    /// How long a log may become while members need it that catch up after a snapshot, in bytes.
+    /// How long a log may become for members that lag, in bytes, unless the state is larger.
     /// More lets them catch up over slower links; less keeps the log's file small.
     pub(crate) fn log_bytes_for_members(&self) -> u64 {
         self.log_bytes_kept.saturating_mul(LOG_FOR_MEMBERS)
@@ -278,6 +281,9 @@ const APPEND_ENTRIES_MAX: u64 = 1_024;
 /// How many entries a learner may lack and still count as caught up. Under load it lacks at
 /// least those in flight; catching up on these takes far less time than an election.
 pub(crate) const LEARNER_LAG_ENTRIES_MAX: u64 = 256;
+
+/// How many unapplied entries a follower holds before it refuses more.
+pub(crate) const UNAPPLIED_ENTRIES_MAX: u64 = 100_000;
 
 /// How many times `log_bytes_kept` a log may grow for members that catch up.
 const LOG_FOR_MEMBERS: u64 = 16;

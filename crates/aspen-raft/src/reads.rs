@@ -1,6 +1,7 @@
 //! Reads and the ReadIndex rounds that make them linearizable.
 
 mod key_reads;
+mod lagging;
 pub(crate) mod leadership;
 pub(crate) mod lock_wait;
 mod parts;

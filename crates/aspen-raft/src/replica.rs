@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use aspen_core::request::health::Ailment;
 use aspen_core::{
     GroupId, GroupMetrics, GroupRole, NodeId, NodeRecord, NotLeader, ReadError, Transport, runtime,
 };
@@ -13,9 +14,13 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant, RaftMetrics};
 use tokio::sync::Notify;
 
+use crate::adapter::apply_backlog::ApplyBacklog;
 use crate::adapter::durability::Durability;
 use crate::adapter::log_end::LogEnd;
 use crate::adapter::types::{Member, Raft, TypeConfig};
+use crate::flow::apply_meter::ApplyMeter;
+use crate::flow::lag::Lag;
+use crate::flow::throttle::WriteThrottle;
 use crate::health::standing::Standing;
 use crate::health::vitals::{Io, Vitals};
 use crate::host_metrics::HostCounters;
@@ -34,6 +39,9 @@ use crate::reads::sole_member::SharedIndex;
 use crate::upkeep::retained_log::RetainedLog;
 use crate::writes::applied_index::AppliedIndex;
 
+/// The apply lag from which a replica would make a poor leader.
+const FAR_BEHIND: Duration = Duration::from_secs(1);
+
 /// One replica of one group: its consensus, log and state.
 pub(crate) struct Replica {
     pub(crate) group: GroupId,
@@ -42,6 +50,10 @@ pub(crate) struct Replica {
     pub(crate) log: Arc<dyn GroupLog>,
     pub(crate) state: Arc<dyn StateMachine>,
     pub(crate) applied: Arc<AppliedIndex>,
+    pub(crate) apply_meter: Arc<ApplyMeter>,
+    pub(crate) apply_backlog: Arc<ApplyBacklog>,
+    pub(crate) lag: Arc<parking_lot::Mutex<Lag>>,
+    pub(crate) throttle: WriteThrottle,
     pub(crate) shared_index: Arc<SharedIndex>,
     pub(crate) fastest_followers: FastestFollowers,
     /// Until when the leader is taken to be older than 0.1.2.
@@ -95,6 +107,25 @@ impl Replica {
             _ => return Ok(()),
         };
         Err(ReadError::Unavailable(format!("node {}: {detail}", self.node)))
+    }
+
+    /// Returns how long the oldest entry that another leader has committed has waited for `apply`.
+    pub(crate) fn apply_lag(&self) -> Duration {
+        self.lag.lock().of_apply(self.applied.end(), runtime::now())
+    }
+
+    /// Returns whether this replica, as a new leader, would keep clients waiting for its backlog.
+    pub(crate) fn is_far_behind(&self) -> bool {
+        self.apply_lag() >= FAR_BEHIND
+    }
+
+    /// Describes an apply lag that is as long as a stall, unless a stall explains it.
+    pub(crate) fn lag_ailment(&self) -> Option<Ailment> {
+        let (lag, stall_time) = (self.apply_lag(), self.vitals.stall_time);
+        (lag >= stall_time && self.vitals.blocking(self.group, stall_time).is_none()).then(|| {
+            let detail = format!("it is {} ms behind in applying {}", lag.as_millis(), self.group);
+            Ailment::new(Ailment::APPLY_LAG, false, detail)
+        })
     }
 
     /// Runs a read of the state that should be short, so that the node notices if it hangs.

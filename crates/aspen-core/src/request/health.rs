@@ -72,6 +72,10 @@ impl Ailment {
     pub const STARVED: &str = "starved";
     /// The disk is too full for puts.
     pub const DISK_FULL: &str = "disk_full";
+    /// Writes are being slowed to the rate that storage or a follower can absorb.
+    pub const WRITES_SLOWED: &str = "writes_slowed";
+    /// A replica is applying entries that were committed seconds ago.
+    pub const APPLY_LAG: &str = "apply_lag";
     /// A certificate of the etcd gateway is not valid, or expires soon.
     pub const CERTIFICATE: &str = "certificate";
 

@@ -12,12 +12,12 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use crate::adapter::apply_backlog::ApplyBacklog;
-use crate::adapter::log::LOG_READ_BYTES_MAX;
 use crate::adapter::snapshot_data::{ReceivedFile, SnapshotData, file_covering, meta_of};
 use crate::adapter::types::{
     LogId, RaftEntry, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::adapter::wire::{self, Malformed};
+use crate::flow::apply_meter::ApplyMeter;
 use crate::health::vitals::{Io, IoTimer, Vitals};
 use crate::host_metrics::HostCounters;
 use crate::integrity::digest_round::DigestRounds;
@@ -27,6 +27,13 @@ use crate::writes::entry_timelines::EntryTimelines;
 /// How many entries one call of `apply` takes. More pays its fixed cost less often; fewer answers
 /// the first of them sooner.
 const APPLY_ENTRIES_MAX: usize = 1_024;
+
+/// The bytes after which a call takes no further entry. Short calls answer writers evenly, and keep
+/// a long backlog from looking like a stall.
+const APPLY_CALL_BYTES: usize = 256 * 1024;
+
+/// The same while storage delays `apply`.
+const DELAYED_CALL_BYTES: usize = 32 * 1024;
 
 /// How long a simulation holds up `apply`.
 const APPLY_DELAY: Duration = Duration::from_millis(100);
@@ -42,6 +49,7 @@ pub(crate) struct StateAdapter {
     vitals: Option<(Arc<Vitals>, GroupId)>,
     digests: Arc<DigestRounds>,
     backlog: Arc<ApplyBacklog>,
+    meter: Arc<ApplyMeter>,
     /// Whether a snapshot must cover everything applied. Otherwise it covers what the state machine
     /// has flushed by then, which cannot fail.
     flush_first: bool,
@@ -64,6 +72,7 @@ impl StateAdapter {
             vitals: None,
             digests: Arc::default(),
             backlog: Arc::default(),
+            meter: Arc::default(),
             flush_first: false,
         }
     }
@@ -86,6 +95,10 @@ impl StateAdapter {
         self.backlog.clone()
     }
 
+    pub(crate) fn meter(&self) -> Arc<ApplyMeter> {
+        self.meter.clone()
+    }
+
     /// Takes the entries for one call of `apply`; `None` at the end.
     async fn next_batch(
         &self,
@@ -93,7 +106,8 @@ impl StateAdapter {
         count_max: usize,
     ) -> io::Result<Option<Vec<EntryResponder<TypeConfig>>>> {
         let (mut batch, mut len_bytes) = (Vec::new(), 0);
-        while batch.len() < count_max && len_bytes < LOG_READ_BYTES_MAX {
+        let bytes_max = if self.meter.is_delayed() { DELAYED_CALL_BYTES } else { APPLY_CALL_BYTES };
+        while batch.len() < count_max && len_bytes < bytes_max {
             let Some((entry, responder)) = entries.next().await.transpose()? else { break };
             let entry = self.backlog.take(entry, &*self.log).await?;
             len_bytes += wire::entry_len_bytes(&entry);
@@ -109,6 +123,7 @@ impl StateAdapter {
     async fn apply_batch(&self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         let mut entries = Vec::with_capacity(batch.len());
         let mut responders = Vec::with_capacity(batch.len());
+        let len_bytes = batch.iter().map(|(entry, _)| wire::entry_len_bytes(entry)).sum();
         for (entry, responder) in batch {
             if let Some(timelines) = EntryTimelines::of(&entry) {
                 timelines.enter_apply();
@@ -126,9 +141,11 @@ impl StateAdapter {
         {
             tracing::warn!(%error, "failed to record the result of a comparison");
         }
-        let began = runtime::now();
+        let (began, delays) = (runtime::now(), self.state.write_delays());
         let replies = self.state.apply(entries).await?;
         self.counters.count_apply(began);
+        let was_delayed = self.counters.slowdowns.count_storage(delays, self.state.write_delays());
+        self.meter.record(len_bytes, began.elapsed(), was_delayed);
         self.applied.advance(last);
         answer(responders, replies)
     }

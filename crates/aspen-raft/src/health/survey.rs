@@ -57,7 +57,7 @@ impl Condition {
         Self {
             reached,
             delay_ms: u64::try_from(vitals.delay().as_millis()).unwrap_or(u64::MAX),
-            is_ailing: vitals.is_ailing(),
+            is_ailing: vitals.is_ailing() || replica.is_far_behind(),
             is_disk_full: vitals.is_disk_full.load(Relaxed) || replica.durability.is_stalled(),
             changes_end: replica.log_end.of_changes(replica.applied.end()),
             ailing_peers: BTreeSet::new(),

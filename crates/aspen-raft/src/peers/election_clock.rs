@@ -31,8 +31,9 @@ impl LastHeard {
 /// for longer than that after a lease, so a clock that was paused is never late.
 pub(crate) fn tick_if_needed(replica: &Replica) {
     let Replica { raft, options, vitals, .. } = replica;
-    // A sick node lets the others campaign first.
-    let head_start = if vitals.is_ailing() { options.election_time_max() } else { Duration::ZERO };
+    // A sick or lagging node lets the others campaign first.
+    let yields = vitals.is_ailing() || replica.is_far_behind();
+    let head_start = if yields { options.election_time_max() } else { Duration::ZERO };
     let runs = if raft.is_leader() {
         replica.with_metrics(|metrics| metrics.membership_config.voter_ids().eq([metrics.id]))
     } else {

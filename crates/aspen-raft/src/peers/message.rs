@@ -46,6 +46,9 @@ pub(crate) enum MessageKind {
     ReadIndexWithVote = 14,
     /// `Survey` → `Condition`. Versions before 0.1.3 reject it.
     Survey = 15,
+    /// The bytes of entries per second that a lagging follower asks for → nothing. Versions before
+    /// 0.1.4 reject it.
+    ApplyRate = 16,
 }
 
 impl TryFrom<u8> for MessageKind {
@@ -67,6 +70,7 @@ impl TryFrom<u8> for MessageKind {
             Self::SnapshotAnyOrder,
             Self::ReadIndexWithVote,
             Self::Survey,
+            Self::ApplyRate,
         ];
         let found = known.into_iter().find(|known| *known as u8 == kind);
         found.ok_or_else(|| Malformed(format!("unknown message kind {kind}")))
@@ -300,7 +304,7 @@ mod tests {
     fn kinds_keep_their_numbers() {
         let kinds: Vec<u8> =
             (0..=255).filter(|kind| MessageKind::try_from(*kind).is_ok()).collect();
-        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15]);
+        assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16]);
         assert_eq!(MessageKind::try_from(1).unwrap(), MessageKind::Append);
         assert_eq!(MessageKind::try_from(5).unwrap(), MessageKind::ReadIndex);
         assert_eq!(MessageKind::try_from(8).unwrap(), MessageKind::SnapshotFinish);

@@ -17,6 +17,7 @@ use aspen_storage::ShardedSql;
 
 use super::{parts, sole_member};
 use crate::reads::key_reads::{self, compacted_meanwhile, past};
+use crate::reads::lagging::{NEWEST_LAG_MAX, REVISION_LAG_MAX, unless_lagging};
 use crate::reads::lock_wait::{clean_range, respects_locks, wait_for_earlier_locks};
 use crate::reads::read_rounds::{ReadResults, ReadRounds};
 use crate::replica::Replica;
@@ -48,8 +49,10 @@ impl Reader {
         let needs_round = self.replica.state.prepared_transactions() > 0
             || !sole_member::is_current(&self.replica);
         if needs_round && !requests.is_empty() && requests.iter().all(plain) {
+            let count = requests.len();
             let keys = requests.into_iter().map(|request| request.keys).collect();
-            return self.linearizable.read(keys).await;
+            let read = unless_lagging(&self.replica, NEWEST_LAG_MAX, self.linearizable.read(keys));
+            return read.await.unwrap_or_else(|error| vec![Err(error); count]);
         }
         self.read_mixed(requests).await
     }
@@ -152,7 +155,7 @@ impl Reader {
 
     /// Checks that nothing of what was read has changed, or is locked to be changed.
     pub(crate) async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError> {
-        self.linearizable.confirm().await?;
+        self.confirm(&self.linearizable).await?;
         let prepares = self.replica.state.prepares();
         let accesses: Vec<Access> = match self.replica.state.prepared_transactions() {
             0 => Vec::new(),
@@ -175,7 +178,7 @@ impl Reader {
 
     /// Lists what was applied of transactions over several shards.
     pub(crate) async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
-        self.linearizable.confirm().await?;
+        self.confirm(&self.linearizable).await?;
         parts::list(&self.replica, request).await
     }
 
@@ -198,11 +201,11 @@ impl Reader {
             return RoundOutcomes { linearizable: Ok(()), lease: Ok(()), behind: None };
         }
         let linearizable = match needed.linearizable {
-            true => self.linearizable.confirm().await,
+            true => self.confirm(&self.linearizable).await,
             false => Ok(()),
         };
         let lease = match needed.lease {
-            true => self.lease.confirm().await,
+            true => self.confirm(&self.lease).await,
             false => Ok(()),
         };
         // A revision that this replica has not seen may exist: catch up once before refusing it.
@@ -221,7 +224,12 @@ impl Reader {
             let node = self.replica.node;
             return Err(ReadError::Unavailable(format!("node {node} is slow, and is behind")));
         }
-        self.linearizable.confirm().await
+        unless_lagging(&self.replica, REVISION_LAG_MAX, self.linearizable.confirm()).await?
+    }
+
+    /// Waits for a round on behalf of a read that the leader could answer instead.
+    async fn confirm(&self, rounds: &ReadRounds) -> Result<(), ReadError> {
+        unless_lagging(&self.replica, NEWEST_LAG_MAX, rounds.confirm()).await?
     }
 
     /// One call of the state machine for all requests whose round has succeeded.

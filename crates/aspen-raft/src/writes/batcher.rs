@@ -12,6 +12,7 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftErr
 use tokio::sync::{mpsc, oneshot};
 
 use crate::adapter::types::{EncodedBatch, Replies, TypeConfig};
+use crate::flow::throttle;
 use crate::pacer::Pacer;
 use crate::replica::Replica;
 use crate::writes::entry_timelines::EntryTimelines;
@@ -51,11 +52,13 @@ pub(crate) struct Batcher {
     held: Option<WaitingProposals>,
     /// Deferred until then, for others to share its entry.
     deferred: Option<(WaitingProposals, Instant)>,
+    /// When the last batch was gathered.
+    gathered_at: Instant,
 }
 
 impl Batcher {
     pub(crate) fn new(replica: Arc<Replica>, queue: mpsc::Receiver<WaitingProposals>) -> Self {
-        Self { replica, queue, held: None, deferred: None }
+        Self { replica, queue, held: None, deferred: None, gathered_at: runtime::now() }
     }
 
     pub(crate) async fn run(mut self) {
@@ -63,9 +66,14 @@ impl Batcher {
         let mut under_way_bytes = 0;
         let mut pacer = Pacer::new(EAGER_ENTRIES, self.replica.options.batches_in_flight_max);
         let mut next = None;
+        let replica = self.replica.clone();
         loop {
             let has_room = under_way.len() < EAGER_ENTRIES || under_way_bytes < ENTRY_WINDOW_BYTES;
-            let start = pacer.start(under_way.len());
+            let in_flight = under_way.len();
+            let start = async {
+                replica.throttle.ready(in_flight).await;
+                pacer.start(in_flight).await;
+            };
             tokio::select! {
                 biased;
                 Some(len_bytes) = under_way.next() => under_way_bytes -= len_bytes,
@@ -75,6 +83,7 @@ impl Batcher {
                 },
                 () = start, if next.is_some() && has_room => {
                     let Some(first) = next.take() else { continue };
+                    let Some(first) = self.refuse_if_overdue(first) else { continue };
                     let batch = self.gather(first);
                     let len_bytes: usize = batch.iter().map(|waiting| waiting.len_bytes).sum();
                     under_way_bytes += len_bytes;
@@ -111,10 +120,31 @@ impl Batcher {
         self.held.take().or_else(|| self.queue.try_recv().ok())
     }
 
+    /// Refuses proposals that have been throttled for too long. A timeout would leave their outcome
+    /// unknown, and their retries would add to the load.
+    fn refuse_if_overdue(&self, waiting: WaitingProposals) -> Option<WaitingProposals> {
+        let limit = self.replica.options.proposal_timeout() / 5 * 2;
+        let is_throttled = self.replica.throttle.pause().entry_bytes.is_some();
+        if !is_throttled || waiting.queued_at.elapsed() < limit {
+            return Some(waiting);
+        }
+        let ms = limit.as_millis();
+        let detail = format!("writes arrive faster than they can be stored; waited {ms} ms");
+        let results = vec![Err(not_applied(WriteFailure::Overloaded(detail))); waiting.count()];
+        let _ = waiting.answer.send(results);
+        None
+    }
+
     /// Takes everything that waits, up to the bounds of a batch.
     fn gather(&mut self, first: WaitingProposals) -> Vec<WaitingProposals> {
-        let options = &self.replica.options;
-        let (count_max, bytes_max) = (options.batch_proposals_max, options.batch_bytes_max);
+        let (options, pause) = (&self.replica.options, self.replica.throttle.pause());
+        if let Some((follower, until)) = pause.follower {
+            let waited = until.saturating_duration_since(first.queued_at.max(self.gathered_at));
+            self.replica.counters.slowdowns.count_follower(follower, waited);
+        }
+        self.gathered_at = runtime::now();
+        let count_max = options.batch_proposals_max;
+        let bytes_max = options.batch_bytes_max.min(pause.entry_bytes.unwrap_or(usize::MAX));
         let (mut count, mut len_bytes) = (first.count(), first.len_bytes);
         let mut batch = vec![first];
         while !runtime::buggify("raft-batch-alone")
@@ -153,6 +183,7 @@ async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
     let expected = proposals.len() + extended.len();
     let replies = match encode_batch(proposals, extended) {
         Ok(batch) => {
+            throttle::charge(&replica, batch.bytes.len());
             let batch = EncodedBatch { timelines: EntryTimelines::new(timelines), ..batch };
             replicate(&replica, batch).await.and_then(|replies| check(replies, expected))
         }

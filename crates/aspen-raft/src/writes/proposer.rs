@@ -131,7 +131,8 @@ impl Proposer {
         let timeout = self.replica.options.proposal_timeout();
         let impatient = runtime::buggify("raft-proposal-times-out");
         let timeout = if impatient { Duration::from_millis(1) } else { timeout };
-        let error = match runtime::timeout(timeout, answer).await {
+        // On a slow link, the caller's retry would queue a second copy behind the first.
+        let error = match self.replica.standing.replication.timeout(timeout, answer).await {
             Ok(Ok(results)) => return results,
             Ok(Err(_)) => WriteFailure::Unavailable("the group has stopped".into()),
             Err(_) => {

@@ -1,5 +1,6 @@
 //! Proposals that wait for a log entry, and the bytes that they add to it.
 
+use aspen_core::runtime::{self, Instant};
 use aspen_core::trace::Timeline;
 use aspen_core::{Command, Proposal, Transaction};
 use aspen_storage::state::apply::ExtendedProposal;
@@ -27,6 +28,7 @@ pub(crate) struct WaitingProposals {
     pub(crate) answer: oneshot::Sender<WriteResults>,
     pub(crate) permit: InFlightPermit,
     pub(crate) timeline: Option<Timeline>,
+    pub(crate) queued_at: Instant,
 }
 
 impl WaitingProposals {
@@ -37,7 +39,15 @@ impl WaitingProposals {
     ) -> Self {
         let len_bytes = proposals.iter().map(proposal_len_bytes).sum();
         let timeline = Timeline::current();
-        Self { proposals, extended: None, len_bytes, answer, permit, timeline }
+        Self {
+            proposals,
+            extended: None,
+            len_bytes,
+            answer,
+            permit,
+            timeline,
+            queued_at: runtime::now(),
+        }
     }
 
     /// One extended proposal, whose command is encoded in `command_bytes`.

@@ -6,6 +6,7 @@ mod log_double;
 mod network;
 mod read_index;
 mod replica;
+mod state_double;
 mod wire;
 
 mod appends;
@@ -13,6 +14,7 @@ mod basics;
 mod extended;
 mod failover;
 mod faults;
+mod flow;
 mod full_disk;
 mod joint;
 mod leases;

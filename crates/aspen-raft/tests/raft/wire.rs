@@ -20,6 +20,7 @@ pub(crate) const SNAPSHOT_FINISH: u8 = 8;
 pub(crate) const PIPELINED_APPEND: u8 = 12;
 pub(crate) const SNAPSHOT_ANY_ORDER: u8 = 13;
 pub(crate) const READ_INDEX_WITH_VOTE: u8 = 14;
+pub(crate) const APPLY_RATE: u8 = 16;
 
 /// Term, leader, index.
 pub(crate) type LogId = (u64, u64, u64);
