@@ -103,6 +103,14 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} is slow ({{ $labels.cause }})."
 
+      - alert: AspenWritesSlowed
+        expr: rate(aspen_write_throttle_seconds_total[5m]) > 0.25
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} keeps slowing writes ({{ $labels.cause }})."
+
       # A restart of every node in turn changes each group's leader about twice.
       - alert: AspenLeaderChanges
         expr: increase(aspen_raft_leader_changes_total[15m]) > 3 + 2 * aspen_raft_groups
@@ -265,6 +273,15 @@ groups:
           severity: critical
         annotations:
           summary: "The next restore point of {{ $labels.job }} is {{ $value | humanizeDuration }} overdue."
+
+      # A job that keeps failing looks healthy during each new attempt.
+      - alert: AspenBackupFailing
+        expr: max by (job) (avg_over_time(aspen_backup_failing[10m])) > 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backups of {{ $labels.job }} cannot be written, read or pruned."
 
       - alert: AspenBackupGap
         expr: increase(aspen_backup_gaps_total[1h]) > 0

@@ -6,6 +6,7 @@ mod deprecated;
 mod disk_checks;
 #[cfg(feature = "etcd")]
 mod etcd_metrics;
+mod flow_metrics;
 mod group_metrics;
 mod http;
 mod integrity_metrics;

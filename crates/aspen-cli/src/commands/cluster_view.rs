@@ -6,6 +6,7 @@ pub(super) mod resize;
 mod shards;
 
 use aspen_client::version::with_commit;
+use aspen_core::request::health::Ailment;
 use aspen_core::{ClusterStatus, GroupMetrics, GroupRole, LogIndex, NodeId, NodeState, NodeStatus};
 use serde_json::{Map, Value as Json, json};
 
@@ -35,7 +36,10 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     output.table(NODE_COLUMNS, rows)?;
     shards::table(status, output)?;
     output.table(GROUP_COLUMNS, status.groups.iter().map(|group| group_row(&group.metrics)))?;
-    sample.sick().try_for_each(|(_, problem)| output.line(format!("sick: {problem}")))?;
+    for (ailment, problem) in sample.sick() {
+        let label = if ailment.cause == Ailment::WRITES_SLOWED { "busy" } else { "sick" };
+        output.line(format!("{label}: {problem}"))?;
+    }
     placement::lines(status, output)?;
     sample.resize.iter().try_for_each(|it| resize::under_way(it, output))?;
     sample.backup_state().iter().try_for_each(|state| output.line(format!("backup: {state}")))?;

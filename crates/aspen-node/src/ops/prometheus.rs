@@ -28,7 +28,7 @@ enum Values {
     Gauges(Vec<(Labels, Number)>),
     Counters(Vec<(Labels, u64)>),
     /// A counter of time.
-    Seconds(Duration),
+    Seconds(Vec<(Labels, Duration)>),
     Histograms(Vec<(Labels, DurationCounts)>),
 }
 
@@ -90,7 +90,16 @@ impl Family {
 
     /// A counter of time, in seconds.
     pub(crate) fn seconds(name: &'static str, help: &str, total: Duration) -> Self {
-        Self { name, help: help.to_owned(), values: Values::Seconds(total) }
+        Self::labelled_seconds(name, help, [(Labels::new(), total)])
+    }
+
+    /// The same with labels.
+    pub(crate) fn labelled_seconds(
+        name: &'static str,
+        help: &str,
+        values: impl IntoIterator<Item = (Labels, Duration)>,
+    ) -> Self {
+        Self { name, help: help.to_owned(), values: Values::Seconds(values.into_iter().collect()) }
     }
 
     /// Durations in seconds.
@@ -128,9 +137,10 @@ impl Family {
             Values::Counters(values) => values.iter().try_for_each(|(labels, value)| {
                 metric.encode_family(labels)?.encode_counter::<NoLabelSet, _, f64>(value, None)
             }),
-            Values::Seconds(total) => {
-                metric.encode_counter::<NoLabelSet, _, f64>(&total.as_secs_f64(), None)
-            }
+            Values::Seconds(values) => values.iter().try_for_each(|(labels, total)| {
+                let seconds = total.as_secs_f64();
+                metric.encode_family(labels)?.encode_counter::<NoLabelSet, _, f64>(&seconds, None)
+            }),
             Values::Histograms(values) => values.iter().try_for_each(|(labels, value)| {
                 let (sum, count) = (value.sum_seconds, value.count());
                 let mut metric = metric.encode_family(labels)?;

@@ -13,13 +13,15 @@ use crate::core::is_stall;
 use crate::disk_guard::DiskLevel;
 
 /// All are exported from the start, so that a healthy node reports 0 for each.
-const CAUSES: [&str; 6] = [
+const CAUSES: [&str; 8] = [
     Ailment::LOG_STALLED,
     Ailment::APPLY_STALLED,
     Ailment::READ_STALLED,
     Ailment::SLOW_DISK,
     Ailment::STARVED,
     Ailment::DISK_FULL,
+    Ailment::WRITES_SLOWED,
+    Ailment::APPLY_LAG,
 ];
 
 /// The state of a node at one moment.

@@ -161,6 +161,7 @@ impl Monitor {
         families.extend(self.request_metrics());
         families.extend(contention_metrics::families(&core.contention));
         families.extend(raft_metrics(core.host.host_metrics()));
+        families.extend(super::flow_metrics::families(&core.host));
         families.extend(self.log_metrics());
         let usage = self.disk.usage().await;
         #[cfg(feature = "etcd")]

@@ -29,8 +29,8 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
 const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json");
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
-/// tests in `src/ops/` and the process tests of damage have them.
-const OF_RARE_STATES: [&str; 9] = [
+/// tests in `src/ops/`, those of flow control and the process tests of damage have them.
+const OF_RARE_STATES: [&str; 10] = [
     "aspen_ailing",
     "aspen_groups_disputed",
     "aspen_replica_repairs_total",
@@ -40,6 +40,7 @@ const OF_RARE_STATES: [&str; 9] = [
     "aspen_raft_groups_without_leader",
     "aspen_raft_unapplied_entries",
     "aspen_transaction_lock_rejections_total",
+    "aspen_write_throttle_seconds_total",
 ];
 
 fn alert_expressions() -> Vec<String> {

@@ -68,6 +68,16 @@ fn sickness((ailment, problem): (&Ailment, String)) -> Finding {
         Ailment::STARVED => ("starved", "check that node's CPU limit, its load and swapping"),
         Ailment::DISK_FULL => ("disk_full", "free up space or enlarge the disk"),
         Ailment::CERTIFICATE => ("certificate", "renew the file; no restart is needed"),
+        Ailment::APPLY_LAG => (
+            "lag",
+            "do not restart another node until it has caught up; if the lag grows, check its disk \
+             and CPU, or write less",
+        ),
+        Ailment::WRITES_SLOWED => {
+            let action = "this is normal during a bulk load; to write faster, use faster disks, \
+                          or add nodes and shards";
+            return Note.of("writes_slowed", problem, action);
+        }
         _ => ("ailing", "read that node's log"),
     };
     let severity = if ailment.is_severe { Critical } else { Warning };

@@ -42,7 +42,7 @@ fn plan_growth(sample: &mut ClusterSample) {
 #[test]
 fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
     type Fault = fn(&mut ClusterSample);
-    let faults: [(Fault, &str, u8); 21] = [
+    let faults: [(Fault, &str, u8); 23] = [
         (|it| it.status.nodes[2].state = NodeState::Offline, "offline", 6),
         (|it| it.status.groups[1].metrics.role = GroupRole::Candidate, "no_leader", 3),
         (|it| it.status.groups.truncate(2), "no_majority", 3),
@@ -57,6 +57,8 @@ fn each_fault_of_a_cluster_has_its_finding_and_exit_code() {
         (fall_behind, "lag", 6),
         (|sample| ail(sample, "apply_stalled", true), "stalled", 3),
         (|sample| ail(sample, "slow_disk", false), "slow_disk", 6),
+        (|sample| ail(sample, "apply_lag", false), "lag", 6),
+        (|sample| ail(sample, "writes_slowed", false), "writes_slowed", 0),
         (|sample| ail(sample, "starved", false), "starved", 6),
         (|sample| ail(sample, "disk_full", true), "disk_full", 3),
         (|sample| ail(sample, "of_a_later_version", false), "ailing", 6),
