@@ -18,7 +18,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use crate::adapter::entry_cache::fitting;
-use crate::adapter::log_end::LogEnd;
+use crate::adapter::log_end::{LogEnd, end_of};
 use crate::adapter::peer_link::{PeerLink, RpcResult, malformed};
 use crate::adapter::snapshot_data::SnapshotData;
 use crate::adapter::types::{
@@ -26,6 +26,7 @@ use crate::adapter::types::{
 };
 use crate::adapter::wire::Malformed;
 use crate::health::standing::Standing;
+use crate::health::survey::Survey;
 use crate::host_metrics::HostCounters;
 use crate::options::RaftOptions;
 use crate::peers::append_stream::{self, AppendAnswer};
@@ -93,6 +94,7 @@ impl PeerFactory {
                 target: NodeId::new(target),
                 transport: self.transport.clone(),
                 counters: self.counters.clone(),
+                replication: self.standing.replication.clone(),
             },
             append_timeout,
             options: self.options.clone(),
@@ -181,6 +183,11 @@ impl Peer {
             let error = TransportError::Unreachable { node: self.link.target, detail };
             return Err(self.link.rpc_error(kind, error));
         }
+        if !request.entries.is_empty()
+            && self.retained_log.take_interruption(self.link.target, end_of(request.prev_log_id))
+        {
+            return Err(self.entries_purged(kind));
+        }
         let count = match runtime::buggify("raft-append-one-entry") {
             true => request.entries.len().min(1),
             false => fitting(request.entries.iter(), APPEND_BYTES_MAX).count(),
@@ -191,8 +198,32 @@ impl Peer {
         let (vote, previous, len_bytes) = (request.vote, request.prev_log_id, payload.len());
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let (link, timeout) = (self.link.clone(), self.append_timeout);
-        let call = async move { link.call(Lane::Consensus, kind, payload, timeout).await };
+        let call =
+            async move { link.call(Lane::Consensus, kind, payload, timeout, count > 0).await };
         Ok((SentAppend { kind, vote, previous, last, is_cut, len_bytes }, Box::pin(call)))
+    }
+
+    fn entries_purged(&self, kind: MessageKind) -> RPCError<TypeConfig> {
+        let detail = "the entries that it needs are being purged".to_owned();
+        self.link.rpc_error(kind, TransportError::Unreachable { node: self.link.target, detail })
+    }
+
+    /// Checks that the follower is up, and that the log still continues from a snapshot. A file
+    /// built for an absent follower would use up the retained log before its transfer begins.
+    async fn check_snapshot_target(&self, last: Option<LogId>) -> RpcResult<()> {
+        let (kind, timeout) = (MessageKind::Survey, self.options.append_timeout());
+        let ping = message::encode(&Survey::default()).map_err(malformed)?;
+        match self.link.call(Lane::Consensus, kind, ping, timeout, false).await {
+            // Older versions reject a survey.
+            Ok(_)
+            | Err(TransportError::Rejected { rejection: PeerRejection::Malformed(_), .. }) => {}
+            Err(error) => return Err(self.link.rpc_error(kind, error)),
+        }
+        if self.retained_log.is_purged(end_of(last)) {
+            Err(self.entries_purged(kind))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns whether to send appends before earlier ones are answered.
@@ -299,10 +330,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let sender =
             SnapshotSender::new(self.link.clone(), self.options.clone(), self.retained_log.clone());
         let last = snapshot.meta.last_log_id;
+        let transfer = async {
+            self.check_snapshot_target(last).await?;
+            sender.send(vote, snapshot, &self.pacing).await
+        };
         let answered = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            sent = sender.send(vote, snapshot, &self.pacing) => sent?,
+            sent = transfer => sent?,
+            never = self.retained_log.hold(self.link.target) => match never {},
         };
         // openraft counts an installed snapshot as an acknowledgement of the entries in it.
         if answered == vote {

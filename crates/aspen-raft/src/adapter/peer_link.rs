@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::{GroupId, Lane, NodeId, PeerRequest, Transport, TransportError, runtime};
 use bytes::Bytes;
 use openraft::RPCTypes;
@@ -25,6 +26,7 @@ pub(crate) struct PeerLink {
     pub(super) target: NodeId,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) counters: Arc<HostCounters>,
+    pub(super) replication: Progress,
 }
 
 impl PeerLink {
@@ -47,20 +49,27 @@ impl PeerLink {
         timeout: Duration,
     ) -> RpcResult<A> {
         let payload = message::encode(question).map_err(malformed)?;
-        let answer = self.call(lane, kind, payload, timeout).await;
+        let answer = self.call(lane, kind, payload, timeout, lane == Lane::Bulk).await;
         message::decode(&answer.map_err(|error| self.rpc_error(kind, error))?).map_err(malformed)
     }
 
+    /// Sends an encoded message. One with data times out only if it makes no progress.
     pub(super) async fn call(
         &self,
         lane: Lane,
         kind: MessageKind,
         payload: Bytes,
         timeout: Duration,
+        has_data: bool,
     ) -> Result<Bytes, TransportError> {
         let request = PeerRequest { group: self.group, kind: kind as u8, payload };
         let began = runtime::now();
-        let answer = self.transport.call(self.target, lane, request, timeout).await;
+        let answer = if has_data {
+            let progress = self.replication.part();
+            self.transport.transfer(self.target, lane, request, timeout, &progress).await
+        } else {
+            self.transport.call(self.target, lane, request, timeout).await
+        };
         if lane == Lane::Consensus {
             self.counters.count_message(began, answer.is_ok());
         }
@@ -101,6 +110,7 @@ fn rpc_type(kind: MessageKind) -> RPCTypes {
         | MessageKind::PipelinedAppend
         | MessageKind::ReadIndex
         | MessageKind::ReadIndexWithVote
+        | MessageKind::ApplyRate
         | MessageKind::Survey => RPCTypes::AppendEntries,
         MessageKind::SnapshotBegin
         | MessageKind::SnapshotAnyOrder

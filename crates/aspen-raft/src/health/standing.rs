@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::{Lane, NodeId, PeerRequest, runtime};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -31,6 +32,8 @@ pub(crate) struct Standing {
     pub(crate) excused: Mutex<BTreeSet<NodeId>>,
     /// Notified now and then while the replica's storage has stalled.
     pub(crate) stalled: Notify,
+    /// Advances while entries or a snapshot cross a slow link to a follower.
+    pub(crate) replication: Progress,
 }
 
 impl Standing {

@@ -14,6 +14,8 @@ use crate::reads::leadership::is_quorum;
 /// A slow leader hands over only to followers that are this many times as fast.
 const FASTER_BY: u32 = 4;
 
+pub(crate) const BROKEN_LINK: &str = "this node cannot reach all members";
+
 /// A leader's view of its group.
 pub(crate) struct Comparison {
     /// The sets of voters: two during a change.
@@ -40,7 +42,7 @@ impl Comparison {
         let rules = [
             (self.faster(), "this node is stalled or slow"),
             (self.followers_where(has_room), "this node's disk is full"),
-            (self.followers_where(reaches_more), "this node cannot reach all members"),
+            (self.followers_where(reaches_more), BROKEN_LINK),
         ];
         rules.into_iter().find(|(successors, _)| !successors.is_empty())
     }

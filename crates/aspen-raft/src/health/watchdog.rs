@@ -8,12 +8,13 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aspen_core::runtime::Instant;
 use aspen_core::{NodeId, runtime};
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::standing::{can_take_over, resign, silent_members};
-use super::successor::Comparison;
+use super::successor::{BROKEN_LINK, Comparison};
 use super::survey::{self, Condition, Conditions, Survey};
 use super::vitals::SLOW;
 use crate::host::RaftHost;
@@ -23,6 +24,9 @@ use crate::replica::Replica;
 
 /// The timer that follows one which was at least this late.
 const WAKE_UP_PROBE: Duration = Duration::from_millis(50);
+
+/// The pause between pings of a member that only the followers reach.
+const PING_PAUSE: Duration = Duration::from_millis(50);
 
 /// A group that this node leads.
 struct LedGroup {
@@ -127,14 +131,41 @@ async fn round(mut groups: Vec<LedGroup>) {
     // better connected. So the leader pings again, for as long as the followers do.
     let missing = troubled.iter().map(|group| (*group, &group.members & &lost));
     let ping = Survey::default();
-    let (conditions, returned) =
-        join(ask_each(voters, &survey, Duration::ZERO), ask_each(missing, &ping, SLOW)).await;
+    let surveying = async { (ask_each(voters, &survey, Duration::ZERO).await, runtime::now()) };
+    let ((conditions, surveyed), returned) = join(surveying, ask_each(missing, &ping, SLOW)).await;
     lost.retain(|node| !returned.contains_key(node));
-    for group in &groups {
-        match group.comparison(&lost, &conditions).successors() {
-            Some((successors, reason)) => group.hand_over(&successors, reason),
-            None => group.replica.standing.excused.lock().clone_from(&group.silent),
+    let (cut_off, others): (Vec<_>, Vec<_>) =
+        groups.iter().partition(|group| group.has_broken_link(&lost, &conditions));
+    others.iter().for_each(|group| group.decide(&lost, &conditions));
+    confirm_lost(&cut_off, &mut lost, &conditions, surveyed).await;
+    cut_off.iter().for_each(|group| group.decide(&lost, &conditions));
+}
+
+/// Gives the members that a follower has reached the time to answer this leader too. A node that
+/// returns reconnects to its peers one by one, and pings fail at once until then.
+async fn confirm_lost(
+    groups: &[&LedGroup],
+    lost: &mut BTreeSet<NodeId>,
+    conditions: &Conditions,
+    surveyed: Instant,
+) {
+    let Some(LedGroup { replica, .. }) = groups.first() else { return };
+    let end = surveyed + 2 * replica.options.vote_timeout();
+    loop {
+        // A member that is connected is merely overloaded, and would be so for any leader.
+        lost.retain(|node| !replica.transport.is_connected(*node));
+        for group in groups {
+            let heard = &group.silent - &silent_members(&group.replica);
+            lost.retain(|node| !heard.contains(node));
         }
+        let left = end.saturating_duration_since(runtime::now());
+        if left < PING_PAUSE || !groups.iter().any(|group| group.has_broken_link(lost, conditions))
+        {
+            return;
+        }
+        runtime::sleep(PING_PAUSE).await;
+        let answered = survey::ask_within(replica, lost, &Survey::default(), left).await;
+        lost.retain(|node| !answered.contains_key(node));
     }
 }
 
@@ -167,10 +198,18 @@ async fn ask_each<'a>(
 
 /// Returns whether a follower would lead a group no worse than this leader.
 pub(crate) async fn would_lead_as_well(replica: &Arc<Replica>, node: NodeId) -> bool {
+    let last_log = replica.metrics().last_log;
     let groups = [LedGroup::of(replica.clone())];
     let lost = find_lost(&groups).await;
     let survey = Survey { nodes: groups[0].members.clone(), syncs: true };
     let conditions = survey::ask(replica, &BTreeSet::from([node]), &survey).await;
+    // On a slow link, even a few entries outlast a transfer of the lead, and an election follows.
+    let moved = replica.standing.replication.last();
+    let matched = replica.metrics().replication.get(&node).and_then(|progress| progress.matched);
+    if matched < last_log && moved.is_some_and(|at| at.elapsed() < replica.options.append_timeout())
+    {
+        return false;
+    }
     match conditions.get(&node) {
         Some(Some(other)) => groups[0].comparison(&lost, &conditions).is_as_good(other),
         Some(None) => true,
@@ -221,6 +260,17 @@ impl LedGroup {
             self.voters(lost).into_iter().filter_map(condition_of).collect();
         let (configs, members) = (self.configs.clone(), self.members.clone());
         Comparison { configs, members, own, sickness: stall.max(vitals.slowness()), followers }
+    }
+
+    fn has_broken_link(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) -> bool {
+        matches!(self.comparison(lost, conditions).successors(), Some((_, BROKEN_LINK)))
+    }
+
+    fn decide(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) {
+        match self.comparison(lost, conditions).successors() {
+            Some((successors, reason)) => self.hand_over(&successors, reason),
+            None => self.replica.standing.excused.lock().clone_from(&self.silent),
+        }
     }
 
     /// Picks a successor with the longest log. Ties spread the groups over the nodes.

@@ -26,7 +26,7 @@ use crate::peers::message::MessageKind;
 const APPENDS_IN_FLIGHT_MAX: usize = 128;
 
 /// No further append is sent while this many bytes are unanswered. More raises the throughput over
-/// long distances; less lets a slow link deliver them all within `append_timeout_ms`.
+/// long distances; less holds less memory for a slow follower.
 const APPEND_WINDOW_BYTES: usize = 2 * 1024 * 1024;
 
 /// What one request in a stream is answered.

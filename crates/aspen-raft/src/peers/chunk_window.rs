@@ -14,8 +14,8 @@ const _: () = assert!(CHUNK_BYTES_MAX + 1024 < aspen_core::MESSAGE_BYTES_MAX);
 /// How many chunks may be in flight: 160 MiB/s at a round trip of 50 ms.
 pub(crate) const CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
-/// The window grows only while chunks take less than this. Concurrent chunks share the bandwidth,
-/// so on a slow link a full window would make all of them time out.
+/// The window grows only while chunks take less than this. On a slow link, more of them would only
+/// wait in memory.
 const CHUNK_TIME_TARGET: Duration = Duration::from_millis(500);
 
 /// Calls `transfer` for each chunk of a file, with up to `window_max` calls in flight. Stops at the

@@ -30,6 +30,9 @@ const SIMULATED_CHUNKS: u64 = 12;
 /// The size of the chunks is fixed at the start, and must allow for a higher rate later.
 const PACED_CHUNK_BYTES_MIN: usize = 128 * 1024;
 
+/// An installation reports no progress, so it gets one `install_timeout_ms` for this many bytes.
+const BYTES_PER_INSTALL_TIMEOUT: u64 = 256 * 1024 * 1024;
+
 type SendResult<T> = Result<T, StreamingError<TypeConfig>>;
 
 /// One transfer. It ends with the follower's answer or with an error after which openraft starts a
@@ -77,7 +80,7 @@ impl SnapshotSender {
         self.send_chunks(&file, needed, &throttle).await?;
         // A comparison may have ended during the transfer.
         check_undisputed(&*state)?;
-        let answered = self.finish(&vote).await?;
+        let answered = self.finish(&vote, file.len_bytes).await?;
         self.link.counters().count_snapshot_sent(file.len_bytes);
         Ok(answered)
     }
@@ -131,10 +134,11 @@ impl SnapshotSender {
         self.ask::<_, ()>(MessageKind::SnapshotAnyOrder, &self.transfer).await.is_ok()
     }
 
-    async fn finish(&self, sent: &Vote) -> SendResult<Vote> {
+    async fn finish(&self, sent: &Vote, len_bytes: u64) -> SendResult<Vote> {
         let (lane, kind) = (Lane::Bulk, MessageKind::SnapshotFinish);
         let question = SnapshotFinish { transfer: self.transfer };
-        let timeout = self.options.install_timeout();
+        let timeouts = u32::try_from(1 + len_bytes / BYTES_PER_INSTALL_TIMEOUT).unwrap_or(u32::MAX);
+        let timeout = self.options.install_timeout().saturating_mul(timeouts);
         let vote: WireVote =
             self.link.ask(lane, kind, &question, timeout).await.map_err(streaming_error)?;
         let vote = vote.into();

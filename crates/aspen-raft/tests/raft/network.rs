@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::{
     Lane, NodeId, PeerHandler, PeerRejection, PeerRequest, Transport, TransportError, runtime,
 };
@@ -40,6 +41,8 @@ struct State {
     cut: BTreeSet<(NodeId, NodeId)>,
     delay: Duration,
     delay_of: BTreeMap<u8, Duration>,
+    bytes_per_second: Option<usize>,
+    stays_connected: bool,
     drop_percent: u64,
     drop_percent_of: BTreeMap<u8, u64>,
     interceptor: Option<Interceptor>,
@@ -103,6 +106,15 @@ impl TestNetwork {
 
     pub(crate) fn heal(&self) {
         self.state.lock().unwrap().cut.clear();
+    }
+
+    /// Reports every peer as connected, even if its messages are lost.
+    pub(crate) fn keep_connected(&self) {
+        self.state.lock().unwrap().stays_connected = true;
+    }
+
+    pub(crate) fn set_bytes_per_second(&self, rate: usize) {
+        self.state.lock().unwrap().bytes_per_second = Some(rate);
     }
 
     pub(crate) fn set_delay(&self, delay: Duration) {
@@ -231,16 +243,39 @@ impl TestTransport {
 
 #[async_trait]
 impl Transport for TestTransport {
+    fn is_connected(&self, _target: NodeId) -> bool {
+        self.network.state.lock().unwrap().stays_connected
+    }
+
     async fn call(
+        &self,
+        target: NodeId,
+        lane: Lane,
+        request: PeerRequest,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        self.transfer(target, lane, request, timeout, &Progress::default()).await
+    }
+
+    async fn transfer(
         &self,
         target: NodeId,
         _lane: Lane,
         request: PeerRequest,
         timeout: Duration,
+        progress: &Progress,
     ) -> Result<Bytes, TransportError> {
         assert!(request.payload.len() < aspen_core::MESSAGE_BYTES_MAX);
         let timeout_ms = timeout.as_millis() as u64;
-        match runtime::timeout(timeout, self.exchange(target, request)).await {
+        let rate = self.network.state.lock().unwrap().bytes_per_second;
+        let exchange = async {
+            for _ in 0..rate.map_or(0, |rate| request.payload.len() / rate) {
+                runtime::sleep(Duration::from_secs(1)).await;
+                progress.advance();
+            }
+            self.exchange(target, request).await
+        };
+        match progress.timeout(timeout, exchange).await {
             Err(_) => Err(TransportError::Timeout { node: target, timeout_ms }),
             Ok(None) => {
                 let detail = "cut".to_owned();

@@ -125,6 +125,53 @@ async fn the_lead_moves_to_the_node_that_reaches_everybody() {
     assert!(!cluster.group(bridge).would_lead_as_well(NodeId::new(leader)).await);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_leader_stays_if_a_returning_node_reconnects_to_a_follower_first() {
+    let (cluster, leader, [away, _]) = three().await;
+    let term = cluster.group(leader).term();
+    cluster.network.isolate(NodeId::new(away));
+    runtime::sleep(FAILOVER_MAX).await;
+    cluster.network.heal();
+    cluster.network.cut_one_way(NodeId::new(leader), NodeId::new(away));
+    runtime::sleep(Duration::from_millis(800)).await;
+    cluster.network.heal();
+    runtime::sleep(FAILOVER_MAX).await;
+    assert_eq!(cluster.group(leader).term(), term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_stays_if_a_member_is_connected_but_does_not_answer_it() {
+    let (cluster, leader, [busy, _]) = three().await;
+    let term = cluster.group(leader).term();
+    cluster.network.keep_connected();
+    cluster.network.cut_one_way(NodeId::new(leader), NodeId::new(busy));
+    runtime::sleep(2 * FAILOVER_MAX).await;
+    assert_eq!(cluster.group(leader).term(), term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_outlasts_every_timeout_on_a_slow_link_is_replicated() {
+    let (cluster, leader, _) = three().await;
+    let term = cluster.group(leader).term();
+    cluster.network.set_bytes_per_second(10_000);
+    write(&cluster.group(leader), put("k", &"v".repeat(300_000))).await.unwrap();
+    assert_eq!(cluster.group(leader).term(), term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_is_not_offered_the_lead_while_its_entries_cross_a_slow_link() {
+    let (cluster, leader, [follower, _]) = three().await;
+    let (group, writer) = (cluster.group(leader), cluster.group(leader));
+    cluster.network.set_bytes_per_second(10_000);
+    let writing =
+        runtime::spawn(async move { write(&writer, put("k", &"v".repeat(100_000))).await });
+    runtime::sleep(FAILOVER_MAX).await;
+    assert!(!group.would_lead_as_well(NodeId::new(follower)).await);
+    writing.await.unwrap().unwrap();
+    cluster.converge().await;
+    assert!(group.would_lead_as_well(NodeId::new(follower)).await);
+}
+
 /// The followers stall too, so the leader stays.
 #[tokio::test(start_paused = true)]
 async fn an_outage_does_not_count_against_a_lease() {
