@@ -46,8 +46,13 @@ pub enum BackupError {
 impl BackupError {
     /// An error of a file, with what was to be done.
     pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
-        let what = what.into();
-        move |source| Self::Io { what, source }
+        let mut what = what.into();
+        move |source| {
+            if source.kind() == io::ErrorKind::ReadOnlyFilesystem {
+                what.push_str(" (under systemd, add the directory to ReadWritePaths)");
+            }
+            Self::Io { what, source }
+        }
     }
 
     /// Adds the name of the file to an error that reports damage.

@@ -1,18 +1,34 @@
 //! Files and directories of backups, on a local disk or in object storage.
 
+mod failure;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use self::failure::StorageFailure;
 use crate::{BackupError, NewFile};
 
 /// A store of whole objects, named by URLs. Every method except `create` blocks.
 ///
 /// Errors of the kinds `NotFound`, `PermissionDenied` and `InvalidInput` are permanent.
+/// [`StorageFailure::error`] creates more specific ones.
 pub trait ObjectStorage: Send + Sync {
     /// Returns the names of the objects and prefixes directly below `url`.
     fn list(&self, url: &str) -> io::Result<Vec<String>>;
+
+    /// Returns the first `count_max` names of [`Self::list`], in ascending order, that start with
+    /// `prefix` and sort after `after`. Override it if the server can filter.
+    fn list_from(
+        &self,
+        url: &str,
+        prefix: &str,
+        after: &str,
+        count_max: usize,
+    ) -> io::Result<Vec<String>> {
+        Ok(select(self.list(url)?, prefix, after, count_max))
+    }
 
     /// Opens an object, and returns it with its length in bytes.
     fn open(&self, url: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
@@ -101,7 +117,23 @@ impl Location {
         if !self.is_remote() {
             return Ok(self.path.is_dir());
         }
-        Ok(self.url().ends_with('/') || !self.list()?.is_empty())
+        Ok(self.url().ends_with('/') || !self.list_from("", "", 1)?.is_empty())
+    }
+
+    /// Returns whether a file or object has this name, ignoring a URL's trailing slash. An object
+    /// can share its name with a directory, and some servers then list nothing below it.
+    pub fn is_file(&self) -> Result<bool, BackupError> {
+        let Some(storage) = &self.storage else { return Ok(self.path.is_file()) };
+        match storage.open(self.url().trim_end_matches('/')) {
+            // Some servers present a directory as an empty object.
+            Ok((_, len_bytes)) => Ok(len_bytes > 0),
+            Err(error) => match StorageFailure::of(&error) {
+                StorageFailure::Archived => Ok(true),
+                // A policy for `prefix/*` does not cover `prefix` itself.
+                StorageFailure::Missing | StorageFailure::Denied => Ok(false),
+                _ => Err(self.failed("read")(error)),
+            },
+        }
     }
 
     /// Opens the file, and returns it with its length in bytes.
@@ -116,6 +148,10 @@ impl Location {
         opened.map_err(self.failed("read"))
     }
 
+    pub(crate) fn storage(&self) -> Option<&Arc<dyn ObjectStorage>> {
+        self.storage.as_ref()
+    }
+
     pub(crate) fn list(&self) -> Result<Vec<String>, BackupError> {
         let listed = match &self.storage {
             Some(storage) => storage.list(&self.url()),
@@ -124,6 +160,19 @@ impl Location {
             }),
         };
         listed.map_err(self.failed("read"))
+    }
+
+    /// See [`ObjectStorage::list_from`].
+    pub(crate) fn list_from(
+        &self,
+        prefix: &str,
+        after: &str,
+        count_max: usize,
+    ) -> Result<Vec<String>, BackupError> {
+        let Some(storage) = &self.storage else {
+            return Ok(select(self.list()?, prefix, after, count_max));
+        };
+        storage.list_from(&self.url(), prefix, after, count_max).map_err(self.failed("read"))
     }
 
     pub(crate) fn read_text(&self) -> Option<String> {
@@ -148,10 +197,17 @@ impl Location {
     }
 
     pub(crate) fn failed(&self, verb: &'static str) -> impl FnOnce(io::Error) -> BackupError {
-        move |source| BackupError::Io { what: format!("cannot {verb} {}", self.display()), source }
+        move |source| BackupError::io(format!("cannot {verb} {}", self.display()))(source)
     }
 
     fn url(&self) -> std::borrow::Cow<'_, str> {
         self.path.to_string_lossy()
     }
+}
+
+fn select(mut names: Vec<String>, prefix: &str, after: &str, count_max: usize) -> Vec<String> {
+    names.retain(|name| name.starts_with(prefix) && name.as_str() > after);
+    names.sort();
+    names.truncate(count_max);
+    names
 }
