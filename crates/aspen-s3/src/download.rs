@@ -6,12 +6,13 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectMeta, ObjectStore};
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::bucket::{Bucket, Pending};
+use crate::error::response;
 
 /// Small, because many readers need only the header.
-const FIRST_RANGE_BYTES: u64 = 128 * 1024;
+pub(crate) const FIRST_RANGE_BYTES: u64 = 128 * 1024;
 const RANGE_BYTES: u64 = 8 * 1024 * 1024;
 
 pub(crate) struct Download {
@@ -40,9 +41,23 @@ async fn fetch(
     store: AmazonS3,
     (key, range, if_match): (Path, Range<u64>, Option<String>),
 ) -> object_store::Result<(ObjectMeta, Bytes)> {
+    let is_first = range.start == 0;
     let options = GetOptions::new().with_range(Some(range)).with_if_match(if_match);
-    let response = store.get_opts(&key, options).await?;
-    Ok((response.meta.clone(), response.bytes().await?))
+    let found = match store.get_opts(&key, options).await {
+        // No range fits an empty object.
+        Err(error) if is_first && matches!(response(&error), Some((416, _))) => {
+            let object = store.head(&key).await?;
+            return if object.size == 0 { Ok((object, Bytes::new())) } else { Err(error) };
+        }
+        found => found?,
+    };
+    let (object, len_bytes) = (found.meta.clone(), found.range.end - found.range.start);
+    let bytes = found.bytes().await?;
+    if bytes.len() as u64 != len_bytes {
+        let source = "the body does not match its Content-Range".into();
+        return Err(object_store::Error::Generic { store: "S3", source });
+    }
+    Ok((object, bytes))
 }
 
 impl Read for Download {

@@ -8,7 +8,11 @@
 
 mod bucket;
 mod download;
+mod environment;
 mod error;
+mod http;
+mod listing;
+mod multipart;
 mod upload;
 
 use std::path::Path;
@@ -27,8 +31,9 @@ pub const RETRY_FOR_DEFAULT: Duration = Duration::from_secs(600);
 
 /// Returns the location that a local path or an `s3://` URL names. It sends no request.
 ///
-/// Once the server has responded, failed requests are retried for `retry_for`. Until then they are
-/// retried for ten seconds at most, so that a wrong endpoint is reported soon.
+/// Once the server has responded, a request is retried for `retry_for` after its first failure,
+/// and a part of a large upload at least four times. Until then, requests are retried for ten
+/// seconds at most, so that a wrong endpoint is reported soon. Permanent errors end the retries.
 ///
 /// # Errors
 /// If the URL or an `AWS_*` variable is invalid, or there is no tokio runtime.

@@ -1,23 +1,22 @@
 //! The upload of an object: one request if it is small, and otherwise in parts.
 
-use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 
-use aspen_backup::Upload;
+use aspen_backup::{StorageFailure, Upload};
 use aspen_core::runtime;
-use object_store::multipart::{MultipartStore, PartId};
+use bytes::Bytes;
+use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{MultipartId, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{ObjectStore, ObjectStoreExt, PutMode};
 
-use crate::bucket::{Bucket, Pending};
+use crate::bucket::Bucket;
+use crate::download::{Download, FIRST_RANGE_BYTES};
+use crate::error::OTHER_WRITER;
+use crate::multipart::Multipart;
 
 /// Some services require parts of equal size.
 const PART_BYTES: usize = 16 * 1024 * 1024;
-
-/// S3's limit, which allows objects of 156 GiB.
-const UPLOAD_PARTS_MAX: usize = 10_000;
-const PARTS_IN_FLIGHT: usize = 2;
 
 /// A put that takes this much longer than it would at 1 MB/s is sent again, with the full timeout.
 /// One request that hangs would otherwise hold up a continuous backup for minutes.
@@ -28,74 +27,76 @@ pub(crate) struct PartUpload {
     key: Path,
     is_exclusive: bool,
     buffer: Vec<u8>,
-    /// Set from the first part until the upload is complete.
-    id: Option<MultipartId>,
-    in_flight: VecDeque<Pending<PartId>>,
-    parts: Vec<PartId>,
+    sent_bytes: u64,
+    /// Identifies the object: all of a small one, or the start of a large one, whose header has a
+    /// random id or a time.
+    beginning: Bytes,
+    multipart: Option<Multipart>,
 }
 
 impl PartUpload {
     pub(crate) fn new(bucket: Bucket, key: Path, is_exclusive: bool) -> Self {
-        let (buffer, id, in_flight, parts) = Default::default();
-        Self { bucket, key, is_exclusive, buffer, id, in_flight, parts }
+        let (buffer, sent_bytes, beginning, multipart) = Default::default();
+        Self { bucket, key, is_exclusive, buffer, sent_bytes, beginning, multipart }
     }
 
-    fn send_part(&mut self) -> io::Result<()> {
-        let index = self.parts.len() + self.in_flight.len();
-        if index == UPLOAD_PARTS_MAX {
-            let detail = "the backup is too large for one object (UPLOAD_PARTS_MAX)";
-            return Err(io::Error::new(ErrorKind::InvalidInput, detail));
-        }
-        let id = match self.id.clone() {
-            Some(id) => id,
-            None => {
-                self.bucket
-                    .start(self.key.clone(), |store, key| async move {
-                        store.create_multipart(&key).await
-                    })
-                    .wait()?
-            }
-        };
-        self.id = Some(id.clone());
-        self.wait_until_in_flight(PARTS_IN_FLIGHT - 1)?;
-        let bytes = std::mem::replace(&mut self.buffer, Vec::with_capacity(PART_BYTES));
-        let part = (self.key.clone(), id, index, PutPayload::from(bytes));
-        self.in_flight.push_back(self.bucket.start(
-            part,
-            |store, (key, id, index, bytes)| async move {
-                store.put_part(&key, &id, index, bytes).await
-            },
-        ));
-        Ok(())
+    fn take_buffer(&mut self) -> Bytes {
+        self.sent_bytes += self.buffer.len() as u64;
+        std::mem::take(&mut self.buffer).into()
     }
 
-    fn wait_until_in_flight(&mut self, count: usize) -> io::Result<()> {
-        for part in self.in_flight.drain(..self.in_flight.len().saturating_sub(count)) {
-            self.parts.push(part.wait()?);
+    fn send_full_part(&mut self) -> io::Result<()> {
+        let bytes = self.take_buffer();
+        if let Some(multipart) = &mut self.multipart {
+            return multipart.send(bytes);
         }
+        self.beginning = Bytes::copy_from_slice(&bytes[..FIRST_RANGE_BYTES as usize]);
+        let begin = |bucket| Multipart::begin(bucket, self.key.clone(), bytes.clone());
+        self.multipart = Some(self.bucket.negotiate_checksums(begin)?);
         Ok(())
     }
 
     fn put_whole(&mut self) -> io::Result<()> {
-        let bytes = PutPayload::from(std::mem::take(&mut self.buffer));
-        let put = |mode: PutMode| {
-            let object = (self.key.clone(), bytes.clone(), mode);
-            self.bucket.start(object, |store, (key, bytes, mode)| async move {
-                let put = || store.put_opts(&key, bytes.clone(), mode.clone().into());
-                let transfer = Duration::from_micros(bytes.content_length() as u64);
-                match runtime::timeout(FIRST_PUT_TIMEOUT + transfer, put()).await {
-                    Ok(done) => done.map(drop),
-                    Err(_) => put().await.map(drop),
+        self.beginning = self.take_buffer();
+        let send = |mode: PutMode| {
+            let object = (self.key.clone(), self.beginning.clone(), mode);
+            match self.bucket.negotiate_checksums(|bucket| bucket.start(object.clone(), put).wait())
+            {
+                Err(error) if StorageFailure::of(&error) != StorageFailure::Transient => {
+                    self.accept_own_write(error).map(|()| true)
                 }
-            })
+                sent => sent,
+            }
         };
         if self.is_exclusive {
-            match put(PutMode::Create).wait() {
-                Err(error) if error.kind() == ErrorKind::Unsupported => self.require_absent()?,
-                done => return done,
+            if send(PutMode::Create)? {
+                return Ok(());
             }
+            self.require_absent()?;
         }
-        put(PutMode::Overwrite).wait()
+        send(PutMode::Overwrite).map(drop)
+    }
+
+    /// Succeeds if the object is stored despite `error`. After a lost response, the server refuses
+    /// the next attempt because the previous one has succeeded.
+    fn accept_own_write(&self, error: io::Error) -> io::Result<()> {
+        match self.is_stored_object_ours() {
+            Ok(true) => Ok(()),
+            // A bucket without overwrites reports this as a denial.
+            Ok(false) if self.is_exclusive => Err(StorageFailure::Conflict.error(OTHER_WRITER)),
+            Err(outage) if StorageFailure::of(&outage) == StorageFailure::Transient => Err(outage),
+            Ok(false) | Err(_) => Err(error),
+        }
+    }
+
+    fn is_stored_object_ours(&self) -> io::Result<bool> {
+        let mut stored = Download::open(self.bucket.clone(), self.key.clone())?;
+        if stored.object.size != self.sent_bytes {
+            return Ok(false);
+        }
+        let mut beginning = vec![0; self.beginning.len()];
+        stored.read_exact(&mut beginning)?;
+        Ok(self.beginning == beginning)
     }
 
     /// The substitute for a conditional write. It is not atomic.
@@ -103,17 +104,35 @@ impl PartUpload {
         let head =
             self.bucket.start(self.key.clone(), |store, key| async move { store.head(&key).await });
         match head.wait() {
-            Ok(_) => Err(ErrorKind::AlreadyExists.into()),
+            Ok(_) => Err(StorageFailure::Conflict.error(OTHER_WRITER)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
+/// Returns false, without a request, if `AWS_CONDITIONAL_PUT` rules out the mode.
+async fn put(
+    store: AmazonS3,
+    (key, bytes, mode): (Path, Bytes, PutMode),
+) -> object_store::Result<bool> {
+    let send = || store.put_opts(&key, bytes.clone().into(), mode.clone().into());
+    let transfer = Duration::from_micros(bytes.len() as u64);
+    let sent = match runtime::timeout(FIRST_PUT_TIMEOUT + transfer, send()).await {
+        Ok(sent) => sent,
+        Err(_) => send().await,
+    };
+    match sent {
+        Err(object_store::Error::NotImplemented { .. }) => Ok(false),
+        sent => sent.map(|_| true),
+    }
+}
+
 impl Write for PartUpload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() == PART_BYTES {
-            self.send_part()?;
+            self.send_full_part()?;
+            self.buffer.reserve_exact(PART_BYTES);
         }
         self.buffer.write(&bytes[..bytes.len().min(PART_BYTES - self.buffer.len())])
     }
@@ -126,28 +145,12 @@ impl Write for PartUpload {
 
 impl Upload for PartUpload {
     fn publish(mut self: Box<Self>) -> io::Result<()> {
-        let Some(id) = self.id.clone() else { return self.put_whole() };
-        self.send_part()?;
-        self.wait_until_in_flight(0)?;
+        let Some(mut multipart) = self.multipart.take() else { return self.put_whole() };
+        multipart.send(self.take_buffer())?;
+        multipart.wait_until_in_flight(0)?;
         if self.is_exclusive {
             self.require_absent()?;
         }
-        let upload = (self.key.clone(), id, self.parts.clone());
-        let completed = self.bucket.start(upload, |store, (key, id, parts)| async move {
-            store.complete_multipart(&key, &id, parts).await
-        });
-        completed.wait()?;
-        self.id = None;
-        Ok(())
-    }
-}
-
-impl Drop for PartUpload {
-    fn drop(&mut self) {
-        let Some(id) = self.id.take() else { return };
-        let (store, key, _entered) =
-            (self.bucket.store.clone(), self.key.clone(), self.bucket.runtime.enter());
-        // If this fails, the parts stay until a lifecycle rule of the bucket removes them.
-        let _aborting = runtime::spawn(async move { store.abort_multipart(&key, &id).await });
+        multipart.complete().or_else(|error| self.accept_own_write(error))
     }
 }
