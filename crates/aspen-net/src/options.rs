@@ -26,10 +26,11 @@ pub struct NetTimings {
     /// connection; more needs a longer `idle_timeout_ms`.
     pub keep_alive_ms: u64,
     /// How long a connection may be silent before it counts as dead, in milliseconds. Less detects
-    /// a dead peer sooner; more survives longer stalls of a process or a link.
+    /// a dead peer sooner; more survives longer stalls of a process or a link. The accepting side's
+    /// value applies, up to the longest timeout of the dialling side.
     pub idle_timeout_ms: u64,
-    /// How long one attempt to connect may take, in milliseconds. Less fails over sooner; more
-    /// reaches peers over slower links.
+    /// How long a call waits for a connection, in milliseconds. Less fails over sooner. The attempt
+    /// continues for `handshake_timeout_ms`, so a later call reaches a distant peer.
     pub connect_timeout_ms: u64,
     /// The pause after the first failed attempt, in milliseconds; it doubles up to
     /// `backoff_ms_max`. Less finds a restarted peer sooner; more spares the network.
@@ -83,6 +84,11 @@ impl NetTimings {
 
     pub(crate) fn connect_timeout(&self) -> Duration {
         Duration::from_millis(self.connect_timeout_ms)
+    }
+
+    /// Returns how long the dialling side waits for the handshake, and again for the hello.
+    pub(crate) fn dial_timeout(&self) -> Duration {
+        self.handshake_timeout().max(self.connect_timeout())
     }
 
     pub(crate) fn handshake_timeout(&self) -> Duration {

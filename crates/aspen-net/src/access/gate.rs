@@ -11,7 +11,7 @@ use crate::connection::registry::Connections;
 use crate::protocol::Protocol;
 
 /// Refuses connections on members' protocols at the end of the handshake, by their key.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MembershipGate {
     pub(crate) members: Arc<Members>,
     pub(crate) connections: Arc<Connections>,

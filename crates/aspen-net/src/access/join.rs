@@ -40,11 +40,12 @@ pub(crate) async fn ask_to_join(
     options: &JoinOptions,
     timeout: Duration,
 ) -> Result<JoinReply, JoinError> {
+    // Ends before `timeout`, whose error does not say what was tried.
+    let connect_timeout = dialer.timings.connect_timeout().min(timeout / 2);
     let attempt = async {
-        let connect = dialer.connect(peer, Protocol::Join);
-        let connection = runtime::timeout(dialer.timings.connect_timeout(), connect)
+        let connection = dialer
+            .connect(|| Some(peer.clone()), Protocol::Join, connect_timeout)
             .await
-            .map_err(|_| JoinError::Unreachable("the connection attempt timed out".to_owned()))?
             .map_err(|error| JoinError::Unreachable(error.to_string()))?;
         let reply = exchange(&connection, cookie, &request, options).await;
         close(&connection, CloseCode::Done, "done");

@@ -5,15 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse};
-use aspen_core::{ClientRequest, ClientResponse, EndpointKey};
+use aspen_core::{ClientRequest, ClientResponse, EndpointKey, runtime};
 use iroh::Endpoint;
 use parking_lot::Mutex;
 
 use crate::access::hello::Identity;
 use crate::client::batch::Batcher;
 use crate::connection::close::CloseCode;
-use crate::connection::dial::Dialer;
+use crate::connection::deadline::deadline_after;
+use crate::connection::dial::{DialError, Dialer, relay_of};
 use crate::connection::endpoint;
+use crate::connection::paths::{AdvertisedFirst, PeerPath};
 use crate::connection::registry::Connections;
 use crate::connection::resolver::Resolver;
 use crate::connection::slot::ConnectionSlot;
@@ -22,6 +24,9 @@ use crate::{BindError, CallError, ClientNetOptions, NetMetrics, PeerAddress, Sec
 
 /// How many nodes a process calls at a time; nodes without calls and connections make room.
 const CALLED_NODES_MAX: usize = 10_000;
+
+/// How often [`ClientNet::probe`] looks at its connection.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A client's endpoint. Calls from any number of tasks share one connection per node, and batches.
 pub struct ClientNet {
@@ -38,11 +43,18 @@ impl ClientNet {
     pub async fn bind(ticket: &Ticket, options: ClientNetOptions) -> Result<Arc<Self>, BindError> {
         let secret = options.secret.clone().unwrap_or_else(SecretKey::generate);
         let ClientNetOptions { reach, timings, .. } = &options;
-        let endpoint = endpoint::bind_client(&secret, &ticket.peers, reach, timings).await?;
+        let (paths, relay) = (Arc::<AdvertisedFirst>::default(), endpoint::relay_url(reach)?);
+        let (endpoint, standby) =
+            endpoint::bind_client(secret, &ticket.peers, reach, timings, Arc::clone(&paths))
+                .await?;
         let connections = Arc::<Connections>::default();
         let dialer = Arc::new(Dialer {
             endpoint: endpoint.clone(),
-            relay: endpoint::relay_url(&options.reach)?,
+            standby,
+            paths,
+            overrides_relays: relay.is_some()
+                && ticket.peers.iter().all(|peer| relay_of(peer) != relay),
+            relay,
             config: endpoint::dialling_config(&options.timings)?,
             timings: options.timings,
             connections: Arc::clone(&connections),
@@ -51,10 +63,18 @@ impl ClientNet {
             resolver: Resolver::default(),
             identity: Identity::Client { cluster: ticket.cluster, grant: ticket.grant.clone() },
         });
+        // A ticket may hold an address that its node does not advertise, such as a forwarded port.
+        for peer in &ticket.peers {
+            let direct =
+                PeerAddress { endpoint: peer.endpoint, addresses: peer.sockets().collect() };
+            dialer.look_also_at(direct.with_names(peer.names()));
+        }
         Ok(Arc::new(Self { endpoint, connections, batchers: Batchers::new(dialer) }))
     }
 
-    /// Sends a request to a node and waits for its answer, at most `timeout`.
+    /// Sends a request to a node and waits for its answer, at most `timeout`. Within a
+    /// [`Progress::scope`](aspen_core::progress::Progress::scope), that counts from the last
+    /// progress.
     ///
     /// # Errors
     /// See [`CallError`], which says whether the request may have been handled.
@@ -78,6 +98,33 @@ impl ClientNet {
         timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
         self.batchers.batcher(peer)?.request(request, timeout).await
+    }
+
+    /// Connects to a node and returns the path to it. Keeps trying for about `timeout` while the
+    /// node is unreachable or only a relay reaches it.
+    ///
+    /// # Errors
+    /// [`CallError::Unreachable`] or [`CallError::Denied`].
+    pub async fn probe(
+        &self,
+        peer: &PeerAddress,
+        timeout: Duration,
+    ) -> Result<PeerPath, CallError> {
+        let (batcher, deadline) = (self.batchers.batcher(peer)?, deadline_after(timeout));
+        loop {
+            let path = batcher.slot().connection().await.and_then(|connection| {
+                let ended = || DialError::from_closed(&connection, "the connection has ended");
+                PeerPath::of(&connection).ok_or_else(ended)
+            });
+            let may_improve = matches!(
+                path,
+                Ok(PeerPath { is_relayed: true, .. }) | Err(DialError::Unreachable(_))
+            );
+            if !may_improve || runtime::now() >= deadline {
+                return Ok(path?);
+            }
+            runtime::sleep(PROBE_INTERVAL).await;
+        }
     }
 
     /// The endpoint's counters and open connections.

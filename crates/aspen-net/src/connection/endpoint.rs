@@ -1,6 +1,6 @@
 //! The QUIC endpoint and its transport configuration, with values chosen by measurement.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +11,15 @@ use iroh::endpoint::{
     BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
 };
 use iroh::tls::CaTlsConfig;
-use iroh::{Endpoint, EndpointAddr, EndpointId, RelayMode, RelayUrl, TransportAddr, Watcher};
+use iroh::{Endpoint, EndpointId, RelayMode, RelayUrl, Watcher};
 use tokio::sync::watch;
 
-use crate::address::ADDRESSES_PER_PEER_MAX;
 use crate::connection::congestion::CooperativeCubicFactory;
+use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::{
     UNAUTHENTICATED_STREAMS_MAX, UNAUTHENTICATED_WINDOW_BYTES,
 };
+use crate::connection::standby::Standby;
 use crate::options::{bind_address, invalid};
 use crate::{
     BindError, InvalidNetOptions, NetTimings, PeerAddress, RELAY_URL_BYTES_MAX, Reach, SecretKey,
@@ -31,7 +32,14 @@ pub(crate) const STREAMS_MAX: u32 = 4096;
 
 /// The round trip that is assumed before the first measurement. The default of 333 ms delays the
 /// first retransmission to a second.
-const INITIAL_RTT: Duration = Duration::from_millis(5);
+///
+/// Retransmissions also keep a distant node from timing out before it has measured the round trip.
+/// With this value they are sent after 756 and 1,524 ms, which bridges a round trip of 2.5 s.
+const INITIAL_RTT: Duration = Duration::from_millis(4);
+
+/// How many bytes a connection buffers until they are acknowledged. A backup's pages would fill the
+/// library's 10 MB, and block the responses to lease keep-alives.
+const SEND_WINDOW_BYTES: u64 = 64 * 1024 * 1024;
 
 /// How often binding an endpoint is tried, and the pause between tries.
 const BIND_TRIES: u32 = 20;
@@ -50,8 +58,10 @@ pub(crate) fn builder(
     reach: &Reach,
     timings: &NetTimings,
     roots: &CaTlsConfig,
+    paths: Arc<AdvertisedFirst>,
 ) -> Result<Builder, BindError> {
     timings.validate()?;
+    let listen = dual_stack(listen, reach)?;
     let address = bind_address(listen, reach)?;
     let failed = |error| BindError::Socket { listen, detail: format!("{error:#}") };
     let relay = match relay_url(reach)? {
@@ -64,6 +74,7 @@ pub(crate) fn builder(
         .dns_resolver(DnsResolver::builder().with_system_defaults().disable_fallback().build())
         .ca_tls_config(roots.clone())
         .clear_ip_transports()
+        .path_selector(paths)
         .portmapper_config(PortmapperConfig::Disabled)
         .transport_config(transport_config(timings, Side::Accepts)?)
         .secret_key(secret.to_iroh())
@@ -76,6 +87,20 @@ pub(crate) fn builder(
         return builder.bind_addr_with_opts(also, optional()).map_err(failed);
     }
     Ok(builder)
+}
+
+/// Adapts `[::]` to the machine: `0.0.0.0` if it lacks IPv6, and otherwise one port for both
+/// families, because a node saves only one for its next run.
+fn dual_stack(listen: SocketAddr, reach: &Reach) -> Result<SocketAddr, InvalidNetOptions> {
+    if listen.ip() != IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
+        return Ok(listen);
+    }
+    let trial = UdpSocket::bind((bind_address(listen, reach)?.ip(), 0));
+    Ok(match trial.and_then(|socket| socket.local_addr()) {
+        Ok(free) if listen.port() == 0 => SocketAddr::new(listen.ip(), free.port()),
+        Ok(_) => listen,
+        Err(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, listen.port())),
+    })
 }
 
 /// Returns the certificate authorities for relays and pkarr: the built-in ones and the system's,
@@ -95,29 +120,36 @@ pub(crate) async fn trusted_roots(reach: &Reach) -> CaTlsConfig {
     CaTlsConfig::embedded().with_extra_roots(found.certs)
 }
 
-/// Opens a client's endpoint. It binds an IPv6 socket only when a peer has an IPv6 address or a
-/// host name, and does without one on a machine that lacks IPv6.
+/// Opens a client's endpoint. It also binds an IPv6 socket if the machine has IPv6, unless the
+/// cluster is on the IPv4 loopback address.
 pub(crate) async fn bind_client(
-    secret: &SecretKey,
+    secret: SecretKey,
     peers: &[PeerAddress],
     reach: &Reach,
     timings: &NetTimings,
-) -> Result<Endpoint, BindError> {
+    paths: Arc<AdvertisedFirst>,
+) -> Result<(Endpoint, Standby), BindError> {
     let (listen, also) = match reach {
         Reach::Loopback => (Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST),
         Reach::Lan | Reach::Relay { .. } => (Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED),
     };
     let (listen, also) = (SocketAddr::from((listen, 0)), SocketAddr::from((also, 0)));
-    let mut builder = builder(secret, listen, reach, timings, &trusted_roots(reach).await)?;
+    let new_builder = {
+        let (roots, reach, timings) = (trusted_roots(reach).await, reach.clone(), timings.clone());
+        move || builder(&secret, listen, &reach, &timings, &roots, Arc::clone(&paths))
+    };
+    let mut builder = new_builder()?;
     let may_use_ipv6 = |peer: &PeerAddress| {
         peer.sockets().any(|address| address.is_ipv6()) || !peer.names().is_empty()
     };
-    if peers.iter().any(may_use_ipv6) {
+    if *reach != Reach::Loopback || peers.iter().any(may_use_ipv6) {
         let bound = builder.bind_addr_with_opts(also, optional());
         builder = bound
             .map_err(|error| BindError::Socket { listen: also, detail: format!("{error:#}") })?;
     }
-    bind(builder, listen).await
+    let endpoint = bind(builder, listen).await?;
+    let standby = Standby::start(&endpoint, relay_url(reach)?, new_builder);
+    Ok((endpoint, standby))
 }
 
 fn optional() -> BindOpts {
@@ -217,22 +249,6 @@ fn parse_relay_url(text: &str) -> Result<RelayUrl, InvalidNetOptions> {
     Ok(url.into())
 }
 
-/// The peer's address in iroh's terms; `None` when the key is no point of the curve.
-///
-/// `own_relay` is this endpoint's relay; without one it uses none. A peer that names no relay may
-/// be connected to the same one.
-pub(crate) fn endpoint_addr(
-    peer: &PeerAddress,
-    own_relay: Option<&RelayUrl>,
-) -> Option<EndpointAddr> {
-    let id = EndpointId::from_bytes(peer.endpoint.as_bytes()).ok()?;
-    let sockets = peer.sockets().take(ADDRESSES_PER_PEER_MAX);
-    let address = EndpointAddr::from_parts(id, sockets.map(TransportAddr::Ip));
-    let Some(own_relay) = own_relay else { return Some(address) };
-    let relay = peer.relay().and_then(|url| url.parse().ok());
-    Some(address.with_relay_url(relay.unwrap_or_else(|| own_relay.clone())))
-}
-
 /// The key in the type that the other crates use.
 pub(crate) fn endpoint_key(id: EndpointId) -> EndpointKey {
     EndpointKey::new(*id.as_bytes())
@@ -253,6 +269,16 @@ enum Side {
 }
 
 impl Side {
+    /// The lower value of the two sides applies once the peer has answered. Until then, the
+    /// dialling side must outlast a long round trip.
+    fn idle_timeout(self, timings: &NetTimings) -> Duration {
+        let timeout = Duration::from_millis(timings.idle_timeout_ms);
+        match self {
+            Self::Dials => timeout.max(timings.dial_timeout()),
+            Self::Accepts => timeout,
+        }
+    }
+
     /// How long a side is idle before it sends a keep-alive. Every packet restarts the timers of
     /// both sides, so with equal intervals both would always send at once; the accepting side waits
     /// longer and sends one only when the dialling side's is late.
@@ -276,12 +302,13 @@ fn transport_config(
     timings: &NetTimings,
     side: Side,
 ) -> Result<QuicTransportConfig, InvalidNetOptions> {
-    let idle = IdleTimeout::try_from(Duration::from_millis(timings.idle_timeout_ms))
+    let idle = IdleTimeout::try_from(side.idle_timeout(timings))
         .map_err(|error| invalid("idle_timeout_ms", &error.to_string()))?;
     let config = QuicTransportConfig::builder()
         .keep_alive_interval(side.keep_alive(timings))
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
+        .send_window(SEND_WINDOW_BYTES)
         .congestion_controller_factory(Arc::new(CooperativeCubicFactory))
         .max_concurrent_uni_streams(VarInt::from_u32(0));
     let config = match side {

@@ -50,6 +50,11 @@ impl Resolver {
         names.get(name).map(|known| known.borrow().addresses.clone()).unwrap_or_default()
     }
 
+    /// Returns why the last lookup of a name failed.
+    pub(crate) fn error(&self, name: &str) -> Option<String> {
+        self.names.lock().get(name).and_then(|known| known.borrow().error.clone())
+    }
+
     /// Starts a lookup unless one is running.
     fn start(&self, name: &str) -> watch::Receiver<Resolution> {
         let mut names = self.names.lock();

@@ -9,6 +9,7 @@ use iroh::endpoint::Connection;
 use parking_lot::Mutex;
 
 use crate::connection::close::{CloseCode, close};
+use crate::connection::deadline::{deadline_after, within};
 use crate::connection::dial::{DialError, Dialer};
 use crate::protocol::Protocol;
 use crate::{NetTimings, PeerAddress};
@@ -36,9 +37,16 @@ struct SlotState {
 
 enum Phase {
     Idle,
-    Dialling(PendingDial),
+    /// Callers wait until `overdue`, which then moves on by another connect timeout.
+    Dialling {
+        dialling: PendingDial,
+        overdue: Instant,
+    },
     Up(Connection),
-    Pausing { until: Instant, error: DialError },
+    Pausing {
+        until: Instant,
+        error: DialError,
+    },
     Closed,
 }
 
@@ -49,13 +57,22 @@ impl ConnectionSlot {
         Arc::new(Self { dialer, protocol, state: Mutex::new(state) })
     }
 
-    /// The open connection; opens one when there is none.
+    /// The open connection; opens one when there is none. Fails within the connect timeout, so that
+    /// the caller can try another peer, but the dial continues for later callers.
     pub(crate) async fn connection(self: &Arc<Self>) -> DialResult {
-        let dialling = match self.step() {
+        let (dialling, overdue) = match self.step() {
             Step::Done(result) => return result,
-            Step::Await(dialling) => dialling,
+            Step::Await(dialling, overdue) => (dialling, overdue),
         };
-        dialling.await
+        within(overdue, dialling).await.unwrap_or_else(|| {
+            Err(self.peer().map_or_else(DialError::closed, |peer| self.dialer.timed_out(&peer)))
+        })
+    }
+
+    /// Returns the peer's addresses, unless the slot is closed.
+    fn peer(&self) -> Option<PeerAddress> {
+        let state = self.state.lock();
+        (!matches!(state.phase, Phase::Closed)).then(|| state.peer.clone())
     }
 
     /// Begins to connect when nothing is open and no pause runs; returns at once.
@@ -82,7 +99,7 @@ impl ConnectionSlot {
     pub(crate) fn is_down(&self) -> bool {
         match &self.state.lock().phase {
             Phase::Up(connection) => connection.close_reason().is_some(),
-            Phase::Dialling(_) => false,
+            Phase::Dialling { .. } => false,
             Phase::Idle | Phase::Pausing { .. } | Phase::Closed => true,
         }
     }
@@ -107,29 +124,32 @@ impl ConnectionSlot {
     /// here when none is under way.
     fn step(self: &Arc<Self>) -> Step {
         let mut state = self.state.lock();
-        match &state.phase {
+        match &mut state.phase {
             Phase::Up(connection) if connection.close_reason().is_none() => {
                 return Step::Done(Ok(connection.clone()));
             }
             Phase::Pausing { until, error } if runtime::now() < *until => {
                 return Step::Done(Err(error.clone()));
             }
-            Phase::Dialling(dialling) => return Step::Await(dialling.clone()),
-            Phase::Closed => {
-                let error = DialError::Unreachable("the endpoint or peer is closed".to_owned());
-                return Step::Done(Err(error));
+            Phase::Dialling { dialling, overdue } => {
+                if *overdue <= runtime::now() {
+                    *overdue = deadline_after(self.dialer.timings.connect_timeout());
+                }
+                return Step::Await(dialling.clone(), *overdue);
             }
+            Phase::Closed => return Step::Done(Err(DialError::closed())),
             Phase::Up(_) | Phase::Pausing { .. } | Phase::Idle => {}
         }
-        let dialling = self.dial(state.peer.clone());
-        state.phase = Phase::Dialling(dialling.clone());
-        Step::Await(dialling)
+        let (dialling, overdue) =
+            (self.dial(), deadline_after(self.dialer.timings.connect_timeout()));
+        state.phase = Phase::Dialling { dialling: dialling.clone(), overdue };
+        Step::Await(dialling, overdue)
     }
 
-    fn dial(self: &Arc<Self>, peer: PeerAddress) -> PendingDial {
+    fn dial(self: &Arc<Self>) -> PendingDial {
         let slot = Arc::clone(self);
         let task = runtime::spawn(async move {
-            let dialled = slot.dialer.dial(&peer, slot.protocol).await;
+            let dialled = slot.dialer.dial(|| slot.peer(), slot.protocol).await;
             slot.finish_dial(dialled)
         });
         let result = async move {
@@ -179,5 +199,5 @@ impl SlotState {
 
 enum Step {
     Done(DialResult),
-    Await(PendingDial),
+    Await(PendingDial, Instant),
 }

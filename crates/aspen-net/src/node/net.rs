@@ -1,7 +1,7 @@
 //! A node's endpoint.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,9 +28,11 @@ use crate::client::net::Batchers;
 use crate::connection::close::CloseCode;
 use crate::connection::dial::Dialer;
 use crate::connection::endpoint;
+use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::WindowBudget;
 use crate::connection::registry::Connections;
 use crate::connection::resolver::Resolver;
+use crate::connection::standby::Standby;
 use crate::node::peer_transport::PeerTransport;
 use crate::node::rate_limit::{RateLimiter, RateLimits};
 use crate::node::serve::{Budgets, Limits, Server};
@@ -75,32 +77,32 @@ impl NodeNet {
     ///
     /// # Errors
     /// [`BindError`] when the options contradict each other or the address is taken.
-    pub async fn bind(options: NodeNetOptions) -> Result<Arc<Self>, BindError> {
+    pub async fn bind(mut options: NodeNetOptions) -> Result<Arc<Self>, BindError> {
         options.validate()?;
         let (members, connections) = (Arc::<Members>::default(), Arc::<Connections>::default());
-        let endpoint = open_endpoint(&options, &members, &connections).await?;
+        let (resolver, paths) = (Resolver::default(), Arc::<AdvertisedFirst>::default());
+        resolve_own_names(&options, &resolver).await;
+        // `0.0.0.0` alone would be deaf at an advertised IPv6 address.
+        if options.listen.ip().is_unspecified()
+            && advertised(&options, &resolver).iter().any(SocketAddr::is_ipv6)
+        {
+            options.listen.set_ip(Ipv6Addr::UNSPECIFIED.into());
+        }
+        let (endpoint, standby) = open_endpoint(&options, &members, &connections, &paths).await?;
         let dialer = Arc::new(Dialer {
             endpoint: endpoint.clone(),
+            standby,
+            paths,
             relay: endpoint::relay_url(&options.reach)?,
+            overrides_relays: false,
             config: endpoint::dialling_config(&options.timings)?,
             timings: options.timings.clone(),
             connections: Arc::clone(&connections),
             members: Arc::clone(&members),
             identity: Identity::Node(options.node),
             hints: Mutex::default(),
-            resolver: Resolver::default(),
+            resolver,
         });
-        let names = host_names::from_addresses(&options.advertise);
-        for (name, found) in names.iter().zip(dialer.resolver.resolve(&names, OWN_NAMES_WAIT).await)
-        {
-            if found.addresses.is_empty() {
-                tracing::warn!(
-                    name,
-                    error = found.error,
-                    "an advertised name does not resolve yet"
-                );
-            }
-        }
         Ok(Arc::new(Self {
             transport: Arc::new(PeerTransport::new(options.node, Arc::clone(&dialer))),
             batchers: Batchers::new(Arc::clone(&dialer)),
@@ -137,14 +139,7 @@ impl NodeNet {
     }
 
     fn addresses(&self) -> Vec<SocketAddr> {
-        let given = self.options.advertise.iter().copied();
-        let mut advertised: Vec<SocketAddr> = given.filter(|address| !is_piece(address)).collect();
-        let names = host_names::from_addresses(&self.options.advertise);
-        for resolved in names.iter().flat_map(|name| self.dialer.resolver.known(name)) {
-            // Many hosts resolve their own name to a loopback address.
-            let is_usable = !resolved.ip().is_loopback() || self.options.reach == Reach::Loopback;
-            advertised.extend((is_usable && !advertised.contains(&resolved)).then_some(resolved));
-        }
+        let advertised = advertised(&self.options, &self.dialer.resolver);
         if !advertised.is_empty() {
             return advertised;
         }
@@ -160,6 +155,30 @@ impl NodeNet {
             (true, false) => found,
             // None found yet: loopback at least works on this machine.
             (true, true) => bound.iter().map(|address| loopback(*address)).collect(),
+        }
+    }
+
+    /// Warns if other machines may not reach the node at the addresses that it advertises.
+    fn check_addresses(&self) {
+        let (addresses, listen) = (self.addresses(), self.options.listen);
+        let is_local = addresses.iter().all(|address| address.ip().is_loopback());
+        let is_other_family = |bound: &SocketAddr| {
+            addresses.iter().all(|address| address.is_ipv4() != bound.is_ipv4())
+        };
+        if (is_local && listen.ip().is_unspecified() && self.options.reach == Reach::Lan)
+            || self.bound_addresses().iter().all(is_other_family)
+        {
+            tracing::warn!(
+                %listen, ?addresses,
+                "other machines cannot reach this node at its addresses; check `advertise`, and \
+                 set `listen` to [::] for both IPv4 and IPv6"
+            );
+        }
+        if PeerAddress::from(&self.record()).sockets().count() < addresses.len() {
+            tracing::warn!(
+                ?addresses,
+                "too many addresses to advertise (ADDRESSES_PER_PEER_MAX); choose with `advertise`"
+            );
         }
     }
 
@@ -217,6 +236,7 @@ impl NodeNet {
         if self.serving.swap(true, Ordering::AcqRel) {
             return;
         }
+        self.check_addresses();
         let server = Arc::new(Server {
             endpoint: self.endpoint.clone(),
             members: Arc::clone(&self.members),
@@ -232,7 +252,7 @@ impl NodeNet {
             rate_limiter: Arc::clone(&self.rate_limiter),
             window_budget: WindowBudget::default(),
         });
-        runtime::spawn(server.run(self.alive.subscribe()));
+        runtime::spawn(server.run(self.dialer.standby.clone(), self.alive.subscribe()));
         let (transport, stop) = (Arc::clone(&self.transport), self.alive.subscribe());
         runtime::spawn(keep_connected(self.endpoint.clone(), transport, stop));
         if let Some(relay) = self.dialer.relay.clone() {
@@ -384,16 +404,43 @@ async fn open_endpoint(
     options: &NodeNetOptions,
     members: &Arc<Members>,
     connections: &Arc<Connections>,
-) -> Result<Endpoint, BindError> {
-    let roots = endpoint::trusted_roots(&options.reach).await;
-    let builder = || {
-        let gate =
-            MembershipGate { members: Arc::clone(members), connections: Arc::clone(connections) };
+    paths: &Arc<AdvertisedFirst>,
+) -> Result<(Endpoint, Standby), BindError> {
+    let NodeNetOptions { secret, listen, reach, timings, .. } = options.clone();
+    let (roots, relay) = (endpoint::trusted_roots(&reach).await, endpoint::relay_url(&reach)?);
+    let gate =
+        MembershipGate { members: Arc::clone(members), connections: Arc::clone(connections) };
+    let paths = Arc::clone(paths);
+    let builder = move || {
         let alpns = Protocol::ALL.iter().map(|protocol| protocol.alpn().to_vec()).collect();
-        endpoint::builder(&options.secret, options.listen, &options.reach, &options.timings, &roots)
-            .map(|builder| builder.alpns(alpns).hooks(gate))
+        endpoint::builder(&secret, listen, &reach, &timings, &roots, Arc::clone(&paths))
+            .map(|builder| builder.alpns(alpns).hooks(gate.clone()))
     };
-    endpoint::bind_when_free(builder, options.listen).await
+    let endpoint = endpoint::bind_when_free(&builder, listen).await?;
+    let standby = Standby::start(&endpoint, relay, builder);
+    Ok((endpoint, standby))
+}
+
+async fn resolve_own_names(options: &NodeNetOptions, resolver: &Resolver) {
+    let names = host_names::from_addresses(&options.advertise);
+    for (name, found) in names.iter().zip(resolver.resolve(&names, OWN_NAMES_WAIT).await) {
+        if found.addresses.is_empty() {
+            tracing::warn!(name, error = found.error, "an advertised name does not resolve yet");
+        }
+    }
+}
+
+/// Returns the sockets in `advertise`, and those to which its names last resolved.
+fn advertised(options: &NodeNetOptions, resolver: &Resolver) -> Vec<SocketAddr> {
+    let given = options.advertise.iter().copied();
+    let mut advertised: Vec<SocketAddr> = given.filter(|address| !is_piece(address)).collect();
+    let names = host_names::from_addresses(&options.advertise);
+    for resolved in names.iter().flat_map(|name| resolver.known(name)) {
+        // Many hosts resolve their own name to a loopback address.
+        let is_usable = !resolved.ip().is_loopback() || options.reach == Reach::Loopback;
+        advertised.extend((is_usable && !advertised.contains(&resolved)).then_some(resolved));
+    }
+    advertised
 }
 
 fn loopback(mut address: SocketAddr) -> SocketAddr {

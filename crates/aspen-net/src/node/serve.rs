@@ -13,10 +13,12 @@ use crate::access::hello::{Admitted, Refusal, receive_hello};
 use crate::access::join::receive_join;
 use crate::access::keyring::Keyring;
 use crate::access::members::Members;
+use crate::connection::addressee;
 use crate::connection::close::{CloseCode, close};
 use crate::connection::endpoint::endpoint_key;
 use crate::connection::receive_window::{self, WindowBudget};
 use crate::connection::registry::Connections;
+use crate::connection::standby::Standby;
 use crate::node::call_service;
 use crate::node::client_connection::ClientConnection;
 use crate::node::peer_transport::PeerTransport;
@@ -91,14 +93,19 @@ impl Limits {
 
 impl Server {
     /// Accepts connections until the endpoint closes or the sender of `stop` is dropped.
-    pub(crate) async fn run(self: Arc<Self>, mut stop: watch::Receiver<()>) {
+    pub(crate) async fn run(self: Arc<Self>, mut standby: Standby, mut stop: watch::Receiver<()>) {
         loop {
             let incoming = tokio::select! {
                 biased;
                 _ = stop.changed() => return,
                 incoming = self.endpoint.accept() => incoming,
+                incoming = standby.accept() => Some(incoming),
             };
             let Some(incoming) = incoming else { return };
+            if !addressee::is_for(&incoming, self.endpoint.id()) {
+                incoming.ignore();
+                continue;
+            }
             let Ok(permit) = Arc::clone(&self.limits.handshakes).try_acquire_owned() else {
                 self.connections.count_rejected();
                 incoming.refuse();
@@ -153,7 +160,8 @@ impl Server {
         let (code, reason) = match runtime::timeout(self.timings.handshake_timeout(), hello).await {
             Ok(Ok(admitted)) => return Some(admitted),
             Ok(Err(refusal)) => (refusal.code, refusal.reason),
-            Err(_) => (CloseCode::Denied, "no hello in time".to_owned()),
+            // Not `Denied`, which a caller on a stalled link would take as final.
+            Err(_) => (CloseCode::Busy, "no hello in time".to_owned()),
         };
         self.connections.count_rejected();
         if let Some(suppressed) = self.refusal_log.admit() {

@@ -289,7 +289,7 @@ fn key(text: &str) -> Key {
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_at_the_address_is_unreachable_and_so_is_somebody_else() {
     let node = start(options(1)).await;
-    let client = client_of(&node, Rights::Read).await;
+    let client = default_client(&node, Vec::new()).await;
     let elsewhere = start(options(2)).await;
     let swapped = PeerAddress { addresses: address(&elsewhere).addresses, ..address(&node) };
     let nowhere = PeerAddress { addresses: Vec::new(), ..address(&node) };

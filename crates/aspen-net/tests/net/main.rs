@@ -3,8 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, missing_docs)]
 
 mod clients;
+mod dialling;
 mod hostile;
 mod joins;
 mod peers;
 mod restarts;
+mod slow_links;
 mod support;

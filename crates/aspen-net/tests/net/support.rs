@@ -1,5 +1,6 @@
 //! Nodes with trivial handlers, for the tests.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -215,6 +216,13 @@ pub(crate) async fn client(ticket: &Ticket) -> Arc<ClientNet> {
 /// A client with a grant of the node.
 pub(crate) async fn client_of(node: &Node, rights: Rights) -> Arc<ClientNet> {
     client(&ticket(node, Some(node.net.issue_grant(rights, None).unwrap()))).await
+}
+
+/// A client with the default timeouts, whose ticket has these addresses for the node.
+pub(crate) async fn default_client(node: &Node, addresses: Vec<SocketAddr>) -> Arc<ClientNet> {
+    let mut ticket = ticket(node, Some(node.net.issue_grant(Rights::Read, None).unwrap()));
+    ticket.peers[0].addresses = addresses;
+    ClientNet::bind(&ticket, ClientNetOptions::default()).await.unwrap()
 }
 
 pub(crate) fn read(key: &str) -> ClientRequest {

@@ -1,0 +1,27 @@
+//! Names the intended node in a connection's first packet, so that other nodes stay silent.
+//!
+//! iroh sends that packet to every address that it has known of a peer, and continues with the
+//! first process that answers. Another node may be at one of them: all machines with Docker have
+//! 172.17.0.1, and pods inherit each other's addresses. The name is an extra ALPN protocol, which
+//! versions up to 0.1.3 neither send nor read.
+
+use iroh::EndpointId;
+use iroh::endpoint::Incoming;
+
+const PREFIX: &[u8] = b"aspen/to/";
+
+/// Anyone on the path can read the packet, so it carries only the start of the key.
+const KEY_BYTES: usize = 4;
+
+/// Returns the ALPN protocol that names a node.
+pub(crate) fn alpn(node: EndpointId) -> Vec<u8> {
+    [PREFIX, &node.as_bytes()[..KEY_BYTES]].concat()
+}
+
+/// Returns whether `node` should answer a connection's first packet.
+pub(crate) fn is_for(incoming: &Incoming, node: EndpointId) -> bool {
+    // A loss probe may lack the TLS hello. Acknowledging it would capture the connection too.
+    let Some(offered) = incoming.decrypt().and_then(|packet| packet.alpns()) else { return false };
+    let named = offered.map_while(Result::ok).find(|protocol| protocol.starts_with(PREFIX));
+    named.is_none_or(|named| named == alpn(node))
+}
