@@ -11,7 +11,7 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /source/target/dist/aspen-node /source/target/dist/aspen /usr/local/bin/
 RUN install -d -o 10001 -g 10001 -m 700 /data
 USER 10001:10001
-ENV ASPEN_DIR=/data/node ASPEN_REACH=lan ASPEN_LISTEN=0.0.0.0:7400
+ENV ASPEN_DIR=/data/node ASPEN_REACH=lan ASPEN_LISTEN=[::]:7400
 VOLUME /data
 EXPOSE 7400/udp
 ENTRYPOINT ["aspen-node"]

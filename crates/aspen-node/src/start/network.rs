@@ -1,12 +1,14 @@
 //! The node's network endpoint.
 
-use std::net::Ipv4Addr;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
 use aspen_core::{NodeId, runtime};
-use aspen_net::{Cookie, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
+use aspen_net::{Cookie, NetTimings, NodeNet, NodeNetOptions, RateLimits, Reach, SecretKey};
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::RestrictedNet;
 use crate::config::OpenSettings;
@@ -26,6 +28,11 @@ pub(super) async fn bind(
         listen: dir.listen_address(config.listen),
         advertise: config.advertise.0.clone(),
         reach: reach(config),
+        timings: NetTimings {
+            connect_timeout_ms: open.connect_timeout_ms,
+            idle_timeout_ms: open.idle_timeout_ms,
+            ..NetTimings::default()
+        },
         ..NodeNetOptions::new(NodeId::new(config.id), secret, cookie)
     };
     let net = NodeNet::bind(options).await?;
@@ -34,12 +41,20 @@ pub(super) async fn bind(
         operations_per_s: config.ticket_operations_per_s_max.and_then(NonZeroU64::new),
         bytes_per_s: config.ticket_bytes_per_s_max.and_then(NonZeroU64::new),
     });
-    if let Some(bound) =
-        net.bound_addresses().into_iter().find(|a| a.is_ipv4() == config.listen.is_ipv4())
-    {
-        dir.save_listen_address(bound)?;
+    if let Some(bound) = net.bound_addresses().first() {
+        let mut address = config.listen;
+        address.set_port(bound.port());
+        dir.save_listen_address(address)?;
     }
     Ok(net)
+}
+
+/// Opens a TCP listener. `[::]` means `0.0.0.0` on a machine without IPv6.
+pub(super) async fn listen_tcp(mut address: SocketAddr) -> io::Result<TcpListener> {
+    if address.ip() == Ipv6Addr::UNSPECIFIED && TcpSocket::new_v6().is_err() {
+        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+    }
+    TcpListener::bind(address).await
 }
 
 /// Adapts the settings to an offline or private node.
