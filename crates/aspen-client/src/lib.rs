@@ -79,6 +79,8 @@ mod group;
 mod lease;
 mod options;
 mod participant;
+#[cfg(not(madsim))]
+mod probe;
 mod propose;
 mod read;
 mod refresh;
@@ -104,6 +106,8 @@ pub use aspen_core::LeaseGuard;
 pub use aspen_sharding as sharding;
 pub use aspen_txn as txn;
 
+#[cfg(not(madsim))]
+pub use aspen_net::PeerPath;
 #[cfg(all(feature = "discovery", not(madsim)))]
 pub use aspen_net::discovery::{DiscoveryError, find_on_lan};
 pub use aspen_net::{CallError, Cookie, Grant, PeerAddress, Reach, Ticket};
@@ -113,6 +117,8 @@ pub use error::ConnectError;
 #[doc(hidden)]
 pub use error::{closed_reason, has_closed_reason};
 pub use options::ClientOptions;
+#[cfg(not(madsim))]
+pub use probe::probe_nodes;
 pub use shard_client::ShardClient;
 
 #[cfg(test)]

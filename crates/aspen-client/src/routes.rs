@@ -1,5 +1,7 @@
 //! Routing table: the known peers, and the presumed leader of each group.
 
+mod failures;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +66,8 @@ impl Peer {
 struct Table {
     peers: BTreeMap<EndpointKey, Peer>,
     leaders: BTreeMap<GroupId, EndpointKey>,
+    /// The last failed call to each peer, for error messages.
+    failures: BTreeMap<EndpointKey, (Instant, CallError)>,
     /// The nodes that hold a replica of each group; a group that is missing may be anywhere.
     replicas: BTreeMap<GroupId, Replicas>,
     turn: usize,
@@ -158,6 +162,7 @@ impl Routes {
 
     /// Notes that a call to a peer failed.
     pub(crate) fn call_failed(&self, peer: EndpointKey, error: &CallError) {
+        self.remember_failure(peer, error);
         match error {
             CallError::Unreachable(_) => self.unreachable(peer),
             _ => self.suspect(peer),

@@ -7,6 +7,7 @@ mod cookies;
 mod directory;
 mod finding;
 mod growth;
+mod network;
 #[cfg(test)]
 mod tests;
 
@@ -18,10 +19,11 @@ use aspen_core::request::Request;
 use aspen_core::request::access::GetCookies;
 use aspen_core::request::contention::GetContendedKeys;
 use aspen_core::request::etcd::GetEtcdAlarms;
-use aspen_core::{ControlError, ErrorKind, KeyRange, runtime};
+use aspen_core::{ClusterStatus, ControlError, ErrorKind, KeyRange, runtime};
 use serde_json::{Value as Json, json};
 
 use self::finding::{Finding, Severity};
+use self::network::Route;
 use super::with_probe;
 use crate::args::GlobalArgs;
 use crate::args::operator::DoctorArgs;
@@ -59,7 +61,9 @@ async fn examine_cluster(
     output: &mut Output,
 ) -> Result<(), CliError> {
     match observe(client, probe).await {
-        Ok(findings) => report(findings, output),
+        Ok((findings, status)) => {
+            report_with_routes(findings, &network::routes(probe, &status).await?, output)
+        }
         Err(error @ ControlError::Unavailable(_)) => {
             let tried = probe.run().await.join("\n    ");
             let problem = format!("no node responds; tried:\n    {tried}");
@@ -78,25 +82,30 @@ async fn examine_cluster(
     }
 }
 
-async fn observe(client: &Client, probe: &OutageProbe) -> Result<Vec<Finding>, ControlError> {
+/// Returns the findings and the latest status.
+async fn observe(
+    client: &Client,
+    probe: &OutageProbe,
+) -> Result<(Vec<Finding>, ClusterStatus), ControlError> {
     let earlier = ClusterSample::take(client, probe).await?;
     let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
     let all_keys = GetContendedKeys { range: KeyRange::all() };
     let (cookies, alarms, contended, ()) =
         tokio::join!(cookies, alarms, ask(client, &all_keys), runtime::sleep(OBSERVATION));
-    let mut findings = cluster::examine(&earlier, &ClusterSample::take(client, probe).await?);
+    let later = ClusterSample::take(client, probe).await?;
+    let mut findings = cluster::examine(&earlier, &later);
     findings.extend(backup::job(&earlier));
     findings.extend(cookies::examine(&cookies?));
     findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
     findings.extend(contention::examine(&contended.unwrap_or_default()));
-    Ok(findings)
+    Ok((findings, later.status))
 }
 
 pub(super) async fn cluster_json(
     client: &Client,
     probe: &OutageProbe,
 ) -> Result<Json, ControlError> {
-    Ok(summarize(&mut observe(client, probe).await?).0)
+    Ok(summarize(&mut observe(client, probe).await?.0).0)
 }
 
 /// Older and unreachable nodes report nothing, which other checks notice.
@@ -121,6 +130,22 @@ fn summarize(findings: &mut [Finding]) -> (Json, Result<(), CliError>) {
         Some(Severity::Note) | None => ("ok", Ok(())),
     };
     (json!({"status": status, "findings": findings}), outcome)
+}
+
+/// Like [`report`], but also shows how this machine reaches each node.
+fn report_with_routes(
+    mut findings: Vec<Finding>,
+    routes: &[Route],
+    output: &mut Output,
+) -> Result<(), CliError> {
+    findings.extend(routes.iter().filter_map(Route::finding));
+    if output.is_json() {
+        let (mut json, outcome) = summarize(&mut findings);
+        json["routes"] = routes.iter().map(Route::to_json).collect();
+        return output.json(&json).and(outcome);
+    }
+    routes.iter().try_for_each(|route| output.line(route))?;
+    report(findings, output)
 }
 
 /// Prints the findings, the worst first, and ends with the exit code of that one.

@@ -8,7 +8,7 @@ use aspen_core::{
     runtime,
 };
 
-use super::fake::{FakeCluster, key, maybe, value};
+use super::fake::{FakeCluster, address, key, maybe, value};
 use crate::attempts::{DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
 use crate::{Client, ClientOptions};
 
@@ -58,6 +58,22 @@ async fn an_unavailable_cluster_is_reported_before_the_deadline() {
     let error = client.set(key("k"), value("v")).await.unwrap_err();
     assert_eq!((error.failure, error.applied), (unavailable(), Applied::No));
     assert_waited(began, UNAVAILABLE_RETRY_TIME);
+}
+
+#[tokio::test(start_paused = true)]
+async fn redirects_do_not_hide_an_unreachable_leader() {
+    let cluster = FakeCluster::three();
+    let client = cluster.client_with(&[1, 2, 3], hasty());
+    client.set(key("a"), value("1")).await.unwrap();
+    client.status().await.unwrap();
+    let leader = cluster.script.lock().leader.unwrap();
+    cluster.script.lock().down.insert(leader);
+    let cause = format!("node {leader} at {}: unreachable: connection refused", address(leader));
+    // The second write avoids the leader, and sees nothing but redirects.
+    for _ in 0..2 {
+        let error = client.set(key("k"), value("v")).await.unwrap_err().to_string();
+        assert!(error.contains(&cause), "{error}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

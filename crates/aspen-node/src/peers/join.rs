@@ -49,7 +49,7 @@ pub enum JoinFailure {
     Timeout {
         /// For how long it was tried, in milliseconds.
         waited_ms: u64,
-        /// What the last node asked said.
+        /// What the nodes said in the last round.
         last: String,
     },
 }
@@ -114,14 +114,18 @@ pub(crate) async fn ask_any(
     request: &JoinRequest,
     options: &JoinOptions,
 ) -> JoinAnswer {
-    let mut last = "there is no node to ask".to_owned();
+    let mut causes = Vec::new();
     for peer in peers {
         match ask(links, peer, request, options).await {
-            JoinAnswer::NotNow(cause) => last = cause,
+            JoinAnswer::NotNow(cause) if causes.contains(&cause) => {}
+            JoinAnswer::NotNow(cause) => causes.push(cause),
             decided => return decided,
         }
     }
-    JoinAnswer::NotNow(last)
+    if causes.is_empty() {
+        return JoinAnswer::NotNow("there is no node to ask".to_owned());
+    }
+    JoinAnswer::NotNow(causes.join("; "))
 }
 
 /// Asks one peer, and follows its redirects.
@@ -131,19 +135,31 @@ async fn ask(
     request: &JoinRequest,
     options: &JoinOptions,
 ) -> JoinAnswer {
-    let mut peer = peer.clone();
+    let (mut peer, mut leader) = (peer.clone(), String::new());
     for _ in 0..=REDIRECTS_MAX {
         match links.join_with(&peer, request.clone(), options, ANSWER_TIMEOUT).await {
             Ok(JoinReply::Welcome { cluster, nodes }) => {
                 return JoinAnswer::Welcome { cluster, nodes };
             }
-            Ok(JoinReply::Redirect(record)) => peer = PeerAddress::from(&record),
+            Ok(JoinReply::Redirect(record)) => {
+                peer = PeerAddress::from(&record);
+                leader = format!("the leader, node {}: ", record.id);
+            }
             Ok(JoinReply::Refused(refusal)) => return JoinAnswer::Refused(refusal),
             Ok(JoinReply::Retry(cause)) => return JoinAnswer::NotNow(cause),
             Err(error @ JoinError::CookieMismatch) => {
                 return JoinAnswer::Refused(error.to_string());
             }
-            Err(error) => return JoinAnswer::NotNow(error.to_string()),
+            // This one lists the addresses itself.
+            Err(error @ JoinError::Unreachable(_)) => {
+                return JoinAnswer::NotNow(format!("{leader}{error}"));
+            }
+            Err(error) => {
+                return JoinAnswer::NotNow(format!(
+                    "{leader}{error} at {}",
+                    peer.texts().join(", ")
+                ));
+            }
         }
     }
     JoinAnswer::NotNow("too many redirects between nodes".to_owned())
