@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 22] = [
+const FROM_SYSTEM: [(&str, &str); 25] = [
     ("c++", "g++"),
     ("chromium", "chromium"),
     ("curl", "curl"),
@@ -20,12 +20,15 @@ const FROM_SYSTEM: [(&str, &str); 22] = [
     ("git", "git"),
     ("ip", "iproute2"),
     ("jq", "jq"),
+    ("nft", "nftables"),
     ("node", "nodejs"),
     ("npm", "npm"),
     ("openssl", "openssl"),
     ("patroni", "patroni"),
     ("promtool", "prometheus"),
     ("protoc", "protobuf-compiler libprotobuf-dev"),
+    ("socat", "socat"),
+    ("sysctl", "procps"),
     ("systemd-analyze", "systemd"),
     ("systemd-sysusers", "systemd"),
     ("tmux", "tmux"),
@@ -33,9 +36,16 @@ const FROM_SYSTEM: [(&str, &str); 22] = [
     ("xz", "xz-utils"),
 ];
 
-/// Programs that Debian does not have.
-const FROM_ELSEWHERE: [&str; 4] =
-    ["kube-apiserver", "kube-controller-manager", "minio", "schemathesis"];
+/// Programs that Debian does not have, or only in a version that is too old.
+const FROM_ELSEWHERE: [&str; 7] = [
+    "iroh-relay",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "minio",
+    "rclone",
+    "schemathesis",
+    "weed",
+];
 
 /// Installs what cargo can install, and fails with the names of the other missing programs.
 pub(crate) const TOOLS: Check = Check {

@@ -12,7 +12,7 @@ use crate::isolation::{isolated, run};
 use crate::shell::{Daemon, PATIENCE, aspen, eventually, output, read, wait_for_voters, with};
 
 /// Moves the hosts to 10.88.0.N, and updates their names.
-fn move_hosts(dir: &Path, to: [u8; 3]) {
+pub(crate) fn move_hosts(dir: &Path, to: [u8; 3]) {
     let addresses = to.map(|last| format!("10.88.0.{last}"));
     hosts::publish_names(dir, |id| format!("node{id}"), &addresses);
     hosts::assign(addresses);

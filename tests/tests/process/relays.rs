@@ -3,7 +3,7 @@
 //! One node listens only on IPv4 and the other only on IPv6, so that they cannot reach each other
 //! directly.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 
 use aspen_client::{PeerAddress, Ticket};
@@ -51,11 +51,18 @@ async fn process_nodes_and_commands_meet_through_the_relays_of_others() {
         ["--listen", listen, "--reach", "relay", "--relay-url", url].map(str::to_owned).into()
     })
     .await;
+    let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let gone_url = format!("http://{}", silent.local_addr().unwrap());
     for id in cluster.ids() {
         let url = relays[usize::try_from(id).unwrap() - 1].1.as_str();
         let ticket = std::fs::read_to_string(cluster.node_directory(id).join("ticket")).unwrap();
         let ticket = only_through_relay(&ticket);
         aspen(&ticket, &["kv", "set", "relayed", &id.to_string()]);
+        // `--relay-url` replaces a relay that is gone, but does not hide one that works.
+        let gone = without_addresses(&ticket.peers[0]).with_relay(&gone_url);
+        aspen(&Ticket { peers: vec![gone], ..ticket.clone() }, &["ticket", "--relay-url", url]);
+        let (_, other_url) = relays.iter().find(|(_, other)| other != url).unwrap();
+        aspen(&ticket, &["ticket", "--relay-url", other_url]);
         // A ticket of a version that does not name relays.
         let unaware = Ticket { peers: vec![without_addresses(&ticket.peers[0])], ..ticket };
         let read = aspen(&unaware, &["kv", "get", "relayed", "--relay-url", url]);
