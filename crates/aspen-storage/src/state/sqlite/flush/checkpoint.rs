@@ -31,7 +31,7 @@ pub(crate) const HELD_WAL_BYTES_MIN: u64 = if cfg!(test) { 8 << 20 } else { 1 <<
 const READER_WAIT: Duration = Duration::from_millis(10);
 
 /// How many attempts wait for ordinary reads to end.
-const ATTEMPTS_MAX: usize = 200;
+const CHECKPOINT_ATTEMPTS_MAX: usize = 200;
 
 /// Returns the number of pages in the write-ahead log.
 pub(crate) fn wal_pages(writer: &Connection) -> Result<usize, StateError> {
@@ -45,8 +45,11 @@ pub(crate) fn checkpoint(writer: &Connection, waits: bool) -> Result<bool, State
     FaultPoint::CheckpointBegun.reach();
     wal::seal(writer)?;
     // A simulated node has one thread, so no reader could end meanwhile.
-    let (wait, attempts) =
-        if waits && !cfg!(madsim) { (READER_WAIT, ATTEMPTS_MAX) } else { (Duration::ZERO, 1) };
+    let (wait, attempts) = if waits && !cfg!(madsim) {
+        (READER_WAIT, CHECKPOINT_ATTEMPTS_MAX)
+    } else {
+        (Duration::ZERO, 1)
+    };
     writer.busy_timeout(wait).map_err(from_sql)?;
     let is_busy = |_| writer.query_row("PRAGMA wal_checkpoint(RESTART)", [], |row| row.get(0));
     let ended = (0..attempts).map(is_busy).find(|is_busy| !matches!(is_busy, Ok(true)));
