@@ -1,5 +1,10 @@
 //! Backups in a real S3 server on loopback, directly and through a proxy that misbehaves.
 
+mod mock;
+mod quirks;
+mod services;
+mod settings;
+
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -43,6 +48,7 @@ impl Minio {
             ("MINIO_ROOT_PASSWORD", SECRET),
             ("MINIO_BROWSER", "off"),
             ("MINIO_UPDATE", "off"),
+            ("MINIO_CALLHOME_ENABLE", "off"),
             ("MINIO_KMS_SECRET_KEY", &format!("test:{}=", "A".repeat(43))),
         ]);
         self.server = Some(Daemon::start(&mut command, self.dir.path().join("log")));
@@ -55,17 +61,44 @@ impl Minio {
     }
 
     pub(crate) fn environment(&self) -> Vec<(&'static str, String)> {
-        vec![
-            ("AWS_ENDPOINT_URL_S3", format!("http://{}", self.address)),
-            ("AWS_ACCESS_KEY_ID", "aspen".to_owned()),
-            ("AWS_SECRET_ACCESS_KEY", SECRET.to_owned()),
-        ]
+        environment(self.address)
     }
 
     pub(crate) fn aspen(&self, ticket: &str, arguments: &str) -> Command {
-        let mut command = aspen(ticket, arguments);
-        command.envs(self.environment());
-        command
+        aspen_at(self.address, ticket, arguments)
+    }
+}
+
+/// Even without the keys, no request goes anywhere but to `server`.
+fn environment(server: SocketAddr) -> Vec<(&'static str, String)> {
+    vec![
+        ("AWS_ENDPOINT_URL_S3", format!("http://{server}")),
+        ("AWS_METADATA_ENDPOINT", format!("http://{server}")),
+        ("AWS_ENDPOINT_URL_STS", format!("https://{server}")),
+        ("AWS_ACCESS_KEY_ID", "aspen".to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", SECRET.to_owned()),
+        ("NO_PROXY", "127.0.0.1".to_owned()),
+    ]
+}
+
+/// Returns an `aspen` command that inherits none of this machine's AWS settings.
+fn aspen_at(server: SocketAddr, ticket: &str, arguments: &str) -> Command {
+    let mut command = aspen(ticket, arguments);
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("AWS_") {
+            command.env_remove(name);
+        }
+    }
+    command.envs(environment(server));
+    command
+}
+
+/// Writes 200 keys, whose backup needs two parts.
+async fn fill_two_parts(cluster: &ProcessCluster) {
+    let client = cluster.client().await;
+    for number in 0..200 {
+        let value = Value::new(runtime::random_bytes::<100_000>().to_vec()).unwrap();
+        client.set(Key::try_from(&*number.to_string()).unwrap(), value).await.unwrap();
     }
 }
 
@@ -102,10 +135,7 @@ async fn process_a_backup_in_parts_survives_a_bad_network_and_is_never_partial()
     let (source, target) = (ProcessCluster::start(1).await, ProcessCluster::start(1).await);
     let (client, ticket) = (source.client().await, &source.ticket());
     let key = |number: u32| Key::try_from(&*number.to_string()).unwrap();
-    for number in 0..200 {
-        let value = Value::new(runtime::random_bytes::<100_000>().to_vec()).unwrap();
-        client.set(key(number), value).await.unwrap();
-    }
+    fill_two_parts(&source).await;
     let proxied = |ticket: &str, arguments: &str, cuts| {
         let mut command = minio.aspen(ticket, arguments);
         command
