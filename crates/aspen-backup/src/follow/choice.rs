@@ -4,9 +4,9 @@ use aspen_core::InvalidRequest;
 
 use super::destination::{Archive, archives, readable_base};
 use super::directory::{FollowDirectory, first_segment_of};
-use super::segment::{Revisions, includes};
+use super::segment::Revisions;
 use super::{PastMoment, PastState, utc};
-use crate::{BackupError, Location, StorageFailure};
+use crate::{BackupError, ETCD_SHARD, Location, StorageFailure};
 
 /// How many earlier bases [`require_ordered`] compares a state with.
 const EARLIER_BASES_MAX: usize = 8;
@@ -14,14 +14,26 @@ const EARLIER_BASES_MAX: usize = 8;
 const MAY_HIDE_BACKUPS: &str = "this URL names a single backup. If it was also a destination in \
                                 `backup_to`, rename the object: MinIO lists nothing below it";
 
+const OVERLAP: &str = "has branches that overlap, because a clock went back";
+
+const CHOOSE: &str = "choose one with --branch NAME";
+
 /// The single backup or the branch to restore from.
 pub(crate) struct Choice {
     pub(crate) location: Location,
     pub(crate) is_file: bool,
+    /// Its name, if the destination has several candidates.
+    pub(crate) name: Option<String>,
     pub(crate) warnings: Vec<String>,
+    /// The time at which the earlier branches end, and the refusal of a state before it.
+    overlap: Option<(u64, String)>,
 }
 
 impl Choice {
+    fn new(location: &Location, is_file: bool, warnings: Vec<String>) -> Self {
+        Self { location: location.clone(), is_file, name: None, warnings, overlap: None }
+    }
+
     /// Resolves a file or a destination. Blocks.
     pub(crate) fn of(
         source: &Location,
@@ -39,7 +51,10 @@ impl Choice {
             is_directory => is_directory?,
         };
         if is_directory {
-            return Self::among(source, &archives(source)?, moment, name);
+            let (all, unreadable) = archives(source)?;
+            let mut choice = Self::among(source, &all, moment, name)?;
+            choice.warnings.extend(unreadable);
+            return Ok(choice);
         }
         if name.is_some() {
             let detail = format!("{} is not a directory, so it has no branches", source.display());
@@ -48,19 +63,30 @@ impl Choice {
         // No listing reveals such backups, so only the name can suggest that there are any.
         let may_hide = source.is_remote() && source.path().extension().is_none();
         let warnings = may_hide.then(|| MAY_HIDE_BACKUPS.to_owned()).into_iter().collect();
-        Ok(Self { location: source.clone(), is_file: true, warnings })
+        Ok(Self::new(source, true, warnings))
     }
 
-    /// Returns the directory of the branch that holds a moment. Blocks.
-    pub(super) fn directory(
+    /// Chooses the branch that holds a moment. Blocks.
+    pub(super) fn of_branches(
         destination: &Location,
         moment: &PastMoment,
-    ) -> Result<Location, BackupError> {
-        let mut all = archives(destination)?;
+    ) -> Result<Self, BackupError> {
+        let (mut all, _) = archives(destination)?;
         if all.iter().any(Archive::is_branch) {
             all.retain(Archive::is_branch);
         }
-        Ok(Self::among(destination, &all, moment, None)?.location)
+        Self::among(destination, &all, moment, None)
+    }
+
+    /// Refuses the state that was found for a time if it is dated before an earlier branch's end.
+    /// One of the two clocks was wrong, so it may have writes from after that time.
+    pub(crate) fn confirm(&self, state: &PastState) -> Result<(), InvalidRequest> {
+        match &self.overlap {
+            Some((end_ms, refusal)) if state.time_ms < *end_ms => {
+                Err(InvalidRequest::new(refusal.clone()))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn among(
@@ -71,19 +97,14 @@ impl Choice {
     ) -> Result<Self, BackupError> {
         if all.is_empty() {
             // The search says what is missing.
-            return Ok(Self {
-                location: destination.clone(),
-                is_file: false,
-                warnings: Vec::new(),
-            });
+            return Ok(Self::new(destination, false, Vec::new()));
         }
         let refusal = |what: &str| -> Result<Self, BackupError> {
             let mut all = all.to_vec();
             if let [only] = &mut all[..] {
                 only.read_end()?;
             }
-            let listed = all.iter().map(Archive::describe).collect::<Vec<_>>().join(", ");
-            Err(InvalidRequest::new(format!("{} {what}: {listed}", destination.display())).into())
+            Err(InvalidRequest::new(listing(destination, what, &all)).into())
         };
         let named = named(all, name);
         if named.is_empty() {
@@ -94,12 +115,24 @@ impl Choice {
         }
         match newest(&named, moment)?[..] {
             [] => refusal("holds no state that is old enough; it has"),
-            [only] => Ok(only.choose(&named)),
-            ref several => {
-                refusal(&format!("{}; choose one with --branch NAME", conflict(several)))
+            [only] => {
+                let is_by_time = matches!(moment, PastMoment::Time(_));
+                let end_ms = only.earlier_end_ms(&named).filter(|_| is_by_time);
+                let what = format!("{OVERLAP}; {CHOOSE}");
+                Ok(Self {
+                    name: (all.len() > 1).then(|| only.candidate.name.clone()),
+                    overlap: end_ms.map(|end_ms| (end_ms, listing(destination, &what, all))),
+                    ..only.choose(&named)
+                })
             }
+            ref several => refusal(&format!("{}; {CHOOSE}", conflict(several))),
         }
     }
+}
+
+fn listing(destination: &Location, what: &str, all: &[Archive]) -> String {
+    let listed = all.iter().map(Archive::describe).collect::<Vec<_>>().join(", ");
+    format!("{} {what}: {listed}", destination.display())
 }
 
 /// Returns the candidates with a name, or else those whose cluster or number it is.
@@ -140,7 +173,7 @@ fn conflict(candidates: &[&Archive]) -> &'static str {
     } else if lineages.windows(2).any(|pair| pair[0] != pair[1]) {
         "has a fork, because the store was rolled back"
     } else {
-        "has branches that overlap, because a clock went back"
+        OVERLAP
     }
 }
 
@@ -170,7 +203,19 @@ impl Archive {
         if self.has_unfinished_successor {
             warnings.push("a later branch was begun, but it has no complete backup".to_owned());
         }
-        Choice { location: self.location.clone(), is_file: !self.is_branch(), warnings }
+        Choice::new(&self.location, !self.is_branch(), warnings)
+    }
+
+    /// Returns the latest time in the earlier branches of the same cluster.
+    fn earlier_end_ms(&self, all: &[&Self]) -> Option<u64> {
+        let own = self.lineage.as_ref()?;
+        all.iter()
+            .take_while(|other| other.location.path() != self.location.path())
+            .filter(|other| {
+                other.lineage.as_ref().is_some_and(|theirs| theirs.cluster == own.cluster)
+            })
+            .map(|other| other.candidate.last_ms)
+            .max()
     }
 
     fn reaches_back_to(&self, moment: &PastMoment) -> Result<bool, BackupError> {
@@ -193,7 +238,8 @@ impl Archive {
         }
     }
 
-    /// Returns whether this is certainly a better match than an earlier branch or a single backup.
+    /// Returns whether this is a better match than an earlier branch or a single backup. For a
+    /// time, that also depends on [`Choice::confirm`].
     fn supersedes(&self, other: &Self, moment: &PastMoment) -> bool {
         let Some(lineage) = &self.lineage else { return false };
         let (own, theirs) = (&self.candidate, &other.candidate);
@@ -201,7 +247,7 @@ impl Archive {
             .end
             .as_ref()
             .zip(self.end.as_ref())
-            .is_some_and(|(theirs, own)| is_ahead(theirs, own));
+            .is_some_and(|(theirs, own)| is_ahead(theirs, own) || adds_etcd(theirs, own));
         match (&other.lineage, moment) {
             (None, _) => !is_behind && theirs.last_ms <= own.last_ms,
             (Some(earlier), PastMoment::Time(time_ms)) if earlier == lineage => {
@@ -218,9 +264,15 @@ impl Archive {
     }
 }
 
-/// Returns whether a state has changes that another one with the same shards lacks.
+/// Returns whether a state has changes that another one lacks. The shards of a resize start above
+/// all earlier ones, so any two with the same number compare.
 fn is_ahead(state: &Revisions, other: &Revisions) -> bool {
-    state.keys().eq(other.keys()) && !includes(other, state)
+    other.iter().any(|(shard, revision)| state.get(shard) > Some(revision))
+}
+
+/// Returns whether a state has an etcd keyspace that may have been created after another state.
+fn adds_etcd(state: &Revisions, other: &Revisions) -> bool {
+    state.contains_key(&ETCD_SHARD) && !other.contains_key(&ETCD_SHARD) && !is_ahead(other, state)
 }
 
 /// Refuses a state if an earlier base is ahead of it. Releases up to 0.1.3 began no new branch

@@ -1,7 +1,7 @@
 //! Everything that a destination holds: clusters, their branches, and single backups.
 
 use super::branch::branches;
-use super::directory::{BaseFile, FollowDirectory, first_segment_of};
+use super::directory::{BaseFile, FollowDirectory, first_segment_of, is_fatal};
 use super::metrics;
 use super::plan::CLUSTER_PREFIX;
 use super::readable::{open_base, unless_lost};
@@ -52,22 +52,23 @@ pub(super) struct LineageId {
 }
 
 /// Returns the candidates in a destination: each cluster's branches from the oldest to the newest,
-/// and then the single backups. The ends of branches are read only if there is a choice. Blocks.
-pub(super) fn archives(destination: &Location) -> Result<Vec<Archive>, BackupError> {
-    let names = outline(destination)?;
-    let mut found = branches_of(destination, &names, "")?;
+/// and then the single backups. Also returns a warning for each single backup that cannot be read.
+/// The ends of branches are read only if there is a choice. Blocks.
+pub(super) fn archives(destination: &Location) -> Result<(Vec<Archive>, Vec<String>), BackupError> {
+    let (names, mut files) = (outline(destination)?, Vec::new());
+    let mut found = branches_of(destination, &names, "", &mut files)?;
     for cluster in names.iter().filter(|name| name.starts_with(CLUSTER_PREFIX)) {
         let directory = destination.join(cluster);
         if directory.is_remote() || directory.is_directory()? {
-            found.extend(branches_of(&directory, &outline(&directory)?, cluster)?);
+            found.extend(branches_of(&directory, &outline(&directory)?, cluster, &mut files)?);
         }
     }
-    let singles = single_backups(destination, &names)?;
+    let (singles, unreadable) = single_backups(destination, files)?;
     if found.len() + singles.len() > 1 {
         found.iter_mut().try_for_each(Archive::read_end)?;
     }
     found.extend(singles);
-    Ok(found)
+    Ok((found, unreadable))
 }
 
 /// Lists a directory in order, and may skip segments, of which there are tens of thousands.
@@ -82,20 +83,20 @@ pub(super) fn outline(directory: &Location) -> Result<Vec<String>, BackupError> 
     }
 }
 
+/// Returns a cluster's branches, and adds the single backups in their directories to `singles`.
 fn branches_of(
     directory: &Location,
     names: &[String],
     cluster: &str,
+    singles: &mut Vec<Location>,
 ) -> Result<Vec<Archive>, BackupError> {
     let (all, mut found) = (branches(directory, names), Vec::<Archive>::new());
     let mut lineage = LineageId { cluster: cluster.to_owned(), forks: 0 };
     for (place, branch) in all.iter().enumerate() {
         let (files, is_last) = (FollowDirectory::new(&branch.path), place + 1 == all.len());
-        let bases = if place == 0 {
-            files.numbered(names, "base-", ".aspen")
-        } else {
-            files.base_files()?
-        };
+        let names = if place == 0 { names.to_vec() } else { outline(&branch.path)? };
+        let bases = files.numbered(&names, "base-", ".aspen");
+        singles.extend(single_files(&branch.path, &names));
         // The newest branch must not be passed over because its base was lost.
         let is_followed = place > 0 || names.iter().any(|name| name.starts_with("changes-"));
         let reported_ms =
@@ -123,7 +124,7 @@ fn branches_of(
     Ok(found)
 }
 
-fn single_backups(destination: &Location, names: &[String]) -> Result<Vec<Archive>, BackupError> {
+fn single_files(directory: &Location, names: &[String]) -> Vec<Location> {
     let is_single = |name: &&String| {
         let is_part = name.starts_with("base-") || name.starts_with("changes-");
         name.ends_with(".backup") || (name.ends_with(".aspen") && !is_part)
@@ -131,21 +132,40 @@ fn single_backups(destination: &Location, names: &[String]) -> Result<Vec<Archiv
     let (dated, others): (Vec<_>, Vec<_>) =
         names.iter().filter(is_single).partition(|name| name.starts_with("aspen-"));
     let names = dated.into_iter().rev().take(DATED_FILES_MAX).chain(others);
-    let mut files: Vec<_> = names.map(|name| (name.clone(), destination.join(name))).collect();
-    // An object can have the name of a directory.
+    names.map(|name| directory.join(name)).collect()
+}
+
+fn single_backups(
+    destination: &Location,
+    files: Vec<Location>,
+) -> Result<(Vec<Archive>, Vec<String>), BackupError> {
+    let (mut readable, mut warnings) = (Vec::new(), Vec::new());
+    for file in files {
+        let path = file.path();
+        let name = path.strip_prefix(destination.path()).unwrap_or(path).display().to_string();
+        match open_base(&file) {
+            Ok(base) => readable.push((name, base)),
+            Err(error) if is_fatal(&file, &error) => return Err(error),
+            Err(error) => {
+                let cause = error.detail();
+                warnings.push(format!("{name} may be a newer backup, but is unreadable: {cause}"));
+            }
+        }
+    }
+    // An object can have the name of a directory. It may be only a marker, so it gets no warning.
     if let Some(storage) = destination.storage()
         && destination.is_file()?
     {
         let url = destination.path().to_string_lossy().trim_end_matches('/').to_owned();
-        files.push((url.clone(), Location::remote(&url, storage.clone())));
+        let base = readable_base(&Location::remote(&url, storage.clone()))?;
+        readable.extend(base.map(|base| (url, base)));
     }
     let mut found = Vec::new();
-    for (name, location) in files {
-        let Some(base) = readable_base(&location)? else { continue };
+    for (name, base) in readable {
         let (first_ms, last_ms) = (base.header.taken_ms, base.header.taken_ms);
         found.push(Archive {
             candidate: Candidate { name, first_ms, last_ms },
-            location,
+            location: base.path,
             lineage: None,
             bases: Vec::new(),
             end: Some(base.header.revisions),
@@ -153,7 +173,7 @@ fn single_backups(destination: &Location, names: &[String]) -> Result<Vec<Archiv
         });
     }
     found.sort_by_key(|file| file.candidate.last_ms);
-    Ok(found)
+    Ok((found, warnings))
 }
 
 impl Archive {

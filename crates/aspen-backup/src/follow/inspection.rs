@@ -45,7 +45,7 @@ pub fn inspect(directory: &Path) -> Result<Inspection, BackupError> {
 /// # Errors
 /// As [`inspect`].
 pub fn inspect_location(directory: &Location) -> Result<Inspection, BackupError> {
-    let mut all = archives(directory)?;
+    let (mut all, _) = archives(directory)?;
     let candidates =
         all.iter().filter(|_| all.len() > 1).map(|archive| archive.candidate.clone()).collect();
     all.retain(Archive::is_branch);

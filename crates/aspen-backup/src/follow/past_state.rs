@@ -86,7 +86,10 @@ impl PastState {
     /// [`BackupError::Damaged`] if a damaged or missing file hides that state; it names the file
     /// and the last restorable time.
     pub fn find(directory: &Path, moment: &PastMoment) -> Result<Self, BackupError> {
-        Self::search(&Choice::directory(&Location::local(directory), moment)?, moment)
+        let choice = Choice::of_branches(&Location::local(directory), moment)?;
+        let state = Self::search(&choice.location, moment)?;
+        choice.confirm(&state)?;
+        Ok(state)
     }
 
     /// Like [`PastState::find`], for any location and for all parts that are to be restored into
@@ -99,9 +102,10 @@ impl PastState {
         moment: &PastMoment,
         target: &StoreShards,
     ) -> Result<Self, BackupError> {
-        let directory = Choice::directory(directory, moment)?;
-        let (mut catalog, _) = catalog(&directory, moment, None)?;
-        let state = Self::select(&mut catalog, &directory, moment, target.selection)?;
+        let choice = Choice::of_branches(directory, moment)?;
+        let (mut catalog, _) = catalog(&choice.location, moment, None)?;
+        let state = Self::select(&mut catalog, &choice.location, moment, target.selection)?;
+        choice.confirm(&state)?;
         state.caveats.iter().for_each(|caveat| crate::warnings::log(caveat));
         Ok(state)
     }

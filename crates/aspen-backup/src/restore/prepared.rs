@@ -25,10 +25,12 @@ pub struct RestoredState {
     pub revisions: BTreeMap<ShardId, Revision>,
     /// The file or directory that holds it, unless it comes from a stream.
     pub source: Option<PathBuf>,
+    /// The name of its [`Candidate`](crate::Candidate), if the directory has several.
+    pub branch: Option<String>,
     /// The length of the source, if that is a file.
     pub file_bytes: Option<u64>,
     /// Whether a running backup may add later states. An interrupted restore must then be repeated
-    /// with this state's time.
+    /// with this state's time and branch.
     pub may_advance: bool,
 }
 
@@ -47,7 +49,13 @@ pub struct RestoreReport {
 /// A source that has been verified as far as it can be.
 pub(super) enum Verified {
     Stream(Box<BackupReader<Box<dyn Read + Send>>>),
-    Stored { location: Location, is_file: bool, state: Box<PastState>, keys: Box<PastKeys> },
+    Stored {
+        location: Location,
+        is_file: bool,
+        name: Option<String>,
+        state: Box<PastState>,
+        keys: Box<PastKeys>,
+    },
 }
 
 impl Verified {

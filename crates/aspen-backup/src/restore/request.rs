@@ -88,28 +88,29 @@ impl RestoreRequest {
                 return Ok((Verified::Stream(Box::new(BackupReader::open(source)?)), Vec::new()));
             }
         };
-        let Choice { location, is_file, mut warnings } =
-            Choice::of(&location, &self.moment, self.branch.as_deref())?;
+        let choice = Choice::of(&location, &self.moment, self.branch.as_deref())?;
         let query = KeyQuery {
             range: self.options.range.clone(),
             extract: self.extract.clone(),
-            finds_leases: !is_file,
+            finds_leases: !choice.is_file,
         };
-        let (state, keys) = if is_file {
+        let (state, keys) = if choice.is_file {
             self.require_latest()?;
-            PastKeys::read_file(&location, &query)?
+            PastKeys::read_file(&choice.location, &query)?
         } else {
             let has_only_shards = self.extract.is_some() && store.selection == Selection::All;
             let selection = if has_only_shards { Selection::Shards } else { store.selection };
-            PastState::with_keys(&location, &self.moment, selection, &query)?
+            PastState::with_keys(&choice.location, &self.moment, selection, &query)?
         };
+        choice.confirm(&state)?;
+        let Choice { location, is_file, name, mut warnings, .. } = choice;
         let unneeded = state.warnings().iter();
         warnings.extend(
             unneeded.map(|problem| format!("{problem}; this restore does not need that file")),
         );
         warnings.extend(state.caveats.iter().cloned());
         let (state, keys) = (Box::new(state), Box::new(keys));
-        Ok((Verified::Stored { location, is_file, state, keys }, warnings))
+        Ok((Verified::Stored { location, is_file, name, state, keys }, warnings))
     }
 
     fn require_latest(&self) -> Result<(), InvalidRequest> {
@@ -133,12 +134,13 @@ impl RestoreRequest {
         if is_whole && store.cluster.is_some() {
             warnings.extend(credentials_warning(manifest, credentials).map(str::to_owned));
         }
-        let Verified::Stored { location, is_file, state, .. } = verified else {
+        let Verified::Stored { location, is_file, name, state, .. } = verified else {
             let revisions = header.revisions.clone();
             return RestoredState {
                 time_ms: header.taken_ms,
                 revisions,
                 source: None,
+                branch: None,
                 file_bytes: None,
                 may_advance: false,
             };
@@ -149,6 +151,7 @@ impl RestoreRequest {
             time_ms: shown.time_ms,
             revisions: shown.revisions.clone(),
             source: Some(location.path().to_owned()),
+            branch: name.clone(),
             file_bytes: is_file.then_some(state.base.len_bytes),
             may_advance: !is_file && self.moment == PastMoment::Latest && manifest.is_some(),
         }

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use aspen_backup::{
-    BackupError, BackupRequest, BackupTarget, Location, PastMoment, RestoreReport, RestoreRequest,
-    RestoreSource, inspect,
+    BackupError, BackupRequest, BackupTarget, Location, PastMoment, PastState, RestoreReport,
+    RestoreRequest, RestoreSource, inspect,
 };
 
 use crate::round_trip::{Step, run};
@@ -13,7 +13,11 @@ use crate::support::Shards;
 
 /// Writes the backup of a store with so many keys, as if it had been taken at a time.
 async fn write_file(path: &Path, taken_ms: u64, keys: u8) {
-    let store = Shards::new(1);
+    write_sharded_file(path, taken_ms, keys, 1).await;
+}
+
+async fn write_sharded_file(path: &Path, taken_ms: u64, keys: u8, shards: usize) {
+    let store = Shards::new(shards);
     for number in 0..keys {
         run(&store, Step::Set(number, 0)).await;
     }
@@ -85,12 +89,66 @@ async fn ancestry_decides_after_a_clock_went_back() {
     let root = &destination(&[("", 10, 1), ("", 50, 2), ("branch-000002", 20, 3)]).await;
     assert_eq!(keys(root, None, None).await, 3);
     assert_eq!(keys(root, Some(15), None).await, 1);
-    assert_eq!(keys(root, Some(55), None).await, 3);
+    assert_refused(restore(root, Some(55), None).await, &["overlap"]);
     assert_refused(restore(root, Some(30), None).await, &["overlap"]);
 
     // A node of an older release has kept writing to the first branch.
     let root = destination(&[("", 50, 4), ("branch-000002", 20, 3)]).await;
     assert_refused(restore(root, None, None).await, &["overlap"]);
+}
+
+#[tokio::test]
+async fn later_writes_to_an_earlier_branch_are_noticed_across_a_resize() {
+    for (resized, other) in [("", "branch-000002"), ("branch-000002", "")] {
+        let root = &destination(&[(other, 20, 1)]).await;
+        let base = root.path().join(resized).join("base-00000000050000-00000000.aspen");
+        write_sharded_file(&base, 50_000, 32, 2).await;
+        let restored = restore(root, None, None).await;
+        if resized.is_empty() {
+            assert_refused(restored, &["overlap"]);
+        } else {
+            assert_eq!(restored.unwrap().state.time_ms, 50_000);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_state_dated_before_the_end_of_an_earlier_branch_needs_a_choice() {
+    let root =
+        &destination(&[("", 40, 1), ("branch-000002", 10, 2), ("branch-000002", 50, 3)]).await;
+    for seconds in [30, 45] {
+        let words = ["overlap", "1 (1970-01-01T00:00:40", "2 (1970-01-01T00:00:10"];
+        assert_refused(restore(root, Some(seconds), None).await, &words);
+        let found = PastState::find(root.path(), &PastMoment::Time(seconds * 1000));
+        assert!(matches!(found, Err(BackupError::Invalid(_))), "{found:?}");
+    }
+    assert_eq!(keys(root, Some(45), Some("1")).await, 1);
+    assert_eq!(keys(root, Some(45), Some("2")).await, 2);
+    assert_eq!(keys(root, Some(55), None).await, 3);
+}
+
+#[tokio::test]
+async fn the_reported_time_and_branch_select_the_same_state_again() {
+    let root = &destination(&[("cluster-a", 50, 1), ("cluster-a/branch-000002", 20, 2)]).await;
+    let state = restore(root, None, None).await.unwrap().state;
+    assert_eq!(state.branch.as_deref(), Some("cluster-a/2"));
+    assert_eq!(keys(root, Some(state.time_ms / 1000), state.branch.as_deref()).await, 2);
+}
+
+#[tokio::test]
+async fn nested_and_damaged_single_backups_are_reported() {
+    for name in ["new.backup", "cluster-a/new.backup", "cluster-a/branch-000002/new.backup"] {
+        let root = &destination(&[("cluster-a", 10, 1), ("cluster-a/branch-000002", 20, 2)]).await;
+        let file = root.path().join(name);
+        write_file(&file, 30_000, 3).await;
+        assert_refused(restore(root, None, None).await, &["may be newer", name]);
+        assert_eq!(keys(root, None, Some(name)).await, 3);
+
+        fs::write(&file, &fs::read(&file).unwrap()[..20]).unwrap();
+        let report = restore(root, None, None).await.unwrap();
+        assert_eq!(report.summary.keys, 2);
+        assert!(report.warnings[0].starts_with(&format!("{name} may be a newer")), "{report:?}");
+    }
 }
 
 #[tokio::test]

@@ -13,8 +13,11 @@ use crate::exit::CliError;
 /// Names the state before it is loaded, so that an interrupted restore can ask for it again.
 pub(super) fn announce(moment: &PastMoment, state: &RestoredState) {
     let (time, at) = (utc_ms(state.time_ms), position(&state.revisions));
-    let again =
-        if state.may_advance { format!("give --at {time}") } else { "run this again".to_owned() };
+    let again = match &state.branch {
+        _ if !state.may_advance => "run this again".to_owned(),
+        Some(branch) => format!("give --at {time} --branch {branch}"),
+        None => format!("give --at {time}"),
+    };
     let name = if matches!(moment, PastMoment::Position(_)) { &at } else { &time };
     eprintln!("aspen: restoring the state of {name}; after an interruption, {again}");
     if let Some(source) = state.source.as_ref().filter(|_| state.file_bytes.is_none()) {
