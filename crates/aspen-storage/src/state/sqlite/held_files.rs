@@ -35,10 +35,10 @@ impl HeldFiles {
         Ok(())
     }
 
-    /// Locks and tracks a database that a connection has read, and keeps open.
-    pub(super) fn hold_database(&self, path: &Path) -> Result<(), StateError> {
+    /// Tracks a database that a connection has read, and keeps open.
+    /// The lock must have been taken before that read.
+    pub(super) fn hold_database(&self, path: &Path, lock: DatabaseLock) -> Result<(), StateError> {
         let paths = [opened(path)?, opened(&wal::path_of(path))?];
-        let lock = DatabaseLock::acquire(path)?;
         *self.database() = Some(HeldDatabase { paths, lock });
         Ok(())
     }

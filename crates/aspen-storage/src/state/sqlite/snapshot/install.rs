@@ -29,6 +29,7 @@ use crate::state::sqlite::body::transaction_rows::{
     decode_transaction, load_transactions, store_transaction,
 };
 use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::database_lock::DatabaseLock;
 use crate::state::sqlite::files::remove;
 use crate::state::sqlite::head::layers::Head;
 use crate::state::{
@@ -162,11 +163,13 @@ pub(in crate::state::sqlite) fn switch_generation(
     let path = core.files.database(new);
     let mut applier = core.applier.lock();
     core.files.held.require()?;
+    let lock = DatabaseLock::acquire(&core.files.building(new))?;
     fs::rename(core.files.building(new), &path).map_err(|error| from_io(&path, &error))?;
     FaultPoint::InstallNamed.reach();
     let _old_lock = core.files.held.release_database();
     let adopted = sync_parent(&path).and_then(|()| adopt(&path, &mut applier));
-    match adopted.and_then(|new_writer| core.files.held.hold_database(&path).map(|()| new_writer)) {
+    let hold = |new_writer| core.files.held.hold_database(&path, lock).map(|()| new_writer);
+    match adopted.and_then(hold) {
         Ok(new_writer) => {
             *writer = Some(new_writer);
             Ok(())

@@ -9,6 +9,8 @@ use rusqlite::Connection;
 
 use super::support::{entry, open, open_without_checksums, put, transaction};
 use crate::state::StateMachine;
+use crate::state::sqlite::database_lock::DatabaseLock;
+use crate::state::sqlite::snapshot::install::switch_generation;
 use crate::state::sqlite::{SqliteStateMachine, check_dir};
 
 pub(super) async fn with_keys(dir: &Path, count: u32) -> Arc<SqliteStateMachine> {
@@ -89,4 +91,13 @@ async fn a_connection_of_the_host_may_outlive_the_state() {
     machine.close().await.unwrap();
     drop(host);
     assert_eq!(check_dir(dir.path()).unwrap(), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_new_generation_is_locked_before_it_is_opened() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(dir.path());
+    fs::write(machine.core.files.building(2), "").unwrap();
+    let adopt = |path: &Path, _: &mut _| Err(DatabaseLock::acquire(path).unwrap_err());
+    assert!(switch_generation(&machine.core, &mut None, 2, adopt).unwrap_err().is_in_use());
 }
