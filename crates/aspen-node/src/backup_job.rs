@@ -3,6 +3,8 @@
 mod ownership;
 mod runner;
 
+use std::sync::{Arc, Weak};
+
 use aspen_backup::{BackupPlan, Location};
 
 use self::runner::JobRunner;
@@ -48,25 +50,32 @@ pub(crate) async fn destination(
     Ok(Some(location))
 }
 
-/// Makes the node a candidate for the job. Returns the plan, for [`flush`].
+/// Refers to the job without keeping the node's parts alive.
+pub(crate) struct BackupJobHandle(Weak<JobRunner>);
+
+/// Makes the node a candidate for the job. Returns a handle for [`flush`].
 pub(crate) fn start(
     node: &ComposedNode,
     destination: &Location,
     settings: &OpenSettings,
-) -> BackupPlan {
+) -> BackupJobHandle {
     let mut plan = BackupPlan::of_cluster(destination, node.cluster());
     plan.options.keep_ms = Some(settings.backup_keep_ms).filter(|keep_ms| *keep_ms > 0);
     plan.base_every_ms = Some(settings.backup_every_ms);
     plan.outlasts_outages = false;
     let period_ms = (!settings.backup_continuous).then_some(settings.backup_every_ms);
-    let runner = JobRunner::new(node.core().clone(), node.client(), plan.clone(), period_ms);
-    node.start_task(ownership::compete(node.core().clone(), runner));
-    plan
+    let runner = Arc::new(JobRunner::new(node.core().clone(), node.client(), plan, period_ms));
+    node.start_task(ownership::compete(node.core().clone(), runner.clone()));
+    BackupJobHandle(Arc::downgrade(&runner))
 }
 
 /// Saves the last changes, if this node runs a continuous backup.
-pub(crate) async fn flush(plan: &BackupPlan, limit: std::time::Duration) {
-    if aspen_core::runtime::timeout(limit, plan.flush()).await.is_err() {
-        tracing::warn!(?limit, "the last changes may be missing from the backup");
-    }
+pub(crate) async fn flush(job: &BackupJobHandle, limit: std::time::Duration) {
+    let Some(runner) = job.0.upgrade() else { return };
+    let cause = match aspen_core::runtime::timeout(limit, runner.finish()).await {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("timed out after {limit:?}"),
+    };
+    tracing::warn!(cause, "the last changes may be missing from the backup");
 }

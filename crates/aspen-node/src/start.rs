@@ -66,7 +66,7 @@ pub(crate) struct Started {
     net: Option<Arc<NodeNet>>,
     filtered: Option<Arc<RestrictedNet>>,
     running: Option<Arc<Running>>,
-    backup: Option<aspen_backup::BackupPlan>,
+    backup: Option<backup_job::BackupJobHandle>,
     #[cfg(feature = "etcd")]
     etcd: Option<Arc<aspen_etcd::server::Server>>,
 }
@@ -306,9 +306,9 @@ impl Started {
 
     /// Lets a continuous backup catch up, within a third of the time that is left for the stop.
     pub(crate) async fn flush_backup(&mut self) {
-        let Some(plan) = self.backup.take() else { return };
+        let Some(job) = self.backup.take() else { return };
         let (began, limit) = (runtime::now(), Duration::from_millis(self.config.drain_ms / 3));
-        backup_job::flush(&plan, limit).await;
+        backup_job::flush(&job, limit).await;
         self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
     }
 

@@ -119,6 +119,27 @@ async fn process_a_clean_stop_saves_the_last_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn process_a_clean_stop_tries_again_if_the_job_is_not_running() {
+    for has_failed in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let to = directory.path().join("backups");
+        if has_failed {
+            std::fs::write(&to, "not a directory").unwrap();
+        }
+        let flags = format!("--backup-to {} --backup-continuous", to.display());
+        let flags = move |_| flags.split(' ').map(str::to_owned).collect();
+        let mut cluster = ProcessCluster::start_with(1, flags).await;
+        output(&mut aspen(&cluster.ticket(), "kv set k v")).unwrap();
+        if has_failed {
+            eventually(|| with("job has failed", read(&cluster.node_directory(1).join("log"))?));
+            std::fs::remove_file(&to).unwrap();
+        }
+        cluster.terminate(1).await;
+        assert!(!aspen_backup::inspect(&to).unwrap().spans_ms.is_empty());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "restarts a node twice"]
 async fn process_a_running_backup_forks_when_its_node_is_rolled_back() {
     let mut cluster = ProcessCluster::start(1).await;

@@ -125,7 +125,12 @@ async fn lineage(
     // In object storage, a chain has only an empty segment until its base is complete.
     let is_blank = chain.segment.path.is_remote() && chain.cut_ms.is_none();
     let of_rest = match (chain.witness.is_empty(), is_base_covered) {
-        (false, true) => Lineage::Same,
+        (false, true) if chain.witness.knows_every_shard() => Lineage::Same,
+        // Only the base knows the idle shards. They alone do not justify replacing a large one.
+        (false, true) => match of_base.await? {
+            Lineage::Forked => Lineage::Forked,
+            Lineage::Same | Lineage::Unknown => Lineage::Same,
+        },
         (false, false) => of_base.await?,
         (true, _) if is_chain_covered => of_base.await?,
         (true, true) if is_blank => Lineage::Same,
@@ -139,7 +144,7 @@ fn has_same_groups(one: &Revisions, other: &Revisions) -> bool {
 }
 
 /// The shards of a resize start above all earlier ones, so any two with the same number compare.
-fn is_behind(current: &Revisions, recorded: &Revisions) -> bool {
+pub(super) fn is_behind(current: &Revisions, recorded: &Revisions) -> bool {
     current.iter().any(|(shard, revision)| recorded.get(shard) > Some(revision))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 
 use aspen_core::InvalidRequest;
 use rustix::fs::{FlockOperation, flock};
@@ -107,6 +107,18 @@ pub(super) fn is_fatal(path: &Location, error: &BackupError) -> bool {
     path.is_remote() && !matches!(error.storage_failure(), None | Some(Archived | Missing))
 }
 
+/// Returns whether `path` no longer leads to the open file. Fails if its directory is gone.
+pub(super) fn is_replaced(file: &File, path: &Location) -> io::Result<bool> {
+    let (own, path) = (file.metadata()?, path.path());
+    match path.metadata() {
+        Ok(found) => Ok((found.dev(), found.ino()) != (own.dev(), own.ino())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            path.with_file_name(".").metadata().map(|_| true)
+        }
+        Err(error) => Err(error),
+    }
+}
+
 pub(super) fn is_archived(error: &BackupError) -> bool {
     error.storage_failure() == Some(StorageFailure::Archived)
 }
@@ -190,6 +202,16 @@ impl FollowDirectory {
         })?;
         self.remove_partial_files()?;
         Ok(Some(lock))
+    }
+
+    /// Takes the lock again if its file has been replaced.
+    pub(super) fn renew_lock(&self, lock: File) -> Result<Option<File>, BackupError> {
+        let path = self.path.join("lock");
+        if is_replaced(&lock, &path).map_err(path.failed("find"))? {
+            self.lock()
+        } else {
+            Ok(Some(lock))
+        }
     }
 
     /// Removes the files that killed runs have left unfinished.

@@ -116,7 +116,7 @@ impl BackupPlan {
     ) -> Result<Infallible, BackupError> {
         let _running = self.state.flushes_wanted.subscribe();
         let files = FollowDirectory::new(&self.directory);
-        let _lock = in_background(move || files.lock()).await?;
+        let mut lock = in_background(move || files.lock()).await?;
         let liveness = Liveness::new();
         let mut status = FollowStatus::default();
         let mut observe = |status: &FollowStatus| {
@@ -133,6 +133,10 @@ impl BackupPlan {
                     other => liveness.failed(&other?),
                 }
                 runtime::sleep(RETRY_AFTER).await;
+                if let Some(held) = lock.take() {
+                    let files = FollowDirectory::new(&self.directory);
+                    lock = in_background(move || files.renew_lock(held)).await?;
+                }
             }
         };
         tokio::select! {
@@ -146,6 +150,11 @@ impl BackupPlan {
     /// Returns once it has, or when no backup is running. Use a timeout, because it waits for the
     /// store, the destination and an unfinished first base.
     pub async fn flush(&self) {
+        self.try_flush().await;
+    }
+
+    /// Like [`Self::flush`], but returns `false` if no backup was running, or if it has failed.
+    pub async fn try_flush(&self) -> bool {
         let (wanted, mut done) = (&self.state.flushes_wanted, self.state.flushes_done.subscribe());
         wanted.send_modify(|count| *count += 1);
         let number = *wanted.borrow();
@@ -154,6 +163,7 @@ impl BackupPlan {
             () = wanted.closed() => {}
             () = async { drop(done.wait_for(|done| *done >= number).await) } => {}
         }
+        *self.state.flushes_done.borrow() >= number
     }
 
     /// Returns a failure that does not stop the backup: a lost file that a new base has yet to

@@ -1,11 +1,12 @@
 //! Removal of bases and segments that are older than anybody wants to go back.
 
+use super::ancestry::is_behind;
 use super::branch::{BaseName, Branch};
 use super::catalog::{Catalog, first_segment};
 use super::directory::{FollowDirectory, is_archived, is_fatal};
 use super::readable::{open_base, unless_lost};
 use super::segment::StoreIdentity;
-use super::tip::search_first_segment;
+use super::tip::{Tip, search_first_segment};
 use super::{BackupPlan, PastMoment, in_background, metrics, separate_etcd};
 use crate::{BackupError, Location, StorageFailure};
 
@@ -56,7 +57,13 @@ fn obsolete_files(
         let kept = &bases[place];
         let Some(first) = first_needed_segment(branch, kept)? else { continue };
         let mut old = Vec::new();
-        for (earlier, bases) in &branches[..index] {
+        for (number, (earlier, bases)) in branches[..index].iter().enumerate() {
+            let is_continued =
+                branches[number..index].iter().all(|(branch, _)| branch.is_continued);
+            // The branches after it stay too, because their names record the forks.
+            if has_later_state(earlier, bases, kept, is_continued)? {
+                break;
+            }
             old.extend(files_before(earlier, bases, u64::MAX)?);
             let report = earlier.path.list_from(metrics::FILE, "", 1)?;
             old.extend(
@@ -86,6 +93,36 @@ fn obsolete_files(
         }
     }
     Ok(Vec::new())
+}
+
+/// Returns whether an earlier branch may hold a state after the base `kept`. Versions up to 0.1.3
+/// always write to the first branch.
+fn has_later_state(
+    earlier: &Branch,
+    bases: &[BaseName],
+    kept: &BaseName,
+    is_continued: bool,
+) -> Result<bool, BackupError> {
+    let revisions_of = |name: &BaseName| {
+        unless_lost(&name.path, open_base(&name.path).map(|base| base.header.revisions))
+    };
+    let mut states = Vec::new();
+    for base in bases {
+        states.push((base.taken_ms, revisions_of(base)?));
+    }
+    if !bases.is_empty()
+        && let Some(end) = Tip::read(earlier)?.chain
+    {
+        states.push((end.time_ms(), Some(end.position)));
+    }
+    let kept_revisions = if states.is_empty() { None } else { revisions_of(kept)? };
+    Ok(states.iter().any(|(time_ms, revisions)| {
+        let has_later_time = *time_ms > kept.taken_ms;
+        // Revisions expose a wrong clock, but a rollback also leaves higher ones behind.
+        kept_revisions.as_ref().zip(revisions.as_ref()).map_or(has_later_time, |(kept, other)| {
+            is_behind(kept, other) && (is_continued || has_later_time)
+        })
+    }))
 }
 
 /// Returns `None` if the changes after the base are missing.

@@ -12,6 +12,7 @@ use aspen_core::{
 use super::branch::Branch;
 use super::directory::SegmentFile;
 use super::feed::Point;
+use super::retry::start_over;
 use super::segment::{
     CLUSTER_FORMAT, ChangeRecord, Revisions, SHARDS_FORMAT, SegmentHeader, StoreIdentity,
     UNSYNCED_BYTES_MAX, beginning,
@@ -244,8 +245,19 @@ impl Recorder {
         let closed = || BackupError::Bug("an earlier write to the segment has failed".to_owned());
         let mut file = self.file.take().ok_or_else(closed)?;
         let syncs = is_cut || self.unsynced_bytes + bytes > UNSYNCED_BYTES_MAX;
-        let written = runtime::spawn_blocking(move || file.append(&frame, syncs).map(|()| file));
-        self.file = Some(written.await.flatten().map_err(self.segment.path.failed("write"))?);
+        let path = self.segment.path.clone();
+        let written = runtime::spawn_blocking(move || -> std::io::Result<_> {
+            if file.is_lost(&path)? {
+                return Ok(None);
+            }
+            file.append(&frame, syncs).map(|()| Some(file))
+        });
+        self.file = written.await.flatten().map_err(self.segment.path.failed("write"))?;
+        if self.file.is_none() {
+            let reason = format!("{} was removed or replaced", self.segment.path.display());
+            tracing::warn!("{reason}; reopening the backup");
+            return Err(start_over(&reason));
+        }
         self.unsynced_bytes = if syncs { 0 } else { self.unsynced_bytes + bytes };
         for record in &records {
             record.advance(&mut self.position);

@@ -4,6 +4,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom, Write};
 
+use super::directory::is_replaced;
 use crate::{BackupError, Location, Upload};
 
 pub(super) enum SegmentWriter {
@@ -31,6 +32,12 @@ impl SegmentWriter {
             Ok(Self::File(file))
         });
         reopened.map_err(path.failed("write"))
+    }
+
+    /// Returns whether the file was removed, replaced, or overwritten with an earlier copy.
+    pub(super) fn is_lost(&mut self, path: &Location) -> io::Result<bool> {
+        let Self::File(file) = self else { return Ok(false) };
+        Ok(is_replaced(file, path)? || file.metadata()?.len() < file.stream_position()?)
     }
 
     pub(super) fn append(&mut self, frame: &[u8], syncs: bool) -> io::Result<()> {

@@ -3,6 +3,8 @@
 //! A store that was rolled back reuses revisions for other changes, and keeps its identity. Only
 //! its contents at those revisions tell the two histories apart.
 
+mod recent_changes;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -12,6 +14,7 @@ use aspen_core::{
 };
 use futures_util::future::try_join_all;
 
+use self::recent_changes::{COMPARED_CHANGES, RecentChanges};
 use super::directory::BaseFile;
 use super::in_background;
 use super::readable::unless_lost;
@@ -49,11 +52,18 @@ struct LastChange {
 /// Keys are copied, because a [`Key`] may keep a whole message alive.
 type LastChanges = BTreeMap<Vec<u8>, LastChange>;
 
+#[derive(Clone, Default)]
+struct ShardSample {
+    /// These reach further back if a few keys change often, and outlast compaction.
+    keys: LastChanges,
+    changes: RecentChanges,
+}
+
 /// The most recently changed keys at a position.
 #[derive(Clone)]
 struct KeySample {
     position: Revisions,
-    shards: BTreeMap<ShardId, LastChanges>,
+    shards: BTreeMap<ShardId, ShardSample>,
 }
 
 /// The most recent changes of a chain.
@@ -74,6 +84,13 @@ impl Witness {
         self.at_cut.shards.is_empty()
     }
 
+    pub(super) fn knows_every_shard(&self) -> bool {
+        let KeySample { position, shards } = &self.at_cut;
+        position
+            .iter()
+            .all(|(shard, revision)| *revision == Revision::ZERO || shards.contains_key(shard))
+    }
+
     pub(super) fn position_at_cut(&self) -> &Revisions {
         &self.at_cut.position
     }
@@ -82,7 +99,12 @@ impl Witness {
         record.advance(&mut self.since_cut.position);
         match record {
             ChangeRecord::Changes { shard, entries, .. } => {
-                self.since_cut.add(*shard, entries.iter().map(last_change));
+                let mut sample = ShardSample::default();
+                for (key, change) in entries.iter().map(last_change) {
+                    sample.changes.add(&key, change);
+                    sample.keys.insert(key, change);
+                }
+                self.since_cut.add(*shard, sample);
             }
             ChangeRecord::Cut { .. } => {
                 self.at_cut.position.clone_from(&self.since_cut.position);
@@ -117,9 +139,11 @@ impl Witness {
 }
 
 impl KeySample {
-    fn add(&mut self, shard: ShardId, later: impl IntoIterator<Item = (Vec<u8>, LastChange)>) {
-        let changes = self.shards.entry(shard).or_default();
-        changes.extend(later);
+    fn add(&mut self, shard: ShardId, later: ShardSample) {
+        let sample = self.shards.entry(shard).or_default();
+        sample.changes.append(later.changes);
+        let changes = &mut sample.keys;
+        changes.extend(later.keys);
         if changes.len() > 2 * COMPARED_KEYS {
             let kept = newest_first(changes).take(COMPARED_KEYS);
             *changes = kept.map(|(key, change)| (key.clone(), *change)).collect();
@@ -136,19 +160,45 @@ impl KeySample {
         let mut reads = Vec::new();
         for (shard, revision) in &self.position {
             let Some(group) = store.group(*shard) else { return Ok(Lineage::Unknown) };
-            if let Some(changes) = self.shards.get(shard)
+            if let Some(sample) = self.shards.get(shard)
                 && skipped.get(shard) != Some(revision)
             {
-                reads.push(compare_keys(&**group, changes, *revision, keys_max));
+                reads.push(sample.compare(&**group, *revision, keys_max));
             }
         }
         Ok(try_join_all(reads).await?.into_iter().max().unwrap_or(Lineage::Same))
     }
 }
 
+impl ShardSample {
+    async fn compare(
+        &self,
+        group: &dyn StoreShard,
+        revision: Revision,
+        keys_max: usize,
+    ) -> Result<Lineage, BackupError> {
+        let of_keys = compare_keys(group, &self.keys, revision, keys_max).await?;
+        if of_keys != Lineage::Same {
+            return Ok(of_keys);
+        }
+        // A deleted key is also absent from a history that never had it.
+        let ends_with_put =
+            newest_first(&self.keys).next().is_some_and(|(_, change)| change.digest.is_some());
+        let is_spot_check = keys_max == SPOT_CHECK_KEYS;
+        if is_spot_check && ends_with_put {
+            return Ok(Lineage::Same);
+        }
+        let changes_max = if is_spot_check { keys_max } else { COMPARED_CHANGES };
+        let bytes_max = keys_max * COMPARED_BYTES_PER_KEY;
+        let of_changes = self.changes.compare(group, changes_max, bytes_max).await?;
+        Ok(of_changes.unwrap_or(if ends_with_put { Lineage::Same } else { Lineage::Unknown }))
+    }
+}
+
+/// Within a revision, puts come first.
 fn newest_first(changes: &LastChanges) -> std::vec::IntoIter<(&Vec<u8>, &LastChange)> {
     let mut sorted: Vec<_> = changes.iter().collect();
-    sorted.sort_by_key(|(_, change)| Reverse(change.revision));
+    sorted.sort_by_key(|(_, change)| Reverse((change.revision, change.digest.is_some())));
     sorted.into_iter()
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_backup::{BackupPlan, Location, PastMoment, last_recorded_ms};
+use aspen_backup::{BackupPlan, Location, PastMoment, PastState, last_recorded_ms};
 use aspen_core::{ErrorKind, runtime};
 
 use crate::bucket::{Storage, URL};
@@ -90,4 +90,81 @@ async fn a_wrong_clock_neither_hides_nor_prunes_backups() {
     };
     runtime::replay(0, hourly).await;
     assert_eq!(storage.find("base-").len(), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn undone_changes_that_left_no_key_behind_are_not_continued() {
+    for (is_locked_again, is_compacted) in [(false, false), (true, false), (false, true)] {
+        let (store, storage) = (Shards::new(1), Storage::default());
+        storage.record(&store, Step::Set(0, 0)).await;
+        let rolled_back = store.fork();
+        for (undone, key) in [(Step::Set(9, 9), 1), (Step::Delete(9), 2)] {
+            storage.record(&store, undone).await;
+            run(&rolled_back, Step::Set(key, key)).await;
+        }
+        if is_locked_again {
+            storage.record(&store, Step::Set(9, 9)).await;
+            run(&rolled_back, Step::Set(9, 9)).await;
+        }
+        if is_compacted {
+            rolled_back.stores[0].compact(rolled_back.highest_revision()).unwrap();
+        }
+        storage.record(&rolled_back, Step::Set(3, 3)).await;
+        if is_compacted {
+            storage.assert_restores(&rolled_back).await;
+        } else {
+            assert_forked(&storage, &store, &rolled_back).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chain_that_ends_with_a_deletion_is_resumed() {
+    let (store, storage) = (Shards::new(1), Storage::default());
+    for step in [Step::SetMany(1), Step::Delete(1), Step::Set(2, 2)] {
+        storage.record(&store, step).await;
+    }
+    assert_eq!(storage.find("base-").len(), 1);
+    storage.assert_restores(&store).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_branch_stays_while_it_has_a_later_state() {
+    let (store, storage) = (Shards::new(1), Storage::default());
+    let mut plan = storage.plan();
+    plan.options.keep_ms = Some(0);
+    let second = format!("{URL}/branch-000002");
+    for (value, directory, kept) in [(1, &*second, 1), (2, URL, 2), (3, &*second, 1)] {
+        run(&store, Step::Set(1, value)).await;
+        let scratch = Storage::default();
+        scratch.run(scratch.plan().back_up_once(&store.shards)).await.unwrap();
+        let (url, bytes) = scratch.0.lock().objects.pop_first().unwrap();
+        storage.0.lock().objects.insert(url.replace(URL, directory), bytes);
+        plan.prune().await.unwrap();
+        assert_eq!(storage.find("base-").len(), kept);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_continues_in_a_copy_that_replaces_its_files() {
+    let (store, directory) = (Shards::new(1), tempfile::tempdir().unwrap());
+    let plan = BackupPlan::new(Location::local(directory.path()), Default::default());
+    let replace_and_write = async {
+        plan.flush().await;
+        let copy = directory.path().join("copy");
+        for name in ["lock", "changes-000000000001.aspen"] {
+            std::fs::copy(directory.path().join(name), &copy).unwrap();
+            std::fs::rename(&copy, directory.path().join(name)).unwrap();
+        }
+        run(&store, Step::Set(1, 1)).await;
+        assert!(plan.try_flush().await);
+        let second = followed(&store, directory.path(), &plan.options, 1).await;
+        assert!(second.unwrap_err().to_string().contains("another process"));
+    };
+    let bounded =
+        async { runtime::timeout(Duration::from_secs(60), replace_and_write).await.unwrap() };
+    Storage::default().following(&plan, &store, bounded).await;
+    assert!(!plan.try_flush().await);
+    let latest = PastState::find(directory.path(), &PastMoment::Latest).unwrap();
+    assert!(latest.revisions.values().all(|revision| revision.get() >= 1));
 }

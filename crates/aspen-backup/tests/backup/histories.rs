@@ -59,8 +59,12 @@ impl History {
     async fn write(&self) {
         let step =
             if below(4) == 0 { Step::Delete(below(8)) } else { Step::Set(below(8), below(3)) };
-        run(&self.store, step).await;
-        self.note_state().await;
+        // A lock that is taken and released leaves no key behind.
+        let steps = if below(3) == 0 { vec![Step::Set(8, 0), Step::Delete(8)] } else { vec![step] };
+        for step in steps {
+            run(&self.store, step).await;
+            self.note_state().await;
+        }
     }
 
     async fn write_and_wait(&self) {

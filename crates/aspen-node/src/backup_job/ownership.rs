@@ -35,7 +35,7 @@ struct JobClaim {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn compete(core: Arc<Core>, runner: JobRunner) {
+pub(super) async fn compete(core: Arc<Core>, runner: Arc<JobRunner>) {
     let mut silence_max = OWNER_SILENCE_MIN;
     loop {
         // A restarted node must not act on the claim that it had before.
@@ -96,6 +96,11 @@ async fn wait_for_failure(core: &Core, owner: NodeId, silence_max: &mut Duration
         }
         runtime::sleep(POLL_EVERY).await;
     }
+}
+
+/// Returns whether the job is this node's, or nobody's yet. Needs no majority.
+pub(super) async fn is_responsible(core: &Core) -> bool {
+    read_claim(core).await.is_some_and(|claim| claim.owner.is_none_or(|owner| owner == core.node))
 }
 
 fn owner_key() -> Key {

@@ -1,7 +1,9 @@
 //! The work of the node that owns the backup job.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -10,10 +12,14 @@ use aspen_client::Client;
 use aspen_core::request::backup::BackupJob;
 use aspen_core::{ReadError, runtime};
 
+use super::ownership::is_responsible;
 use crate::core::Core;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+/// How long a stop waits to learn whether the store has data, which needs a majority.
+const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest pause between failed full backups, each of which may read the whole store.
 const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
@@ -41,6 +47,9 @@ pub(super) struct JobRunner {
     plan: BackupPlan,
     /// The time between backups, unless they are continuous.
     period_ms: Option<u64>,
+    has_seen_data: AtomicBool,
+    /// Keeps [`Self::run`] from competing with the last attempt.
+    is_finishing: AtomicBool,
 }
 
 impl JobRunner {
@@ -58,7 +67,8 @@ impl JobRunner {
             problem: None,
         });
         plan.progress = core.backup_progress.clone();
-        Self { core, client, plan, period_ms }
+        let (has_seen_data, is_finishing) = Default::default();
+        Self { core, client, plan, period_ms, has_seen_data, is_finishing }
     }
 
     pub(super) async fn run(&self) -> Infallible {
@@ -81,6 +91,41 @@ impl JobRunner {
         }
     }
 
+    /// Saves the last changes of a continuous backup, with one more attempt if none is running.
+    /// Boxed, to keep the future of a node's shutdown small.
+    pub(super) fn finish(
+        &self,
+    ) -> Pin<Box<dyn Future<Output = Result<(), BackupError>> + Send + '_>> {
+        Box::pin(async move {
+            self.is_finishing.store(true, Relaxed);
+            if self.period_ms.is_some()
+                || self.plan.try_flush().await
+                || !is_responsible(&self.core).await
+                || !self.has_data().await?
+            {
+                return Ok(());
+            }
+            let store = StoreShards::of_cluster(&self.client).await?;
+            let mut observe = |status: &FollowStatus| self.reached(status.time_ms);
+            tokio::select! {
+                biased;
+                failed = self.plan.follow(&store, &mut observe) => failed.map(drop),
+                () = self.plan.flush() => Ok(()),
+            }
+        })
+    }
+
+    async fn has_data(&self) -> Result<bool, BackupError> {
+        if self.has_seen_data.load(Relaxed) {
+            return Ok(true);
+        }
+        let check = async { StoreShards::of_cluster(&self.client).await?.is_unused().await };
+        let Ok(is_unused) = runtime::timeout(LAST_CHECK_TIMEOUT, check).await else {
+            return Err(ReadError::Unavailable("the store cannot be read".to_owned()).into());
+        };
+        Ok(!is_unused?)
+    }
+
     async fn back_up(&self) -> Result<Infallible, BackupError> {
         let store = || StoreShards::of_cluster(&self.client);
         // A new cluster may be about to get a restore, which a backup's pin would refuse.
@@ -90,6 +135,7 @@ impl JobRunner {
             });
             runtime::sleep(CHECK_EVERY).await;
         }
+        self.has_seen_data.store(true, Relaxed);
         let Some(period_ms) = self.period_ms else {
             let mut counted = 0;
             let mut observe = |status: &FollowStatus| {
@@ -97,7 +143,11 @@ impl JobRunner {
                 self.core.backup_gaps.fetch_add(gaps, Relaxed);
                 self.reached(status.time_ms);
             };
-            return self.watched(self.plan.follow(&store().await?, &mut observe)).await;
+            let store = store().await?;
+            if self.is_finishing.load(Relaxed) {
+                return std::future::pending().await;
+            }
+            return self.watched(self.plan.follow(&store, &mut observe)).await;
         };
         loop {
             self.wait_until_due(period_ms).await;

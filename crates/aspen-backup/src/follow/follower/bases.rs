@@ -60,6 +60,9 @@ impl Follower<'_> {
                 let first = first + u64::from(base.path.is_remote());
                 (self.last_base, self.checked_segments) = (Some(base), first..first);
                 *self.plan.state.read_problem.lock() = None;
+                if self.flushes_seen > *self.plan.state.flushes_done.borrow() {
+                    self.next_cut = runtime::now();
+                }
                 if self.plan.directory.is_remote() {
                     self.next_prune = runtime::now();
                 }

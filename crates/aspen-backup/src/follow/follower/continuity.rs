@@ -15,14 +15,23 @@ use crate::follow::witness::{Lineage, compare_base};
 /// If cuts are further apart than this, the store may have restarted between them.
 const INTERRUPTED_AFTER: Duration = Duration::from_secs(2);
 
+/// After a longer delay, the chain goes on only with evidence. An election must not cost a base.
+const EVIDENCE_NEEDED_AFTER: Duration = Duration::from_secs(10);
+
 impl Follower<'_> {
     pub(super) async fn require_continuity(&mut self, point: &Point) -> Result<(), BackupError> {
         let base_ms = self.last_base.as_ref().map_or(0, |base| base.header.taken_ms);
         if point.time_ms < self.recorder.time_ms || runtime::unix_time_ms() < base_ms {
             return Err(clock_went_back());
         }
-        if self.lineage(point).await? == Lineage::Forked {
-            return Err(start_over("the store does not continue its backup"));
+        let needs_evidence =
+            self.last_base.is_some() && self.last_comparison.elapsed() > EVIDENCE_NEEDED_AFTER;
+        match self.lineage(point).await? {
+            Lineage::Forked => return Err(start_over("the store does not continue its backup")),
+            Lineage::Unknown if needs_evidence => {
+                return Err(start_over("the backup cannot be compared with the store"));
+            }
+            Lineage::Same | Lineage::Unknown => {}
         }
         self.last_comparison = runtime::now();
         Ok(())
@@ -44,6 +53,6 @@ impl Follower<'_> {
             return Ok(lineage);
         }
         self.recorder.write_waiting().await?;
-        self.recorder.witness.compare(store).await
+        Ok(lineage.max(self.recorder.witness.compare(store).await?))
     }
 }
