@@ -19,7 +19,7 @@ use crate::heap::watch;
 use crate::hostile::{BYTES_PER_BYTE, FIXED_BYTES, Hostile};
 
 const GROUP: GroupId = GroupId::META;
-const KINDS: [u8; 14] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15];
+const KINDS: [u8; 15] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 11, 12, 13, 14, 15, 16];
 
 /// Messages as they are encoded: fields by position.
 type LogId = (u64, u64, u64);
@@ -105,6 +105,7 @@ fn good(kind: u8) -> Vec<Vec<u8>> {
         11 => vec![vec![0, 0], vec![1, 0, 100]],
         14 => vec![encode((vote, nothing)), encode((vote, Some((1u64, 2u64, 300u64))))],
         15 => vec![vec![0, 0], vec![2, 1, 2, 1]],
+        16 => vec![encode(0u64), encode(u64::MAX)],
         _ => vec![vec![9]],
     }
 }
@@ -177,7 +178,7 @@ fn appended_entries() {
 #[test]
 fn digests_and_repairs() {
     let panics = count_panics();
-    let (malformed, taken) = bombard(33, &[10, 11, 15], 1_500);
+    let (malformed, taken) = bombard(33, &[10, 11, 15, 16], 1_500);
     assert!(malformed > 200 && taken > 20, "{malformed} malformed, {taken} taken");
     assert_eq!(panics.load(Ordering::SeqCst), 0);
 }
