@@ -79,6 +79,8 @@ struct Follower<'a> {
     last_check: Instant,
     /// When the store was last found to continue the chain.
     last_comparison: Instant,
+    /// When the destination had finished with the last cut.
+    last_save: Instant,
     report_not_before: Instant,
     flushes: watch::Receiver<u64>,
     /// How many flushes the next cut satisfies.
@@ -171,6 +173,7 @@ impl Follower<'_> {
         let (recorded_bytes, gaps) = (self.recorder.recorded_bytes, self.status.gaps);
         *self.status = FollowStatus { time_ms, lag_ms, revisions, recorded_bytes, gaps };
         let is_restorable = self.save(point).await?;
+        self.last_save = runtime::now();
         self.next_cut = runtime::now() + CUT_EVERY;
         self.prune_if_due();
         self.check_files_if_due();

@@ -185,7 +185,8 @@ impl ShardSample {
         let ends_with_put =
             newest_first(&self.keys).next().is_some_and(|(_, change)| change.digest.is_some());
         let is_spot_check = keys_max == SPOT_CHECK_KEYS;
-        if is_spot_check && ends_with_put {
+        let mut compared = newest_first(&self.keys).take(keys_max);
+        if is_spot_check && compared.all(|(_, change)| change.digest.is_some()) {
             return Ok(Lineage::Same);
         }
         let changes_max = if is_spot_check { keys_max } else { COMPARED_CHANGES };

@@ -82,7 +82,10 @@ impl JobRunner {
         loop {
             let before = self.progress();
             let Err(error) = self.back_up().await;
-            tracing::warn!(%error, "the backup job has failed; retrying");
+            // The last attempt reports its own outcome.
+            if !self.is_finishing.load(Relaxed) {
+                tracing::warn!(%error, "the backup job has failed; retrying");
+            }
             self.update(|job| job.problem = Some(error.to_string()));
             let after = self.progress();
             let has_read_in_vain = after.0 == before.0 && after.1 > before.1;

@@ -16,6 +16,7 @@ use crate::follow::witness::{Lineage, compare_base};
 const INTERRUPTED_AFTER: Duration = Duration::from_secs(2);
 
 /// After a longer delay, the chain goes on only with evidence. An election must not cost a base.
+/// Uploads do not count, or a slow destination would get one base after another.
 const EVIDENCE_NEEDED_AFTER: Duration = Duration::from_secs(10);
 
 impl Follower<'_> {
@@ -25,7 +26,7 @@ impl Follower<'_> {
             return Err(clock_went_back());
         }
         let needs_evidence =
-            self.last_base.is_some() && self.last_comparison.elapsed() > EVIDENCE_NEEDED_AFTER;
+            self.last_base.is_some() && self.last_save.elapsed() > EVIDENCE_NEEDED_AFTER;
         match self.lineage(point).await? {
             Lineage::Forked => return Err(start_over("the store does not continue its backup")),
             Lineage::Unknown if needs_evidence => {

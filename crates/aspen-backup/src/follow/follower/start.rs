@@ -92,6 +92,7 @@ impl<'a> Follower<'a> {
             checked_segments: 0..0,
             last_check: now,
             last_comparison: now,
+            last_save: now,
             report_not_before: now,
             flushes,
             flushes_seen,
