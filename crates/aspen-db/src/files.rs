@@ -8,6 +8,7 @@ use aspen_core::{ErrorKind, runtime};
 use crate::{Error, Result};
 
 /// Runs file I/O on a thread that may block, and adds the path to its error.
+#[cfg_attr(not(feature = "node"), allow(dead_code, reason = "a client needs it only for S3"))]
 pub(crate) async fn with_file<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
