@@ -108,9 +108,9 @@ fn shard_count(groups: &BTreeMap<GroupId, SizedState>) -> usize {
     groups.len() - usize::from(groups.contains_key(&GroupId::ETCD))
 }
 
-/// Adds up the flush thread's, the readers' and the apply thread's connections.
+/// Adds up the flush thread's, the readers', the disk readers' and the apply thread's connections.
 fn page_cache_bytes(options: &StateOptions) -> usize {
-    options.writer_cache_bytes + (options.readers + 1) * options.reader_cache_bytes
+    options.writer_cache_bytes + (2 * options.readers + 1) * options.reader_cache_bytes
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ use self::core::StateCore;
 use self::flush::flusher::FlushJob;
 use self::head::answers::HeadAnswers;
 use self::query::QueryPermits;
-use self::read::pool::{KeysJob, ReadJob, ReadPool};
+use self::read::pool::ReadPool;
 use super::StateError;
 
 /// A state machine in memory and SQLite.
@@ -183,12 +183,7 @@ impl SqliteStateMachine {
         if wanted.is_empty() {
             return replies;
         }
-        let (reply, answer) = oneshot::channel();
-        let sent = self.pool.send(ReadJob::Keys(KeysJob { wanted, found, reply })).await;
-        let found = match sent {
-            Ok(()) => answer.await.map_err(|_| stopped()),
-            Err(error) => Err(error),
-        };
+        let found = self.pool.keys(wanted, found).await;
         let found =
             found.unwrap_or_else(|error| places.iter().map(|_| Err(error.clone())).collect());
         self.keep_warm(&replies, &places, &found);

@@ -17,6 +17,7 @@ use super::flush::throttle::Throttle;
 use super::head::layers::{FrozenLayer, Head};
 use super::head::limits::MemoryLimits;
 use super::options::StateOptions;
+use super::read::disk_waits::DiskWaits;
 use crate::state::{GroupState, LeaseFeed, SnapshotFile, StateError, StateSize};
 
 /// Shared by the apply thread, the flush thread, the readers and the callers.
@@ -48,6 +49,9 @@ pub(super) struct StateCore {
     /// The newest complete snapshot.
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
     pub(super) connections: OpenConnections,
+    /// How many of them belong to the read pool.
+    pub(super) pool_connections: AtomicUsize,
+    pub(super) disk_waits: DiskWaits,
     /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
     /// Whether the body has checksums. The next generation inherits them.
@@ -89,7 +93,7 @@ impl StateCore {
 
     /// Returns whether a query, a snapshot or a check has a connection beside the read pool's.
     pub(super) fn has_long_reader(&self) -> bool {
-        self.connections.count() > self.options.readers
+        self.connections.count() > self.pool_connections.load(Ordering::Relaxed)
     }
 
     /// Why nothing is applied or flushed any more.

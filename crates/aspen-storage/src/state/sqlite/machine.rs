@@ -53,6 +53,9 @@ impl StateMachine for SqliteStateMachine {
             Ok(applied) => return applied,
             Err(entries) => entries,
         };
+        if self.core.waits_for_disk() {
+            apply::prefetch::prefetch(&self.core, &self.pool, &entries).await;
+        }
         let (reply, answer) = oneshot::channel();
         self.apply.send(ApplyJob { entries, reply }).await.map_err(|_| stopped())?;
         answer.await.map_err(|_| stopped())?

@@ -25,6 +25,7 @@ use super::flush::flusher::Flusher;
 use super::flush::throttle::Throttle;
 use super::flush::timer;
 use super::head::layers::Head;
+use super::read::disk_waits::DiskWaits;
 use super::read::pool::ReadPool;
 use super::snapshot::install::{finish, group_state};
 use super::{SqliteStateMachine, StateOptions};
@@ -95,6 +96,8 @@ pub(super) fn open(
         size: Mutex::new(size_of_body(&writer)?),
         snapshot: Mutex::new(snapshot),
         connections: OpenConnections::new(),
+        pool_connections: 0.into(),
+        disk_waits: DiskWaits::default(),
         lock: Mutex::new(Some(lock)),
         checksums: Mutex::new(Checksums::of(&writer)),
         damage: OnceLock::new(),

@@ -27,7 +27,8 @@ pub struct StateOptions {
     /// on a quiet group; shorter leaves less log to replay after a crash.
     pub flush_interval_ms: u64,
     /// Read connections, each with a thread, `1..=READERS_MAX`. More serve more reads of cold keys
-    /// and scans at once; fewer save memory and leave the cores to writers.
+    /// and scans at once; fewer save memory and leave the cores to writers. A large state whose
+    /// lookups wait for the disk adds four threads for each, which share as much page cache again.
     pub readers: usize,
     /// Bytes of unchanged keys and values kept in memory after a flush or a read. More answers more
     /// reads, and more of the reads that a write needs, without asking the database; less saves

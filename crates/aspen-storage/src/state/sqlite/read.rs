@@ -2,8 +2,10 @@
 
 pub(crate) mod changes;
 mod deleted_run;
+pub(crate) mod disk_waits;
 pub(crate) mod pinned;
 pub(crate) mod pool;
 mod read_ahead;
+mod reader;
 pub(crate) mod scan;
 pub(crate) mod view;

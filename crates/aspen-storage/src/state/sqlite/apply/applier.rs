@@ -103,7 +103,7 @@ impl Applier {
         core: &StateCore,
         entries: Vec<Entry>,
     ) -> Result<Vec<Vec<Reply>>, StateError> {
-        let mut tables = HeadTables::new(&mut self.group, &core.head, &self.connection);
+        let mut tables = HeadTables::new(&mut self.group, core, &self.connection);
         let mut replies = Vec::with_capacity(entries.len());
         for entry in entries {
             let mut answers = Vec::new();
@@ -232,7 +232,7 @@ impl Applier {
         let Some(count) = self.group.leases.get(&lease).map(|granted| granted.keys) else {
             return Ok(None);
         };
-        let tables = HeadTables::new(&mut self.group, &core.head, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, &self.connection);
         let keys = if keys_max == 0 { Vec::new() } else { tables.leased(lease, keys_max)? };
         Ok(Some(LeasedKeys { count, keys }))
     }
@@ -251,7 +251,7 @@ impl Applier {
         if let Err(held) = held {
             return Ok(Validation::Refused(held.into()));
         }
-        let tables = HeadTables::new(&mut self.group, &core.head, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, &self.connection);
         apply::validate(&tables, reads, 0)
     }
 
@@ -265,7 +265,7 @@ impl Applier {
         let mut faults = Vec::new();
         let counted: Vec<(LeaseId, usize)> =
             self.group.leases.iter().map(|(lease, granted)| (*lease, granted.keys)).collect();
-        let tables = HeadTables::new(&mut self.group, &core.head, &self.connection);
+        let tables = HeadTables::new(&mut self.group, core, &self.connection);
         for (lease, keys) in counted {
             let found = tables.leased(lease, usize::MAX)?.len();
             if found != keys {

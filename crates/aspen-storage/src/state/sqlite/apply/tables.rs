@@ -8,7 +8,9 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use rusqlite::Connection;
 
 use super::range_conflicts;
+use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::layers::Head;
+use crate::state::sqlite::read::disk_waits::DiskWaits;
 use crate::state::sqlite::read::scan::{LazyView, ScanSpec, scan};
 use crate::state::{GroupState, Live, StateError, Summary, Tables, Version};
 
@@ -24,16 +26,18 @@ const COMMIT_BATCH_KEYS: usize = 1_024;
 pub(crate) struct HeadTables<'a> {
     group: &'a mut GroupState,
     head: &'a RwLock<Head>,
+    disk_waits: &'a DiskWaits,
     view: RefCell<LazyView<'a>>,
 }
 
 impl<'a> HeadTables<'a> {
     pub(crate) fn new(
         group: &'a mut GroupState,
-        head: &'a RwLock<Head>,
+        core: &'a StateCore,
         connection: &'a Connection,
     ) -> Self {
-        Self { group, head, view: RefCell::new(LazyView::new(connection)) }
+        let StateCore { head, disk_waits, .. } = core;
+        Self { group, head, disk_waits, view: RefCell::new(LazyView::new(connection)) }
     }
 
     /// A deletion that the horizon has passed is removed some time later, at another time on every
@@ -52,7 +56,8 @@ impl<'a> HeadTables<'a> {
             return Ok(None);
         }
         let mut view = self.view.borrow_mut();
-        view.covering(body_revision)?.newest_summary(key.as_bytes())
+        let view = view.covering(body_revision)?;
+        self.disk_waits.time(|| view.newest_summary(key.as_bytes()))
     }
 
     fn newest(
@@ -103,7 +108,7 @@ impl Tables for HeadTables<'_> {
             Err(body_revision) => {
                 let mut view = self.view.borrow_mut();
                 let view = view.covering(body_revision)?;
-                match view.newest(key.as_bytes())? {
+                match self.disk_waits.time(|| view.newest(key.as_bytes()))? {
                     Some(state) => Some(view.version(state)?),
                     None => None,
                 }

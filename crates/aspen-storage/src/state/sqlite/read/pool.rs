@@ -1,30 +1,21 @@
 //! The pool of read threads, each with a connection of its own.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use aspen_core::{Key, KeyRange, KeyValue, ReadBytes, Revision, ScanPage, ScanRequest, runtime};
-use rusqlite::Connection;
+use aspen_core::{Key, KeyRange, KeyValue, ReadBytes, Revision, ScanPage, ScanRequest};
 use tokio::sync::{mpsc, oneshot};
 
-use super::changes::read_changes;
-use super::read_ahead;
-use super::scan::{CountStep, LazyView, ScanSpec, count_step, scan};
-use super::view::BodyView;
-use crate::state::sqlite::body::schema;
-use crate::state::sqlite::close::ConnectionPermit;
+use super::reader;
+use super::scan::CountStep;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::stopped;
-use crate::state::{Changes, ChangesRequest, PageBuilder, StateError};
+use crate::state::{Changes, ChangesRequest, PageBuilder, StateError, Summary};
 
-/// Jobs that may wait for one reader.
-const QUEUE_MAX: usize = 1024;
+/// The disk readers for each ordinary one. Together they have as much page cache as it has.
+const DISK_READERS_PER_READER: usize = 4;
 
-/// Jobs that share one read transaction: enough to make its cost negligible, few enough that the
-/// write-ahead log can soon be checkpointed past it.
-const BATCH_MAX: usize = 64;
-
-/// How many times a read starts again on a newer file before it fails.
-const REPLACEMENTS_MAX: usize = 4;
+pub(crate) type KeyResult = Result<Option<KeyValue>, StateError>;
 
 /// A key to look up in the body.
 #[derive(Clone, Debug)]
@@ -39,6 +30,8 @@ pub(crate) struct KeyLookup {
 pub(crate) enum ReadJob {
     /// Keys that the head does not know, each at its revision.
     Keys(KeysJob),
+    /// The newest summaries of those keys that have a row.
+    Summaries(Vec<Key>, oneshot::Sender<Vec<(Key, Summary)>>),
     /// A page at a revision.
     Page(Box<ScanRequest>, Revision, oneshot::Sender<Result<ScanPage, StateError>>),
     /// The first part of a count.
@@ -60,29 +53,89 @@ pub(crate) struct KeysJob {
 
 /// The queues of the read threads.
 pub(crate) struct ReadPool {
+    core: Arc<StateCore>,
     readers: Vec<mpsc::Sender<ReadJob>>,
+    /// Keep several disk reads in flight. They start when lookups first wait for the disk.
+    disk_readers: OnceLock<Vec<mpsc::Sender<ReadJob>>>,
+    next_disk_reader: AtomicUsize,
 }
 
 impl ReadPool {
     pub(crate) fn start(core: &Arc<StateCore>) -> Result<Self, StateError> {
-        let mut readers = Vec::new();
-        for number in 0..core.options.readers {
-            let permit = Some(core.connections.permit()?);
-            let mut reader = Reader { open: None, permit, core: core.clone() };
-            let name = format!("state-read-{number}");
-            let sender = runtime::spawn_worker(&name, QUEUE_MAX, BATCH_MAX, move |jobs| {
-                reader.step(jobs);
-            });
-            readers.push(sender.map_err(|error| StateError::Io(error.to_string()))?);
-        }
-        Ok(Self { readers })
+        let cache_bytes = core.options.reader_cache_bytes;
+        let start = |number| reader::start(core, &format!("state-read-{number}"), cache_bytes);
+        Ok(Self {
+            core: core.clone(),
+            readers: (0..core.options.readers).map(start).collect::<Result<_, _>>()?,
+            disk_readers: OnceLock::new(),
+            next_disk_reader: AtomicUsize::new(0),
+        })
     }
 
     pub(crate) async fn disconnect(&self) {
-        for reader in &self.readers {
+        for reader in self.readers.iter().chain(self.disk_readers.get_or_init(Vec::new)) {
             // A reader that has stopped has no connection.
             let _ = reader.send(ReadJob::Disconnect).await;
         }
+    }
+
+    /// Falls back to the ordinary readers if no thread can be started.
+    fn disk_readers(&self) -> &[mpsc::Sender<ReadJob>] {
+        let started = self.disk_readers.get_or_init(|| {
+            let cache_bytes = self.core.options.reader_cache_bytes / DISK_READERS_PER_READER;
+            let start = |_| reader::start(&self.core, "state-disk", cache_bytes).ok();
+            (0..self.readers.len() * DISK_READERS_PER_READER).map_while(start).collect()
+        });
+        if started.is_empty() { &self.readers } else { started }
+    }
+
+    /// Takes the readers in turn: one that waits for the disk has an empty queue too.
+    async fn send_to_disk_reader(&self, job: ReadJob) {
+        let readers = self.disk_readers();
+        let turn = self.next_disk_reader.fetch_add(1, Ordering::Relaxed);
+        // The caller notices a failure when the job's reply is dropped.
+        let _ = readers[turn % readers.len()].send(job).await;
+    }
+
+    /// Looks up keys that are ordered by request, and returns one result for each.
+    pub(crate) async fn keys(
+        &self,
+        mut wanted: Vec<KeyLookup>,
+        found: Vec<ReadBytes>,
+    ) -> Result<Vec<KeyResult>, StateError> {
+        if !self.core.waits_for_disk() {
+            let (reply, answer) = oneshot::channel();
+            self.send(ReadJob::Keys(KeysJob { wanted, found, reply })).await?;
+            return answer.await.map_err(|_| stopped());
+        }
+        let (share, mut answers) = (wanted.len().div_ceil(self.disk_readers().len()), Vec::new());
+        while let Some(first) = wanted.get(wanted.len().saturating_sub(share)) {
+            // A request stays with one reader, which enforces its byte limit.
+            let start = wanted.partition_point(|lookup| lookup.request < first.request);
+            let (reply, answer) = oneshot::channel();
+            let job = KeysJob { wanted: wanted.split_off(start), found: found.clone(), reply };
+            self.send_to_disk_reader(ReadJob::Keys(job)).await;
+            answers.push(answer);
+        }
+        let mut results = Vec::new();
+        for answer in answers.into_iter().rev() {
+            results.extend(answer.await.map_err(|_| stopped())?);
+        }
+        Ok(results)
+    }
+
+    /// Returns the summaries that the disk readers could find.
+    pub(crate) async fn summaries(&self, keys: &[Key]) -> Vec<(Key, Summary)> {
+        let (mut answers, mut found) = (Vec::new(), Vec::new());
+        for share in keys.chunks(keys.len().div_ceil(self.disk_readers().len()).max(1)) {
+            let (reply, answer) = oneshot::channel();
+            self.send_to_disk_reader(ReadJob::Summaries(share.to_vec(), reply)).await;
+            answers.push(answer);
+        }
+        for answer in answers {
+            found.extend(answer.await.unwrap_or_default());
+        }
+        found
     }
 
     /// Reads a page. A count takes many jobs, so that it holds up neither the other reads of a
@@ -120,154 +173,4 @@ impl ReadPool {
         let stopped = || StateError::Stopped("the readers have stopped".to_owned());
         idlest.ok_or_else(stopped)?.send(job).await.map_err(|_| stopped())
     }
-}
-
-/// A read thread's own state: a connection and the generation it belongs to.
-struct Reader {
-    /// Closed before the core is let go, whose own connection decides what becomes of the
-    /// write-ahead log.
-    open: Option<(u64, Connection)>,
-    permit: Option<ConnectionPermit>,
-    core: Arc<StateCore>,
-}
-
-impl Reader {
-    fn step(&mut self, jobs: &mut Vec<ReadJob>) {
-        let mut keys = Vec::new();
-        let (mut pages, mut changes, mut counts) = (Vec::new(), Vec::new(), Vec::new());
-        for job in jobs.drain(..) {
-            match job {
-                ReadJob::Keys(job) => keys.push(job),
-                ReadJob::Page(request, at, reply) => pages.push((request, at, reply)),
-                ReadJob::Changes(request, reply) => changes.push((request, reply)),
-                ReadJob::Count(range, at, reply) => counts.push((range, at, reply)),
-                ReadJob::Disconnect => (self.open, self.permit) = (None, None),
-            }
-        }
-        // Point reads go first: they are short, a page may be long.
-        self.keys(keys);
-        for (request, at, reply) in pages {
-            let page = self.with_view(|core, view| read_page(core, view, &request, at));
-            // The caller may have gone.
-            let _ = reply.send(page);
-        }
-        for (request, reply) in changes {
-            let changes = self.with_view(|core, view| read_changes(core, view, &request));
-            let _ = reply.send(changes);
-        }
-        for (range, at, reply) in counts {
-            let step = self.with_view(|core, view| count_step(&core.head, view, &range, at));
-            let _ = reply.send(step);
-        }
-    }
-
-    fn keys(&mut self, jobs: Vec<KeysJob>) {
-        if jobs.is_empty() {
-            return;
-        }
-        let mut answers = Vec::new();
-        let result = self.with_view(|core, view| {
-            let body_revision = core.head.read().body_revision;
-            let view = view.covering(body_revision)?;
-            for job in &jobs[answers.len()..] {
-                let found = read_keys(view, job);
-                for (wanted, _) in job.wanted.iter().zip(&found).filter(|(_, it)| fits_a_block(it))
-                {
-                    read_ahead::around_key(core, view, wanted.key.as_bytes(), wanted.at)?;
-                }
-                answers.push(found);
-            }
-            Ok(())
-        });
-        let mut answers = answers.into_iter();
-        for KeysJob { wanted, reply, .. } in jobs {
-            let failed = || match &result {
-                Err(error) => wanted.iter().map(|_| Err(error.clone())).collect(),
-                Ok(()) => Vec::new(),
-            };
-            let _ = reply.send(answers.next().unwrap_or_else(failed));
-        }
-    }
-
-    /// Runs a read on the current file; again when it was replaced meanwhile.
-    fn with_view<T>(
-        &mut self,
-        mut read: impl FnMut(&StateCore, &mut LazyView<'_>) -> Result<T, StateError>,
-    ) -> Result<T, StateError> {
-        let mut replaced = 0;
-        loop {
-            let result = self.connect().and_then(|()| match &self.open {
-                Some((_, connection)) => read(&self.core, &mut LazyView::new(connection)),
-                None => Err(StateError::Stopped("no connection".to_owned())),
-            });
-            let newer = |it: &Self| it.open.as_ref().map(|open| open.0) != Some(it.core.body().0);
-            if result.is_ok() || replaced == REPLACEMENTS_MAX || !newer(self) {
-                return result;
-            }
-            replaced += 1;
-        }
-    }
-
-    fn connect(&mut self) -> Result<(), StateError> {
-        self.permit.as_ref().ok_or_else(stopped)?;
-        let (generation, path) = self.core.body();
-        if self.open.as_ref().is_none_or(|(open, _)| *open != generation) {
-            self.open = None;
-            let connection = self.core.open_reader(&path)?;
-            self.open = Some((generation, connection));
-        }
-        Ok(())
-    }
-}
-
-type KeyResult = Result<Option<KeyValue>, StateError>;
-
-/// Keys that are absent are mostly about to be written, which would remove the block.
-fn fits_a_block(found: &KeyResult) -> bool {
-    matches!(found, Ok(Some(entry)) if entry.len_bytes() <= schema::INLINE_BYTES_MAX)
-}
-
-/// Looks up the keys of a job. Once a request has failed, usually at its byte limit, its remaining
-/// keys fail without a lookup.
-fn read_keys(view: &mut BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
-    let mut requests: Vec<Result<ReadBytes, StateError>> =
-        job.found.iter().cloned().map(Ok).collect();
-    let read = |it: &KeyLookup| {
-        let request = &mut requests[it.request];
-        let bytes = request.as_mut().map_err(|error| error.clone())?;
-        let result = read_key(view, it, bytes);
-        if let Err(error) = &result {
-            *request = Err(error.clone());
-        }
-        result
-    };
-    job.wanted.iter().map(read).collect()
-}
-
-fn read_key(view: &mut BodyView<'_>, wanted: &KeyLookup, bytes: &mut ReadBytes) -> KeyResult {
-    let version = view.at(wanted.key.as_bytes(), wanted.at)?;
-    let found = version.and_then(|version| version.to_key_value(&wanted.key));
-    found.as_ref().map_or(Ok(()), |entry| bytes.charge(entry))?;
-    Ok(found)
-}
-
-fn read_page(
-    core: &StateCore,
-    view: &mut LazyView<'_>,
-    request: &ScanRequest,
-    at: Revision,
-) -> Result<ScanPage, StateError> {
-    if let Some(page) = read_ahead::page(&core.head, view, request, at)? {
-        return Ok(page);
-    }
-    let mut page = PageBuilder::new(request);
-    let spec = ScanSpec {
-        range: request.remaining_range(),
-        order: request.order,
-        at,
-        with_values: page.wants_values(),
-        keys: page.keys_wanted(),
-    };
-    scan(&core.head, view, spec, &mut |entry| !page.push(entry))?;
-    Ok(page.finish(at))
 }

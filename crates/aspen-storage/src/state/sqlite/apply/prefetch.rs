@@ -1,0 +1,88 @@
+//! Parallel lookups of the keys that entries are about to change.
+//!
+//! Every write needs the version that it replaces. The apply thread looks keys up one by one, which
+//! would limit a store that is larger than memory to one write per disk read.
+
+use aspen_core::etcd::{EtcdCommand, Keys, Step};
+use aspen_core::{Command, Key, Operation};
+
+use crate::state::apply::{ExtendedCommand, LogBatch};
+use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::read::pool::ReadPool;
+use crate::state::{Entry, EntryPayload};
+
+/// Bound the work on an async worker.
+const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
+const KEYS_MAX: usize = 4_096;
+
+/// Fewer keys are not worth the handoff.
+const KEYS_MIN: usize = 3;
+
+/// Caches the summaries that `entries` need. Errors are left for the apply thread to find.
+pub(crate) async fn prefetch(core: &StateCore, pool: &ReadPool, entries: &[Entry]) {
+    let mut keys = written_keys(entries);
+    let (generation, flushed) = {
+        let head = core.head.read();
+        keys.retain(|key| head.summary(key).is_none());
+        (head.generation, head.flushed.clone())
+    };
+    if keys.len() < KEYS_MIN {
+        return;
+    }
+    // Neighbours go to the same reader.
+    keys.sort_unstable();
+    keys.dedup();
+    let found = pool.summaries(&keys).await;
+    let mut head = core.head.write();
+    // Unless a flush has ended, any version that the readers have missed is still in the head.
+    if head.generation == generation && head.flushed == flushed {
+        for (key, summary) in found {
+            if head.summary(&key).is_none() {
+                head.summaries.insert(key, summary);
+            }
+        }
+    }
+}
+
+fn written_keys(entries: &[Entry]) -> Vec<Key> {
+    let (mut keys, mut decoded_bytes) = (Vec::new(), 0);
+    for entry in entries {
+        let EntryPayload::Batch(bytes) = &entry.payload else { continue };
+        decoded_bytes += bytes.len();
+        if decoded_bytes > DECODED_BYTES_MAX || keys.len() == KEYS_MAX {
+            break;
+        }
+        let Ok(LogBatch { batch, extended }) = LogBatch::decode(bytes) else { break };
+        let native = batch.proposals.iter().flat_map(|proposal| native_keys(&proposal.command));
+        let etcd = extended.0.iter().flat_map(|proposal| etcd_keys(&proposal.command));
+        keys.extend(native.chain(etcd).take(KEYS_MAX - keys.len()).cloned());
+    }
+    keys
+}
+
+fn native_keys(command: &Command) -> impl Iterator<Item = &Key> {
+    let transaction = match command {
+        Command::Transaction(transaction) => Some(transaction),
+        Command::Commit(step) => step.transaction(),
+        _ => None,
+    };
+    let operations = transaction.into_iter().flat_map(|transaction| &transaction.success);
+    operations.filter_map(|operation| match operation {
+        Operation::Put { key, .. }
+        | Operation::PutTtl { key, .. }
+        | Operation::Delete { key }
+        | Operation::Atomic { key, .. } => Some(key),
+        _ => None,
+    })
+}
+
+fn etcd_keys(command: &ExtendedCommand) -> impl Iterator<Item = &Key> {
+    let steps = match command {
+        ExtendedCommand::Etcd(EtcdCommand::Txn(steps)) => &steps[..],
+        _ => &[],
+    };
+    steps.iter().filter_map(|step| match step {
+        Step::Put { key, .. } | Step::Delete(Keys::One(key)) => Some(key),
+        _ => None,
+    })
+}
