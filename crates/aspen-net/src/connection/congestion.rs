@@ -6,6 +6,7 @@
 //! once, so the packet can wait for that.
 
 mod queue_limit;
+mod random_loss;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use noq_proto::congestion::CubicConfig;
 use tokio::task::coop::has_budget_remaining;
 
 use self::queue_limit::QueueLimit;
+use self::random_loss::RandomLoss;
 
 /// Too little for any packet. The library does not expect 0.
 const CLOSED_WINDOW_BYTES: u64 = 1;
@@ -36,17 +38,29 @@ impl ControllerFactory for CooperativeCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let mut config = CubicConfig::default();
         config.initial_window(INITIAL_WINDOW_BYTES);
-        Box::new(CooperativeCubic(Arc::new(config).build(now, mtu), QueueLimit::new()))
+        Box::new(CooperativeCubic {
+            cubic: Arc::new(config).build(now, mtu),
+            queue: QueueLimit::new(),
+            loss: RandomLoss::new(),
+        })
     }
 }
 
 /// Passes on the events that CUBIC uses.
 #[derive(Debug)]
-struct CooperativeCubic(Box<dyn Controller>, QueueLimit);
+struct CooperativeCubic {
+    cubic: Box<dyn Controller>,
+    queue: QueueLimit,
+    loss: RandomLoss,
+}
 
 impl Controller for CooperativeCubic {
     fn window(&self) -> u64 {
-        if has_budget_remaining() { self.0.window().min(self.1.bytes) } else { CLOSED_WINDOW_BYTES }
+        if has_budget_remaining() {
+            self.cubic.window().min(self.queue.bytes)
+        } else {
+            CLOSED_WINDOW_BYTES
+        }
     }
 
     fn on_ack(
@@ -58,8 +72,9 @@ impl Controller for CooperativeCubic {
         is_app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.1.on_ack(now, now.saturating_duration_since(sent), bytes, is_app_limited);
-        self.0.on_ack(now, sent, bytes, packet, is_app_limited, rtt);
+        self.queue.on_ack(now, now.saturating_duration_since(sent), bytes, is_app_limited);
+        self.loss.on_ack(bytes, rtt.get(), rtt.min());
+        self.cubic.on_ack(now, sent, bytes, packet, is_app_limited, rtt);
     }
 
     fn on_congestion_event(
@@ -71,29 +86,36 @@ impl Controller for CooperativeCubic {
         lost_bytes: u64,
         last_lost: u64,
     ) {
-        self.0.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, last_lost);
+        if !is_persistent && !is_ecn && self.loss.tolerates(lost_bytes) {
+            return;
+        }
+        self.cubic.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, last_lost);
     }
 
     fn on_spurious_congestion_event(&mut self) {
-        self.0.on_spurious_congestion_event();
+        self.cubic.on_spurious_congestion_event();
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
-        self.0.on_mtu_update(mtu);
+        self.cubic.on_mtu_update(mtu);
     }
 
     fn metrics(&self) -> ControllerMetrics {
-        let mut metrics = self.0.metrics();
+        let mut metrics = self.cubic.metrics();
         metrics.congestion_window = metrics.congestion_window.max(PACING_WINDOW_BYTES_MIN);
         metrics
     }
 
     fn initial_window(&self) -> u64 {
-        self.0.initial_window()
+        self.cubic.initial_window()
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
-        Box::new(Self(self.0.clone_box(), self.1.clone()))
+        Box::new(Self {
+            cubic: self.cubic.clone_box(),
+            queue: self.queue.clone(),
+            loss: self.loss.clone(),
+        })
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
