@@ -105,6 +105,7 @@ async fn each_ttl_of(
 }
 
 /// The TTLs of those leases that are in force in a shard, whose nodes answer for many at once.
+/// Those of private leases include the time served, which the new shards take over.
 pub(crate) async fn ttls_of(
     shard: &dyn StoreShard,
     leases: impl IntoIterator<Item = LeaseId>,
@@ -114,7 +115,11 @@ pub(crate) async fn ttls_of(
     let asked = leases.chunks(KEEP_ALIVE_LEASES_MAX).map(<[LeaseId]>::to_vec);
     let asked: Vec<_> = asked
         .map(|batch| async move {
-            let ttls = pins.ttls(batch.clone()).await?;
+            let ttls = if batch.iter().any(|lease| lease.is_private()) {
+                pins.aged_ttls(batch.clone()).await?
+            } else {
+                pins.ttls(batch.clone()).await?
+            };
             Ok::<_, BackupError>(batch.into_iter().zip(ttls).collect::<Vec<_>>())
         })
         .collect();

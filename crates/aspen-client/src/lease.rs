@@ -1,12 +1,14 @@
 //! Leases and pins: grants and revocations exactly once, keep-alives at the leader.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use aspen_core::request::backup::GetGrantedTtls;
+use aspen_core::request::backup::{GetAgedTtls, GetGrantedTtls};
 use aspen_core::{
-    ClientRequest, Command, KEEP_ALIVE_LEASES_MAX, Key, LeaseGrant, LeaseId, LeaseRequest,
-    LeaseResponse, LeaseRevocation, LeaseStatus, Leases, Pins, ReadError, Rejection, Reply,
-    Revision, SCAN_BYTES_MAX, ShardId, WriteError, WriteFailure, validate_ttl,
+    ClientRequest, Command, KEEP_ALIVE_LEASES_MAX, Key, KeyValueStore, LeaseGrant, LeaseId,
+    LeaseRequest, LeaseResponse, LeaseRevocation, LeaseStatus, Leases, Pins, ReadError,
+    ReadRequest, Rejection, Reply, Revision, SCAN_BYTES_MAX, ShardId, WriteError, WriteFailure,
+    validate_ttl,
 };
 use async_trait::async_trait;
 
@@ -19,6 +21,9 @@ use crate::{Client, ShardClient};
 
 /// A scoped ticket has only 2^32 lease ids, so the one that a node draws may be taken.
 const GRANT_ATTEMPTS_MAX: usize = 8;
+
+/// How often a key is read again whose lease has ended before its TTL was read.
+const TTL_ATTEMPTS_MAX: usize = 32;
 
 impl ShardClient {
     /// Sends a lease request to the leader. These requests are idempotent, so they are retried
@@ -99,6 +104,22 @@ impl Leases for ShardClient {
         Ok(ttls)
     }
 
+    async fn aged_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError> {
+        let mut ttls = Vec::with_capacity(leases.len());
+        for part in leases.chunks(KEEP_ALIVE_LEASES_MAX) {
+            let request = GetAgedTtls { group: self.group(), leases: part.to_vec() };
+            match self.shared.request(&request).await {
+                Ok(these) if these.len() == part.len() => ttls.extend(these),
+                Ok(_) => return Err(wrong_answer()),
+                Err(error) if error.is_unsupported() => {
+                    ttls.extend(self.ttls(request.leases).await?)
+                }
+                Err(error) => return Err(ReadError::Unavailable(error.to_string())),
+            }
+        }
+        Ok(ttls)
+    }
+
     async fn granted_ttls(
         &self,
         leases: Vec<LeaseId>,
@@ -150,6 +171,33 @@ impl Pins for ShardClient {
 }
 
 impl Client {
+    /// Returns the time until a key expires, by its own TTL or by its lease. Returns `None` if the
+    /// key does not exist, and `Some(None)` if it is permanent.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn key_ttl(&self, key: &Key) -> Result<Option<Option<Duration>>, ReadError> {
+        retry_moved(&self.shared.options, || self.key_ttl_in_shard(key)).await
+    }
+
+    async fn key_ttl_in_shard(&self, key: &Key) -> Result<Option<Option<Duration>>, ReadError> {
+        let shard = self.shard_for_key(key).await?;
+        let mut ended = None;
+        for _ in 0..TTL_ATTEMPTS_MAX {
+            let mut reply = self.read(ReadRequest::one(key.clone())).await?;
+            let Some(entry) = reply.values.pop().flatten() else { return Ok(None) };
+            let Some(lease) = entry.lease else { return Ok(Some(None)) };
+            // A lease that its home does not know is local to the shard, or about to end there.
+            let is_local = lease.is_private() || ended == Some(lease);
+            let leases: &dyn Leases = if is_local { &shard } else { self };
+            if let Some(status) = leases.time_to_live(lease, false).await? {
+                return Ok(Some(Some(Duration::from_millis(status.remaining_ms))));
+            }
+            ended = Some(lease);
+        }
+        Err(ReadError::Unavailable(format!("{key} is overwritten too often to read its TTL")))
+    }
+
     /// The leases and pins of the store.
     async fn pins(&self) -> Result<&dyn Pins, ReadError> {
         let topology = self.topology().await?;

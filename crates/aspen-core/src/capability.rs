@@ -38,6 +38,10 @@ capabilities! {
     ETCD_LARGE_DELETES = "etcd-large-deletes";
     /// Automatic growth, and the optimal spread of leaders.
     GROWTH = "growth";
+    /// Cross-shard commits that write no log entry in shards that they only read.
+    UNLOGGED_READS = "unlogged-reads";
+    /// TTLs that continue across restarts, failovers and resizes, and expiry by the wall clock.
+    TTL_CLOCK = "ttl-clock";
 }
 
 impl fmt::Display for Capability {

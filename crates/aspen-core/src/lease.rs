@@ -7,8 +7,8 @@
 //!   as well when its key is overwritten, deleted or attached elsewhere.
 //! * **Expiry is a committed command**: the leader's clock decides when to propose it, and no
 //!   replica deletes anything before it is applied. A new leader does not know what the old one has
-//!   promised, so it gives every lease its whole TTL again: a lease may live longer than its TTL,
-//!   never shorter.
+//!   promised, so it gives every shared lease its whole TTL again: a lease may live longer than its
+//!   TTL, never shorter. Private leases continue from the last checkpoint of the TTL clock.
 //! * A holder counts from when it *sent* its last successful keep-alive and stops before the TTL
 //!   has passed since; then no two holders overlap.
 
@@ -73,6 +73,9 @@ impl LeaseId {
     /// A restore of the whole store grants this lease in each closed shard, which then refuses
     /// reads too.
     pub const WHOLE_RESTORE: Self = Self::new(u64::from_be_bytes(*b"aspen/wr"));
+
+    /// The entry of the lease table whose `ttl_ms` is the group's TTL clock. It never ends.
+    pub const TTL_CLOCK: Self = Self::private(Revision::ZERO, (1 << PLACE_BITS) - 1);
 
     /// Returns the private lease of the key that is set by step `place` of the transaction at
     /// `revision`.

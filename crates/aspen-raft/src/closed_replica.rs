@@ -8,7 +8,7 @@ use aspen_core::{
     Command, GroupId, LogIndex, NodeId, NodeRecord, Proposal, ProposalBatch, Reply, Term, codec,
     runtime,
 };
-use aspen_storage::state::apply::LogBatch;
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal, LogBatch};
 use aspen_storage::{AppliedState, GroupLog, StateMachine};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{Stream, TryStreamExt};
@@ -21,6 +21,7 @@ use crate::adapter::types::{
 };
 use crate::adapter::wire::{self, Malformed};
 use crate::error::OpenError;
+use crate::writes::proposer::encode_batch;
 
 /// How a replica was left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -107,7 +108,21 @@ impl ClosedReplica {
         state: &dyn StateMachine,
         commands: Vec<Command>,
     ) -> io::Result<Vec<Reply>> {
+        // Such a TTL comes from another shard, so the cluster has enabled the clock.
+        if commands.iter().any(|command| command.tagged_ttl().is_some()) {
+            let start = ExtendedProposal { session: None, command: ExtendedCommand::StartTtlClock };
+            let batch = encode_batch(Vec::new(), vec![start]).map_err(io::Error::other)?;
+            self.commit_entry(state, Payload::Normal(batch)).await?;
+        }
         let Some(payload) = batch_of(commands)? else { return Ok(Vec::new()) };
+        self.commit_entry(state, payload).await
+    }
+
+    async fn commit_entry(
+        &self,
+        state: &dyn StateMachine,
+        payload: Payload,
+    ) -> io::Result<Vec<Reply>> {
         let last = self.entries().get_log_state().await?.last_log_id;
         let last = last
             .ok_or_else(|| io::Error::other("the replica has not been separated from its group"))?;

@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 
 use crate::health::{leaderless, watchdog};
 use crate::leases::clock::LeaseKeeper;
+use crate::leases::ttl_clock;
 use crate::membership::unfinished_change::joint_membership;
 use crate::metrics::heard;
 use crate::peers::snapshot_receiver::SnapshotReceiver;
@@ -78,6 +79,9 @@ impl Group {
         mut proposals: Vec<Proposal>,
     ) -> BoxFuture<'_, Vec<Result<Reply, WriteError>>> {
         proposals.iter_mut().for_each(|proposal| self.draw_lease(proposal));
+        if ttl_clock::is_missing(&self.leases, &proposals) {
+            return Box::pin(ttl_clock::start_and_propose(&self.leases, &self.proposer, proposals));
+        }
         Box::pin(self.proposer.propose(proposals))
     }
 
@@ -96,6 +100,10 @@ impl Group {
             return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
         }
         self.proposer.propose_extended(proposal).await
+    }
+
+    pub(crate) fn proposals_in_flight(&self) -> usize {
+        self.proposer.in_flight()
     }
 
     /// Reads: the same order, one result per request. All linearizable requests share one ReadIndex
@@ -144,6 +152,17 @@ impl Group {
         reads: Vec<ReadConflict>,
     ) -> BoxFuture<'_, Result<Validation, ReadError>> {
         Box::pin(self.reader.validate(reads))
+    }
+
+    /// Like [`Group::validate`], but refuses locked keys without waiting.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn validate_now(
+        &self,
+        reads: Vec<ReadConflict>,
+    ) -> BoxFuture<'_, Result<Validation, ReadError>> {
+        Box::pin(self.reader.validate_now(reads))
     }
 
     /// Lists what this group has applied of transactions over several shards, linearizably. Any
@@ -208,6 +227,23 @@ impl Group {
     /// See [`ReadError`]; after any, some of the leases may have been kept alive.
     pub fn lease(&self, request: LeaseRequest) -> BoxFuture<'_, Result<LeaseResponse, ReadError>> {
         Box::pin(self.leases.answer(request))
+    }
+
+    /// Answers [`aspen_core::Leases::aged_ttls`] at the leader.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn aged_ttls<'a>(
+        &'a self,
+        leases: &'a [LeaseId],
+    ) -> BoxFuture<'a, Result<Vec<Option<u64>>, ReadError>> {
+        Box::pin(self.leases.aged_ttls(leases))
+    }
+
+    /// Waits until a sole voter has deleted the keys whose `expires_at` has passed. The caller must
+    /// bound the wait.
+    pub fn overdue_keys_deleted(&self) -> BoxFuture<'_, ()> {
+        Box::pin(ttl_clock::wait_for_overdue(&self.leases))
     }
 
     /// Keeps renewing leases until it is dropped, if this replica leads. Unlike the answer to a
@@ -402,7 +438,13 @@ impl Group {
             () = self.majority_is_lost() => false,
             () = runtime::sleep(patience) => false,
         };
-        if !is_idle {
+        if is_idle {
+            tokio::select! {
+                biased;
+                () = Box::pin(ttl_clock::save(&self.leases)) => {}
+                () = self.majority_is_lost() => {}
+            }
+        } else {
             tracing::warn!(group = %self.id(), "stopping with writes still in flight");
         }
         self.replica.durability.stop();

@@ -6,3 +6,4 @@ pub(crate) mod deadlines;
 pub(crate) mod expiry;
 pub(crate) mod homes;
 mod serving_time;
+pub(crate) mod ttl_clock;

@@ -15,6 +15,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::codec::bounded::bounded_by;
+use crate::expiry::KeyTtl;
 use crate::{
     InvalidRequest, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Revision, TRANSACTION_BYTES_MAX,
     validate_ttl,
@@ -94,7 +95,7 @@ pub enum LoadEntry {
         /// The state. Its lease is never a private one.
         entry: KeyValue,
         /// The TTL of its lease, in milliseconds. The lease is granted if it does not exist. If
-        /// `entry` has no lease, this is the key's own TTL.
+        /// `entry` has no lease, this is the key's own TTL, as an encoded [`KeyTtl`].
         ttl_ms: Option<u64>,
     },
     /// It was deleted.
@@ -140,7 +141,9 @@ impl LoadEntry {
 
     fn validate(&self) -> Result<(), InvalidRequest> {
         let Self::Put { entry, ttl_ms } = self else { return Ok(()) };
-        ttl_ms.map_or(Ok(()), validate_ttl)?;
+        if entry.lease.is_some() || !ttl_ms.is_some_and(KeyTtl::is_tagged) {
+            ttl_ms.map_or(Ok(()), validate_ttl)?;
+        }
         entry.lease.map_or(Ok(()), validate_lease)?;
         let (created, changed) = (entry.create_revision, entry.mod_revision);
         match entry.version > 0 && created > Revision::ZERO && created <= changed {
@@ -189,7 +192,7 @@ pub enum LoadStep {
         #[serde(with = "entries_bound")]
         entries: Vec<LoadEntry>,
     },
-    /// Reopens the shard and resets every lease to its full TTL.
+    /// Reopens the shard and resets leases to their full TTL, except keys' own running TTLs.
     End {
         /// The load. `None` abandons any load except that of a resize; the keys that it has already
         /// stored remain.

@@ -75,7 +75,7 @@ pub enum Operation {
         /// Its new value.
         value: Value,
         /// How long it lives, in milliseconds, within [`crate::LEASE_TTL_MS_MIN`] and
-        /// [`crate::LEASE_TTL_MS_MAX`].
+        /// [`crate::LEASE_TTL_MS_MAX`], or the result of [`crate::expiry::Expiry::ttl_ms`].
         ttl_ms: u64,
     },
 }
@@ -106,7 +106,7 @@ impl Operation {
                 position.validate(key, value)?;
                 lease.map_or(Ok(()), |lease| lease.validate())
             }
-            Self::PutTtl { ttl_ms, .. } => crate::validate_ttl(*ttl_ms),
+            Self::PutTtl { ttl_ms, .. } => crate::expiry::KeyTtl::validate(*ttl_ms),
             _ => Ok(()),
         }
     }

@@ -85,6 +85,15 @@ pub trait Leases: Send + Sync {
         Ok(ttls)
     }
 
+    /// Like [`Leases::ttls`], which is the default, but may add the time that private leases have
+    /// served; see [`crate::expiry::KeyTtl::Aged`].
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    async fn aged_ttls(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError> {
+        self.ttls(leases).await
+    }
+
     /// Returns the TTLs of the leases that keys had up to `revision`, also of those that have ended
     /// since. A TTL is `None` if no replica knows it. The result is `None` if the store keeps no
     /// ended leases, which is the default.

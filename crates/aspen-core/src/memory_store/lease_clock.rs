@@ -8,6 +8,7 @@ use parking_lot::MutexGuard;
 
 use super::leases::keys_of;
 use super::{Contents, MemoryStore, refused};
+use crate::expiry::KeyTtl;
 use crate::runtime::{self, Instant};
 use crate::{
     Access, Consistency, ExpiringLease, KeyRange, LeaseGrant, LeaseId, LeaseRevocation,
@@ -62,19 +63,19 @@ impl Contents {
         let Self { leases, clock, .. } = self;
         clock.deadlines.retain(|lease, _| leases.granted.contains_key(lease));
         for (lease, granted) in &leases.granted {
-            let deadline = now + Duration::from_millis(granted.ttl_ms);
+            let deadline = now + Duration::from_millis(lifetime_ms(granted.ttl_ms));
             clock.deadlines.entry(*lease).or_insert(deadline);
         }
     }
 
     fn keep_alive(&mut self, lease: LeaseId) -> Option<u64> {
-        let ttl_ms = self.leases.granted.get(&lease)?.ttl_ms;
+        let ttl_ms = lifetime_ms(self.leases.granted.get(&lease)?.ttl_ms);
         self.clock.deadlines.insert(lease, runtime::now() + Duration::from_millis(ttl_ms));
         Some(ttl_ms)
     }
 
     fn status(&self, lease: LeaseId, with_keys: bool) -> Option<LeaseStatus> {
-        let ttl_ms = self.leases.granted.get(&lease)?.ttl_ms;
+        let ttl_ms = lifetime_ms(self.leases.granted.get(&lease)?.ttl_ms);
         let deadline = self.clock.deadlines.get(&lease);
         let remaining = deadline.map(|at| at.saturating_duration_since(runtime::now()));
         let remaining_ms = remaining.map_or(ttl_ms, |left| left.as_millis() as u64);
@@ -88,6 +89,10 @@ impl Contents {
         });
         Some(LeaseStatus { lease, ttl_ms, remaining_ms, keys_attached, keys })
     }
+}
+
+fn lifetime_ms(ttl_ms: u64) -> u64 {
+    KeyTtl::decode(ttl_ms).remaining_ms(runtime::unix_time_ms())
 }
 
 #[async_trait]

@@ -82,6 +82,31 @@ impl Request for GetGrantedTtls {
     }
 }
 
+/// Asks a group's leader for [`crate::Leases::aged_ttls`], also while the shard is closed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetAgedTtls {
+    /// The group.
+    pub group: GroupId,
+    /// At most [`KEEP_ALIVE_LEASES_MAX`] leases.
+    #[serde(with = "leases_bound")]
+    pub leases: Vec<LeaseId>,
+}
+
+impl Request for GetAgedTtls {
+    type Response = Vec<Option<u64>>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(41),
+        label: "aged_ttls",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        Some(self.group)
+    }
+}
+
 /// Asks for the state of the cluster's backup job; `None` if no reachable node has a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetBackupJob;

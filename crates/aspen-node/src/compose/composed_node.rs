@@ -24,6 +24,9 @@ use crate::service::all_shards_sql::AllShardsSql;
 /// How often [`ComposedNode::wait_until_serving`] checks.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
+/// How long it waits for the deletion of expired keys.
+const OVERDUE_KEYS_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A node of a cluster, put together from parts. Cloning gives another handle of the same node.
 #[derive(Clone)]
 pub struct ComposedNode {
@@ -167,7 +170,8 @@ impl ComposedNode {
         self.core.serves()
     }
 
-    /// Waits until this node is a member of its groups and each of them has a leader.
+    /// Waits until this node is a member of its groups and each of them has a leader. A single node
+    /// also deletes the keys that expired while it was stopped.
     ///
     /// # Errors
     /// When that takes longer than `timeout`.
@@ -177,7 +181,15 @@ impl ComposedNode {
                 runtime::sleep(CHECK_EVERY).await;
             }
         })
-        .await
+        .await?;
+        let deleted = async {
+            for group in self.groups() {
+                group.overdue_keys_deleted().await;
+            }
+        };
+        // The node serves even if a lock or a full disk holds the deletions back.
+        let _ = runtime::timeout(timeout.min(OVERDUE_KEYS_TIMEOUT), deleted).await;
+        Ok(())
     }
 
     /// Stops in order: its own clients, its tasks, then its groups, which refuse new writes and

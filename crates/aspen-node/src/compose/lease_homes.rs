@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::{Client, ShardClient};
+use aspen_core::capability::Capability;
 use aspen_core::{
     ClientRequest, ClientResponse, GroupId, LeaseId, LeaseRequest, LeaseResponse, Leases,
     ReadError, Revision, runtime,
@@ -76,6 +77,14 @@ impl LeaseHomes for ShardLeaseHomes {
             GroupId::META | GroupId::ETCD => Some(true),
             _ => self.home(lease).map(|home| home == group),
         }
+    }
+
+    fn is_ttl_clock_enabled(&self) -> bool {
+        self.core.registry().enabled.contains(Capability::TTL_CLOCK)
+    }
+
+    fn has_moved(&self, group: GroupId) -> bool {
+        self.core.registry().moved(group).is_some()
     }
 
     async fn remaining(&self, lease: LeaseId) -> Result<Option<Duration>, String> {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::{
-    BackupJob, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
+    BackupJob, GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls,
+    GetRestoringGroups,
 };
 use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, Shards};
 
@@ -41,6 +42,15 @@ pub(super) async fn granted_ttls(
         }
     }
     Ok(ttls)
+}
+
+pub(super) async fn aged_ttls(
+    core: &Core,
+    _: Caller,
+    request: GetAgedTtls,
+) -> Result<Vec<Option<u64>>, RequestError> {
+    let group = core.host.group(request.group).ok_or_else(|| not_here(core, request.group))?;
+    Ok(group.aged_ttls(&request.leases).await?)
 }
 
 pub(super) async fn job(

@@ -5,7 +5,8 @@
 //! that, that it still leads (the round that linearizable reads use). The next leader is elected
 //! later still, and gives every lease its whole TTL again, plus the longest election timeout for
 //! holders that could reach no leader meanwhile. So no leader ends a lease before a promise of
-//! another has passed, whatever their clocks show: each only measures durations.
+//! another has passed, whatever their clocks show: each only measures durations. Private leases
+//! continue on the TTL clock instead.
 //!
 //! The end of a lease is proposed for the leader's own term only, so that no proposal outlives the
 //! knowledge that it is based on. From then on nothing keeps the lease alive until it is certain
@@ -14,6 +15,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::expiry::KeyTtl;
 use aspen_core::runtime::{self, Instant, watch};
 use aspen_core::{
     Access, KeyRange, LEASE_LIST_MAX, LEASE_TTL_MS_MIN, LeaseId, LeaseRequest, LeaseResponse,
@@ -26,6 +28,7 @@ use tokio::sync::Notify;
 use crate::adapter::types::LeaderId;
 use crate::leases::deadlines::{KeepAliveOutcome, LeaseDeadlines};
 use crate::leases::serving_time::ServingTime;
+use crate::leases::ttl_clock;
 use crate::reads::lock_wait::wait_for_earlier_locks;
 use crate::reads::read_rounds::ReadRounds;
 use crate::reads::reader::in_time;
@@ -43,6 +46,8 @@ pub(crate) struct LeaseKeeper {
     rounds: ReadRounds,
     /// Held while changes are taken in, so that they stay in order.
     updating: tokio::sync::Mutex<()>,
+    /// Held while a checkpoint is written, likewise.
+    pub(super) checkpointing: tokio::sync::Mutex<()>,
     /// Wakes requests that wait for a term to begin, or for the end of a lease to be certain.
     pub(crate) moved: watch::Sender<()>,
     /// Signals that leases are to be compared with their homes.
@@ -63,10 +68,10 @@ impl LeaseKeeper {
     /// A keeper of a replica that does not lead yet.
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let moved = watch::Sender::new(());
-        let (term, updating) = Default::default();
+        let (term, updating, checkpointing) = Default::default();
         let (time, unchecked, shortened) = (ServingTime::new(), Notify::new(), Notify::new());
         let rounds = ReadRounds::start(replica.clone(), false);
-        Self { replica, term, time, rounds, updating, moved, unchecked, shortened }
+        Self { replica, term, time, rounds, updating, checkpointing, moved, unchecked, shortened }
     }
 
     /// The time by which deadlines are kept.
@@ -84,12 +89,11 @@ impl LeaseKeeper {
     /// Begins a term as leader, with the leases that were loaded for it.
     pub(crate) fn begin(&self, leader: LeaderId, leases: Vec<(LeaseId, LeaseTerms)>) {
         let grace = Duration::from_millis(self.replica.options.election_ms_max);
-        let mut deadlines = LeaseDeadlines::default();
-        match runtime::planted("lease-expires-early") {
-            true => deadlines.load(without_time(leases), self.now()),
-            false => deadlines.load(leases, self.now() + grace),
-        }
-        deadlines.inherit();
+        let deadlines = if runtime::planted("lease-expires-early") {
+            LeaseDeadlines::begin(without_time(leases), self.now(), Duration::ZERO)
+        } else {
+            LeaseDeadlines::begin(leases, self.now(), grace)
+        };
         *self.term.lock() = Some(LeaderTerm { leader, deadlines, stale: false });
         self.moved.send_replace(());
     }
@@ -171,19 +175,46 @@ impl LeaseKeeper {
         }
     }
 
-    async fn answer_as_leader(
+    /// See [`aspen_core::Leases::aged_ttls`].
+    pub(crate) async fn aged_ttls(
         &self,
-        request: LeaseRequest,
-        arrived: Instant,
-    ) -> Result<LeaseResponse, ReadError> {
+        leases: &[LeaseId],
+    ) -> Result<Vec<Option<u64>>, ReadError> {
+        in_time(&self.replica, self.confirm_term()).await?;
+        let is_enabled = ttl_clock::is_enabled(self);
+        let ttls = self.with_deadlines(|deadlines| {
+            let now = self.now();
+            let ttl_of = |lease| {
+                if is_enabled { deadlines.aged_ttl(lease, now) } else { deadlines.ttl_ms(lease) }
+            };
+            leases.iter().copied().map(ttl_of).collect()
+        });
+        ttls.ok_or_else(|| self.not_leader())
+    }
+
+    /// Confirms that this replica leads, and brings the deadlines up to date.
+    async fn confirm_term(&self) -> Result<LeaderId, ReadError> {
         let leader = self.wait_for_term().await?;
         self.rounds.confirm().await?;
         // Leadership of a term that is lost never comes back, so the round was about this one.
         self.check_term(leader)?;
         self.update().await?;
+        Ok(leader)
+    }
+
+    async fn answer_as_leader(
+        &self,
+        request: LeaseRequest,
+        arrived: Instant,
+    ) -> Result<LeaseResponse, ReadError> {
+        let leader = self.confirm_term().await?;
         match request {
             LeaseRequest::KeepAlive { leases } => {
                 let kept = self.keep_alive(leader, &leases, arrived).await?;
+                if leases.iter().zip(&kept).any(|(id, ttl)| id.is_private() && ttl.is_some()) {
+                    // The next leader would continue from the earlier deadline.
+                    Box::pin(ttl_clock::checkpoint(self, leader)).await?;
+                }
                 Ok(LeaseResponse::KeptAlive(kept))
             }
             LeaseRequest::TimeToLive { lease, with_keys } => {
@@ -220,7 +251,7 @@ impl LeaseKeeper {
         }
     }
 
-    fn check_term(&self, leader: LeaderId) -> Result<(), ReadError> {
+    pub(super) fn check_term(&self, leader: LeaderId) -> Result<(), ReadError> {
         let is_loaded = self.term.lock().as_ref().is_some_and(|term| term.leader == leader);
         match is_loaded && leading(&self.replica) == Some(leader) {
             true => Ok(()),
@@ -294,7 +325,10 @@ impl LeaseKeeper {
             bytes += key.as_bytes().len();
             bytes <= SCAN_BYTES_MAX
         });
-        let remaining_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let [ttl_ms, remaining_ms] = match KeyTtl::decode(ttl_ms) {
+            until @ KeyTtl::Until(_) => [until.remaining_ms(runtime::unix_time_ms()); 2],
+            _ => [ttl_ms, u64::try_from(left.as_millis()).unwrap_or(u64::MAX)],
+        };
         let keys_attached = leased.count as u64;
         Ok(Some(LeaseStatus { lease, ttl_ms, remaining_ms, keys_attached, keys }))
     }
@@ -312,7 +346,7 @@ fn stopped() -> ReadError {
 }
 
 /// The term in which this replica leads, as far as it knows.
-fn leading(replica: &Replica) -> Option<LeaderId> {
+pub(super) fn leading(replica: &Replica) -> Option<LeaderId> {
     replica
         .with_metrics(|metrics| metrics.state.is_leader().then_some(metrics.vote.leader_id))
         .filter(|_| replica.is_leader())

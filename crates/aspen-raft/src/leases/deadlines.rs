@@ -1,11 +1,16 @@
 //! Deadlines of leases in one term of a leader. No clock is read here.
 
+mod key_ttls;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use aspen_core::expiry::KeyTtl;
 use aspen_core::runtime::Instant;
 use aspen_core::{ExpiringLease, LeaseId, LoadId};
 use aspen_storage::{LeaseChange, LeaseTerms};
+
+use self::key_ttls::KeyTtls;
 
 /// Every lease with its deadline. The mark of a load is none: it ends with the load.
 #[derive(Debug, Default)]
@@ -21,6 +26,7 @@ pub(crate) struct LeaseDeadlines {
     /// The mark of the load that has closed the shard.
     mark: Option<(LeaseId, LeaseTerms)>,
     cutover: Option<Cutover>,
+    keys: KeyTtls,
 }
 
 /// A shard that was serving is closed by a resize, or by a restore that has loaded nothing yet. If
@@ -40,12 +46,6 @@ struct HeldLease {
     promised: Option<Instant>,
 }
 
-impl HeldLease {
-    fn new(terms: LeaseTerms, from: Instant) -> Self {
-        Self { terms, deadline: from + Duration::from_millis(terms.ttl_ms), promised: None }
-    }
-}
-
 /// When a lease is compared with its home.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HomeCheck {
@@ -62,13 +62,27 @@ pub(crate) enum KeepAliveOutcome {
     Alive(u64),
     /// Its end was proposed, and may be committed.
     Ending,
-    /// There is no such lease.
+    /// There is no such lease, or it ends by the wall clock.
     Gone,
 }
 
 impl LeaseDeadlines {
+    /// Starts a term. Private leases continue from the last checkpoint. Shared ones get their whole
+    /// TTL and `grace`, in which their holders can find the new leader.
+    pub(crate) fn begin(leases: Vec<(LeaseId, LeaseTerms)>, now: Instant, grace: Duration) -> Self {
+        let mut deadlines = Self { keys: KeyTtls::resume(&leases, now), ..Self::default() };
+        let changes = leases.into_iter().map(|(lease, terms)| (lease, Some(terms)));
+        let (private, shared) = changes.partition(|(lease, _)| lease.is_private());
+        deadlines.apply(private, now);
+        deadlines.apply(shared, now + grace);
+        deadlines.unchecked.values_mut().for_each(|check| *check = HomeCheck::Late);
+        deadlines
+    }
+
     /// Records leases that were granted or have ended.
-    pub(crate) fn apply(&mut self, changes: Vec<LeaseChange>, now: Instant) {
+    pub(crate) fn apply(&mut self, mut changes: Vec<LeaseChange>, now: Instant) {
+        let clock = changes.extract_if(.., |(lease, _)| *lease == LeaseId::TTL_CLOCK);
+        self.keys.has_clock |= clock.count() > 0;
         let was_serving = self.mark.is_none() && !self.leases.is_empty();
         let mark_before = self.mark;
         let is_new = |(lease, terms): &LeaseChange| {
@@ -108,10 +122,14 @@ impl LeaseDeadlines {
     }
 
     fn granted(&mut self, lease: LeaseId, terms: LeaseTerms, now: Instant) {
-        if self.leases.get(&lease).is_some_and(|it| it.terms == terms) {
-            return;
+        if let Some(held) = self.leases.get_mut(&lease)
+            && (held.terms == terms || terms.deadline_ms().is_some())
+        {
+            held.terms = terms;
+            return self.keys.note_recorded(lease, held);
         }
-        let mut held = HeldLease::new(terms, now);
+        let mut held =
+            HeldLease { terms, deadline: self.keys.deadline(terms, now), promised: None };
         let reopening = self.cutover.filter(|cutover| terms.grant <= cutover.last_grant);
         if let Some((before, cutover)) = self.remove(lease).zip(reopening) {
             // Holders could not send keep-alives while the shard was closed.
@@ -120,8 +138,12 @@ impl LeaseDeadlines {
             held = HeldLease { terms, deadline: before.deadline + extension, ..before };
         }
         self.leases.insert(lease, held);
-        self.by_deadline.insert((held.deadline, lease));
-        if !lease.is_private() {
+        if !matches!(terms.ttl(), KeyTtl::Until(_)) {
+            self.by_deadline.insert((held.deadline, lease));
+        }
+        if lease.is_private() {
+            self.keys.insert(lease, terms);
+        } else {
             self.unchecked.entry(lease).or_insert(HomeCheck::Prompt);
         }
     }
@@ -131,6 +153,9 @@ impl LeaseDeadlines {
         self.by_deadline.remove(&(held.deadline, lease));
         self.ending.remove(&lease);
         self.unchecked.remove(&lease);
+        if lease.is_private() {
+            self.keys.remove(lease, held.terms);
+        }
         Some(held)
     }
 
@@ -157,11 +182,6 @@ impl LeaseDeadlines {
         }
     }
 
-    /// Notes that the leases were granted under an earlier leader.
-    pub(crate) fn inherit(&mut self) {
-        self.unchecked.values_mut().for_each(|check| *check = HomeCheck::Late);
-    }
-
     /// Makes the copy of a lease due when it is due at its home, unless more was promised here.
     pub(crate) fn follow_home(&mut self, lease: LeaseId, at_home: Instant) {
         let Some(held) = self.leases.get_mut(&lease) else { return };
@@ -178,14 +198,20 @@ impl LeaseDeadlines {
         if self.ending.contains(&lease) {
             return KeepAliveOutcome::Ending;
         }
-        let kept = HeldLease::new(held.terms, from);
-        if kept.deadline > held.deadline {
-            self.by_deadline.remove(&(held.deadline, lease));
-            self.by_deadline.insert((kept.deadline, lease));
-            held.deadline = kept.deadline;
+        if let KeyTtl::Until(_) = held.terms.ttl() {
+            return KeepAliveOutcome::Gone;
         }
-        held.promised = held.promised.max(Some(kept.deadline));
-        KeepAliveOutcome::Alive(kept.terms.ttl_ms)
+        let deadline = from + Duration::from_millis(held.terms.ttl_ms);
+        if deadline > held.deadline {
+            self.by_deadline.remove(&(held.deadline, lease));
+            self.by_deadline.insert((deadline, lease));
+            held.deadline = deadline;
+            if lease.is_private() {
+                self.keys.unrecorded.insert(lease);
+            }
+        }
+        held.promised = held.promised.max(Some(deadline));
+        KeepAliveOutcome::Alive(held.terms.ttl_ms)
     }
 
     /// Leases whose end is to be proposed, at most `count_max`; from here on they cannot be kept

@@ -8,7 +8,8 @@ use aspen_core::{
     Access, Command, EXPIRE_LEASES_MAX, ExpiringLease, LEASE_KEYS_MAX, Proposal, ReadError, Reply,
     TransactionId, runtime,
 };
-use futures_util::future::join;
+use aspen_storage::state::apply::ExtendedProposal;
+use futures_util::future::join3;
 use futures_util::stream::{self, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
@@ -19,6 +20,7 @@ use crate::adapter::types::LeaderId;
 use crate::health::standing::doubts_links;
 use crate::leases::clock::LeaseKeeper;
 use crate::leases::copies::follow_homes;
+use crate::leases::ttl_clock;
 use crate::reads::read_index::local_index;
 use crate::reads::reader::in_time;
 use crate::replica::Replica;
@@ -32,6 +34,9 @@ pub(super) const HOME_ASKED_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// How often to look whether a shard that is closed has been opened.
 const LOOK_FOR_OPENING: Duration = Duration::from_secs(1);
+
+/// How often the wall clock is read while keys wait for it, because it can jump.
+const WALL_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many leases are asked about at a time.
 pub(super) const HOMES_ASKED_MAX: usize = 64;
@@ -95,10 +100,10 @@ async fn serve(keeper: &LeaseKeeper, leader: LeaderId) {
             step(keeper, leader).await;
         }
     };
-    join(expiring, follow_homes(keeper)).await;
+    join3(expiring, follow_homes(keeper), ttl_clock::keep(keeper, leader)).await;
 }
 
-/// Loads all leases once everything before this term is applied, and gives each its TTL again.
+/// Loads all leases once everything before this term is applied.
 async fn begin(keeper: &LeaseKeeper, leader: LeaderId) -> Result<(), ReadError> {
     let replica = &keeper.replica;
     confirm(replica).await?;
@@ -141,15 +146,22 @@ async fn step(keeper: &LeaseKeeper, leader: LeaderId) {
         return keeper.replica.state.lease_feed().fed().await;
     }
     let now = keeper.now();
-    let next = keeper.with_deadlines(|deadlines| deadlines.next(now)).flatten();
-    if next.is_none_or(|next| next > now) {
-        return wait(keeper, next.map(|next| next.saturating_duration_since(now))).await;
+    let next = keeper.with_deadlines(|deadlines| {
+        let by_ttl = deadlines.next(now).map(|next| next.saturating_duration_since(now));
+        let by_wall_clock = deadlines.next_by_wall_clock(runtime::unix_time_ms());
+        by_wall_clock.map(|next| next.min(WALL_CLOCK_INTERVAL)).into_iter().chain(by_ttl).min()
+    });
+    if next.flatten() != Some(Duration::ZERO) {
+        return wait(keeper, next.flatten()).await;
     }
     if !may_expire(&keeper.replica).await {
         return runtime::sleep(TRY_AGAIN).await;
     }
     let now = now.min(keeper.now());
-    let due = keeper.with_deadlines(|deadlines| deadlines.take_due(now, EXPIRE_LEASES_MAX));
+    let due = keeper.with_deadlines(|deadlines| {
+        deadlines.follow_wall_clock(runtime::unix_time_ms());
+        deadlines.take_due(now, EXPIRE_LEASES_MAX)
+    });
     let due = ended_at_home(keeper, due.unwrap_or_default()).await;
     if !due.is_empty() {
         expire(keeper, leader, due).await;
@@ -240,24 +252,34 @@ async fn propose(
     leases: Vec<ExpiringLease>,
 ) -> Result<(), String> {
     let command = Command::ExpireLeases { leases };
-    let batch = encode_batch(vec![Proposal { session: None, command }], Vec::new());
-    let batch = batch.map_err(|error| error.to_string())?;
+    let proposals = vec![Proposal { session: None, command }];
+    match write_in_term(keeper, leader, proposals, Vec::new()).await? {
+        // Keys are locked for a moment, or all had ended already.
+        Some(Reply::LeasesExpired { leases: 0, .. }) => {
+            Err("none of the leases can be expired".to_owned())
+        }
+        Some(Reply::LeasesExpired { leases, keys, revision }) => {
+            let group = keeper.replica.group;
+            tracing::debug!(%group, leases, keys, %revision, "leases expired");
+            Ok(())
+        }
+        other => Err(format!("unexpected reply: {other:?}")),
+    }
+}
+
+/// Writes a log entry in this term and no other, and returns its first reply.
+pub(super) async fn write_in_term(
+    keeper: &LeaseKeeper,
+    leader: LeaderId,
+    proposals: Vec<Proposal>,
+    extended: Vec<ExtendedProposal>,
+) -> Result<Option<Reply>, String> {
+    let batch = encode_batch(proposals, extended).map_err(|error| error.to_string())?;
     let (responder, written) = OneshotResponder::new_pair();
     let request = keeper.replica.raft.write(batch).with_leader(leader).responder(responder);
     request.await.map_err(|fatal| fatal.to_string())?;
     match written.await.map_err(|_| "consensus has stopped".to_owned())? {
-        Ok(response) => match response.data.0.first() {
-            // Keys are locked for a moment, or all had ended already.
-            Some(Reply::LeasesExpired { leases: 0, .. }) => {
-                Err("none of the leases can be expired".to_owned())
-            }
-            Some(Reply::LeasesExpired { leases, keys, revision }) => {
-                let group = keeper.replica.group;
-                tracing::debug!(%group, leases, keys, %revision, "leases expired");
-                Ok(())
-            }
-            other => Err(format!("unexpected reply: {other:?}")),
-        },
+        Ok(response) => Ok(response.data.0.first().cloned()),
         Err(ClientWriteError::ForwardToLeader(forward)) => Err(forward.to_string()),
         Err(error) => Err(error.to_string()),
     }

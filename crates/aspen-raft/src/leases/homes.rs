@@ -28,6 +28,16 @@ pub trait LeaseHomes: Send + Sync {
     async fn last_ttl_ms(&self, _lease: LeaseId) -> Result<Option<u64>, String> {
         Ok(None)
     }
+
+    /// Returns whether the cluster has enabled the capability `ttl-clock`.
+    fn is_ttl_clock_enabled(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a resize has moved a group's keys away permanently.
+    fn has_moved(&self, _group: GroupId) -> bool {
+        false
+    }
 }
 
 /// The homes, once the node has set them; without any, each group is the home of its leases. Who

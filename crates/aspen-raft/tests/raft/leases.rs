@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use aspen_core::capability::Capabilities;
+use aspen_core::expiry::KeyTtl;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     ClientId, ClusterController, Command, Consistency, KeyRange, LeaseId, LeaseRequest,
@@ -9,6 +11,7 @@ use aspen_core::{
     Rejection, Reply, Revision, ScanRequest, SessionStamp, Transaction, Value,
 };
 use aspen_raft::{Group, RaftOptions};
+use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 
 use crate::cluster::*;
 
@@ -283,4 +286,68 @@ async fn no_lease_is_proposed_to_end_during_a_restore() {
     assert_eq!((cluster.end(1), group.lease_count()), (end, Some(1)));
     propose(&group, command(Command::Load(LoadStep::End { load: Some(load) }))).await.unwrap();
     wait_gone(&cluster, "a").await;
+}
+
+fn put_ttl(ttl_ms: u64) -> Proposal {
+    let success = vec![Operation::PutTtl { key: key("a"), value: Value::default(), ttl_ms }];
+    command(Command::Transaction(Transaction { success, ..Transaction::default() }))
+}
+
+/// Starts the TTL clock and sets a key for a minute. Returns its lease.
+async fn start_countdown(cluster: &Cluster) -> LeaseId {
+    let group = cluster.group(cluster.leader().await);
+    let start = ExtendedProposal { session: None, command: ExtendedCommand::StartTtlClock };
+    group.propose_extended(start, &Capabilities::supported()).await.unwrap();
+    LeaseId::private(write(&group, put_ttl(60_000)).await.unwrap().revision, 0)
+}
+
+async fn remaining_ms(cluster: &Cluster, lease: LeaseId) -> u64 {
+    status(&cluster.group(cluster.leader().await), lease).await.unwrap().unwrap().remaining_ms
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clean_restart_keeps_the_served_time_and_counts_no_other() {
+    let mut cluster = Cluster::new(1, options()).await;
+    let lease = start_countdown(&cluster).await;
+    for served_ms in [300, 5_000, 300] {
+        runtime::sleep(Duration::from_millis(served_ms)).await;
+        let before = remaining_ms(&cluster, lease).await;
+        cluster.stop(1).await;
+        runtime::sleep(Duration::from_secs(100)).await;
+        cluster.start(1).await;
+        let after = remaining_ms(&cluster, lease).await;
+        assert!((before - 100..=before + 2).contains(&after), "{before}, then {after}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_continues_a_ttl_and_honors_its_renewal() {
+    let cluster = Cluster::new(3, options()).await;
+    let lease = start_countdown(&cluster).await;
+    runtime::sleep(Duration::from_secs(20)).await;
+    let (load, group) = (LoadId::of_resize(1), cluster.group(cluster.leader().await));
+    for step in [LoadStep::Close { load }, LoadStep::End { load: Some(load) }] {
+        propose(&group, command(Command::Load(step))).await.unwrap();
+    }
+    cluster.send_leadership(cluster.follower().await).await;
+    assert!((39_000..42_100).contains(&remaining_ms(&cluster, lease).await));
+    let renewed = runtime::now();
+    keep_alive(&cluster.group(cluster.leader().await), lease).await.unwrap();
+    cluster.send_leadership(cluster.follower().await).await;
+    assert!(
+        runtime::now() + Duration::from_millis(remaining_ms(&cluster, lease).await + 100)
+            >= renewed + Duration::from_secs(60)
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_new_is_logged_before_the_upgrade_is_finished() {
+    let cluster = Cluster::new(1, options()).await;
+    let proposals = vec![put_ttl(KeyTtl::Until(1).encode()), put_ttl(60_000)];
+    let results = cluster.group(1).propose(proposals).await;
+    assert!(results[0].as_ref().unwrap_err().to_string().contains("finish the upgrade"));
+    assert!(matches!(results[1], Ok(Reply::Transaction(_))));
+    let end = cluster.end(1);
+    runtime::sleep(Duration::from_secs(3)).await;
+    assert_eq!(cluster.end(1), end);
 }

@@ -103,6 +103,9 @@ fn apply_command<T: Tables + ?Sized>(
     if let Some(reply) = load::refuse(tables.group(), &command) {
         return Ok(reply);
     }
+    if let Some(reply) = leases::refuse_tagged_ttl(tables.group(), &command) {
+        return Ok(reply);
+    }
     match command {
         Command::Transaction(transaction) => transaction::apply(tables, transaction),
         Command::OpenSession { client } => Ok(sessions::open(tables.group_mut(), client)),

@@ -3,15 +3,43 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
+use aspen_core::expiry::KeyTtl;
 use aspen_core::{LeaseId, LoadId};
+
+/// Tags of a `grant` that holds milliseconds. A private lease's id is never reused, so it can do
+/// without a grant number.
+const DEADLINE: u64 = 1 << 63;
+const REMAINING: u64 = 1 << 62;
 
 /// What a lease was granted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseTerms {
-    /// Which of the group's grants made it, counted from 0.
+    /// Which of the group's grants made it, counted from 0, or a private lease's tagged time.
     pub grant: u64,
     /// Its time to live, in milliseconds.
     pub ttl_ms: u64,
+}
+
+impl LeaseTerms {
+    /// Returns the deadline on the group's TTL clock, once a checkpoint has recorded it.
+    pub fn deadline_ms(self) -> Option<u64> {
+        self.grant.checked_sub(DEADLINE)
+    }
+
+    /// Returns the lifetime of a lease that has no recorded deadline.
+    pub fn ttl(self) -> KeyTtl {
+        match self.grant {
+            REMAINING..DEADLINE => {
+                KeyTtl::Aged { ttl_ms: self.ttl_ms, remaining_ms: self.grant - REMAINING }
+            }
+            _ => KeyTtl::decode(self.ttl_ms),
+        }
+    }
+
+    /// Returns whether the grant number is impossible after `grants` grants.
+    pub(crate) fn is_beyond(self, grants: u64) -> bool {
+        (grants..REMAINING).contains(&self.grant)
+    }
 }
 
 /// A lease that is in force.
@@ -75,7 +103,12 @@ impl LeaseTable {
 
     /// Grants a lease that is not in force.
     pub(super) fn grant(&mut self, lease: LeaseId, ttl_ms: u64) {
-        let terms = LeaseTerms { grant: self.grants, ttl_ms };
+        let terms = match KeyTtl::decode(ttl_ms) {
+            KeyTtl::Aged { ttl_ms, remaining_ms } => {
+                LeaseTerms { grant: REMAINING | remaining_ms, ttl_ms }
+            }
+            _ => LeaseTerms { grant: self.grants, ttl_ms },
+        };
         self.grants += 1;
         self.granted.insert(lease, Lease { terms, keys: 0 });
         self.changed.insert(lease);
@@ -100,12 +133,41 @@ impl LeaseTable {
         }
     }
 
-    /// Grants every lease anew, with its whole TTL.
+    /// Grants every lease anew with its whole TTL, unless the time that it has served is stored.
     pub(super) fn restart(&mut self) {
-        for (lease, granted) in &mut self.granted {
-            granted.terms.grant = self.grants;
+        let leases = self.granted.iter_mut().filter(|(lease, _)| **lease != LeaseId::TTL_CLOCK);
+        for (lease, granted) in leases {
+            if granted.terms.grant < REMAINING {
+                granted.terms.grant = self.grants;
+                self.changed.insert(*lease);
+            }
+            // The leader tells these grants from later ones by counting the leases.
             self.grants += 1;
-            self.changed.insert(*lease);
+        }
+    }
+
+    pub(super) fn has_ttl_clock(&self) -> bool {
+        self.granted.contains_key(&LeaseId::TTL_CLOCK)
+    }
+
+    pub(super) fn start_ttl_clock(&mut self) {
+        if !self.has_ttl_clock() {
+            self.set_ttl_clock(0);
+        }
+    }
+
+    /// Uses up no grant number, for the same reason that `restart` uses all.
+    pub(super) fn set_ttl_clock(&mut self, clock_ms: u64) {
+        let terms = LeaseTerms { grant: DEADLINE, ttl_ms: clock_ms };
+        self.granted.insert(LeaseId::TTL_CLOCK, Lease { terms, keys: 0 });
+        self.changed.insert(LeaseId::TTL_CLOCK);
+    }
+
+    /// Records the deadline of a private lease that is in force. It never moves to an earlier time.
+    pub(super) fn set_deadline(&mut self, lease: LeaseId, deadline_ms: u64) {
+        if let Some(granted) = self.granted.get_mut(&lease) {
+            granted.terms.grant = granted.terms.grant.max(DEADLINE | deadline_ms);
+            self.changed.insert(lease);
         }
     }
 

@@ -154,7 +154,7 @@ impl MemoryTables {
             let keys = counted.get(lease).copied();
             let granted = self.group.leases.get(lease).map(|lease| lease.keys);
             let listed = self.leased.get(lease).map(BTreeSet::len);
-            let later = |lease: &Lease| lease.terms.grant >= self.group.leases.grants();
+            let later = |lease: &Lease| lease.terms.is_beyond(self.group.leases.grants());
             let sound = granted == Some(keys.unwrap_or(0))
                 && listed == keys
                 && !self.group.leases.get(lease).is_some_and(later);

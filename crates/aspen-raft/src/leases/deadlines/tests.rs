@@ -151,3 +151,20 @@ fn a_copy_follows_its_home_but_keeps_its_own_promises() {
     assert_eq!([1, 2].map(|id| left_ms(&deadlines, id, start)), [500, 10_000]);
     assert_eq!(due(&mut deadlines, start + ms(500)), [1]);
 }
+
+#[test]
+fn a_deadline_is_recorded_once_unless_it_is_renewed() {
+    let (start, own) = (runtime::now(), LeaseId::PRIVATE_FIRST);
+    let leases = vec![lease(own.get(), 0, 5_000), lease(LeaseId::TTL_CLOCK.get(), 0, 700)];
+    let mut deadlines = LeaseDeadlines::begin(leases, start, ms(3_000));
+    assert_eq!(deadlines.checkpoint(start, 10), Some((700, vec![(own, 5_701)])));
+    let recorded = |at_ms: u64| vec![(own, Some(lease(0, (1 << 63) | at_ms, 5_000).1))];
+    let later = start + ms(100);
+    deadlines.keep_alive(own, later);
+    deadlines.apply(recorded(5_701), later);
+    assert_eq!(deadlines.checkpoint(later, 10), Some((800, vec![(own, 5_801)])));
+    deadlines.apply(recorded(5_801), later);
+    assert_eq!(deadlines.checkpoint(later, 10), Some((800, vec![])));
+    deadlines.apply(vec![(own, None)], later);
+    assert!(!deadlines.needs_checkpoints());
+}

@@ -5,11 +5,13 @@
 
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::etcd::EtcdCommand;
-use aspen_core::{Reply, Revision, SessionStamp, TransactionOutcome};
+use aspen_core::{
+    LeaseId, Reply, Revision, SessionStamp, ShardId, TransactionId, TransactionOutcome,
+};
 use serde::{Deserialize, Serialize};
 
 use super::delete_budget::DeleteBudget;
-use super::{etcd, load};
+use super::{commit, etcd, load};
 use crate::state::{StateError, Tables};
 
 /// A replicated command that was added after version 0.1.1.
@@ -38,6 +40,23 @@ pub enum ExtendedCommand {
     EtcdLargeDelete(EtcdCommand),
     /// See [`aspen_core::request::etcd::DefragmentEtcd`].
     EtcdDefragment(Revision),
+    /// See [`aspen_core::CommitStep::decides_prepared`].
+    DecidePrepared {
+        /// The transaction.
+        id: TransactionId,
+        /// The other shards that have prepared it.
+        participants: Vec<ShardId>,
+    },
+    /// Creates the TTL clock unless it exists, and responds like `Barrier`. From then on, the group
+    /// accepts every [`aspen_core::expiry::KeyTtl`].
+    StartTtlClock,
+    /// Sets the TTL clock, and responds like `Barrier`. Only a leader proposes it, in its own term.
+    TtlCheckpoint {
+        /// The time that the group's leaders have served, in milliseconds.
+        clock_ms: u64,
+        /// Private leases that are new or were renewed, with their deadlines on that clock.
+        deadlines: Vec<(LeaseId, u64)>,
+    },
 }
 
 /// The properties of a command. None of them has a default.
@@ -77,6 +96,12 @@ impl ExtendedCommand {
             Self::EtcdDefragment(_) => {
                 CommandSpec { capability: Capability::GROWTH, runs_while_closed: false }
             }
+            Self::StartTtlClock | Self::TtlCheckpoint { .. } => {
+                CommandSpec { capability: Capability::TTL_CLOCK, runs_while_closed: true }
+            }
+            Self::DecidePrepared { .. } => {
+                CommandSpec { capability: Capability::UNLOGGED_READS, runs_while_closed: false }
+            }
             Self::Etcd(_) => {
                 CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
             }
@@ -108,11 +133,28 @@ pub(super) fn apply<T: Tables + ?Sized>(
             etcd::apply(tables, command, DeleteBudget::LARGE)
         }
         ExtendedCommand::EtcdDefragment(revision) => etcd::defragment(tables, revision),
+        ExtendedCommand::StartTtlClock => {
+            tables.group_mut().leases.start_ttl_clock();
+            Ok(unchanged(tables))
+        }
+        ExtendedCommand::TtlCheckpoint { clock_ms, deadlines } => {
+            let leases = &mut tables.group_mut().leases;
+            leases.set_ttl_clock(clock_ms);
+            for (lease, deadline_ms) in deadlines {
+                leases.set_deadline(lease, deadline_ms);
+            }
+            Ok(unchanged(tables))
+        }
+        ExtendedCommand::DecidePrepared { id, participants } => {
+            commit::decide_prepared(tables, id, participants)
+        }
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }
-        | ExtendedCommand::Dispute { .. } => {
-            let (revision, results) = (tables.group().revision, Vec::new());
-            Ok(Reply::Transaction(TransactionOutcome { revision, succeeded: true, results }))
-        }
+        | ExtendedCommand::Dispute { .. } => Ok(unchanged(tables)),
     }
+}
+
+fn unchanged<T: Tables + ?Sized>(tables: &T) -> Reply {
+    let (revision, results) = (tables.group().revision, Vec::new());
+    Reply::Transaction(TransactionOutcome { revision, succeeded: true, results })
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use aspen_core::{
-    Access, DELETE_RANGE_KEYS_MAX, ExpiringLease, LEASE_COUNT_MAX, LEASE_KEYS_MAX, LeaseId,
-    LockHeld, Operation, Rejection, Reply, validate_ttl,
+    Access, Command, DELETE_RANGE_KEYS_MAX, ExpiringLease, LEASE_COUNT_MAX, LEASE_KEYS_MAX,
+    LeaseId, LockHeld, Operation, Rejection, Reply, validate_ttl,
 };
 
 use super::overlay::Overlay;
@@ -33,6 +33,13 @@ fn check_grant(leases: &LeaseTable, lease: LeaseId, ttl_ms: u64) -> Result<(), R
     }
 }
 
+/// Rejects a tagged TTL exactly as older versions do, until the TTL clock proves that no replica
+/// runs one. An older leader proposes such a command unchecked.
+pub(super) fn refuse_tagged_ttl(group: &GroupState, command: &Command) -> Option<Reply> {
+    let ttl_ms = command.tagged_ttl().filter(|_| !group.leases.has_ttl_clock())?;
+    Some(Reply::Rejected(validate_ttl(ttl_ms).err()?.into()))
+}
+
 /// Checks the number of leases of a group.
 pub(super) fn check_count(leases: usize) -> Result<(), Rejection> {
     match leases > LEASE_COUNT_MAX {
@@ -46,7 +53,7 @@ pub(super) fn revoke<T: Tables + ?Sized>(
     tables: &mut T,
     lease: LeaseId,
 ) -> Result<Reply, StateError> {
-    if !tables.group().leases.contains_key(&lease) {
+    if lease == LeaseId::TTL_CLOCK || !tables.group().leases.contains_key(&lease) {
         return Ok(Reply::Rejected(Rejection::NoSuchLease { lease }));
     }
     if let Some(held) = lock_on_keys(tables, lease)? {

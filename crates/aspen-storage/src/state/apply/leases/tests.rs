@@ -9,6 +9,7 @@ use aspen_core::{
 use super::*;
 use crate::state::MemoryTables;
 use crate::state::apply::tests::{key, propose, put};
+use crate::state::apply::{ExtendedCommand, extended};
 
 const LEASE: LeaseId = LeaseId::new(7);
 
@@ -183,4 +184,28 @@ fn an_expiry_of_an_earlier_grant_ends_nothing() {
     let reply = run(&mut tables, Command::ExpireLeases { leases: vec![stale] });
     let nothing = Reply::LeasesExpired { revision: Revision::ZERO, leases: 0, keys: 0 };
     assert_eq!((reply, ids(&tables)), (nothing, vec![LEASE]));
+}
+
+#[test]
+fn expires_at_is_rejected_as_by_older_replicas_until_the_clock_starts() {
+    let (mut tables, ttl_ms) = (MemoryTables::new(), aspen_core::expiry::KeyTtl::Until(1).encode());
+    let put = || vec![Operation::PutTtl { key: key("a"), value: Value::default(), ttl_ms }];
+    let older = Reply::Rejected(validate_ttl(ttl_ms).unwrap_err().into());
+    assert_eq!(write(&mut tables, put()), older);
+    extended::apply(&mut tables, ExtendedCommand::StartTtlClock).unwrap();
+    run(&mut tables, Command::RevokeLease { lease: LeaseId::TTL_CLOCK });
+    assert!(outcome(write(&mut tables, put())).succeeded);
+}
+
+#[test]
+fn checkpoints_and_their_rows_are_pinned() {
+    let (mut tables, own) = (MemoryTables::new(), LeaseId::private(Revision::new(1), 0));
+    write(&mut tables, vec![with_ttl("a")]);
+    let checkpoint = ExtendedCommand::TtlCheckpoint { clock_ms: 5, deadlines: vec![(own, 9)] };
+    let bytes = aspen_core::codec::encode(&(ExtendedCommand::StartTtlClock, &checkpoint)).unwrap();
+    assert_eq!(bytes[..], [7, 8, 5, 1, 0xfd, 0, 0x40, 0, 0, 0, 0, 0, 0x80, 9]);
+    extended::apply(&mut tables, checkpoint).unwrap();
+    let (leases, bit) = (tables.group().leases.iter(), 1 << 63);
+    let rows = leases.map(|(id, lease)| (id.get(), lease.terms.grant, lease.terms.ttl_ms));
+    assert_eq!(Vec::from_iter(rows), [(bit | 0x3fff, bit, 5), (own.get(), bit | 9, 5_000)]);
 }

@@ -50,12 +50,11 @@ pub(crate) fn load_leases(connection: &Connection, grants: u64) -> Result<LeaseT
     let mut leases = Vec::new();
     each_lease(connection, |lease, terms| {
         leases.push((lease, terms));
-        match terms.grant < grants {
-            true => Ok(()),
-            false => Err(StateError::Corrupt(format!(
-                "lease {lease} has a grant number beyond the grant counter"
-            ))),
+        if terms.is_beyond(grants) {
+            let detail = format!("lease {lease} has a grant number beyond the grant counter");
+            return Err(StateError::Corrupt(detail));
         }
+        Ok(())
     })?;
     let mut table = LeaseTable::load(grants, leases);
     let mut select = connection
