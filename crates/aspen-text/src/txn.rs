@@ -29,7 +29,7 @@ line to omit the compares. A line `then:` or `else:` also starts a section.
   get stock
 compares: value("k") = "v"; version, create, mod or lease("k") = NUMBER (0: absent, none); also !=,
   < and >.
-operations: put KEY VALUE [--lease ID | --ttl TIME],
+operations: put KEY VALUE [--lease ID | --ttl TIME | --expires-at 2030-01-31T12:00:00Z],
   del or get KEY | FROM TO | --prefix P | --from K, get … --limit N,
   add, max, min KEY NUMBER: a number that is text stays text, others have 64 bits (little-endian),
   bit_and, bit_or, bit_xor, byte_max, byte_min, append, compare_and_clear KEY VALUE.
@@ -43,7 +43,7 @@ JSON: one object; every part is optional:
   }
 compare: target is value (a string), version, create_revision, mod_revision (numbers; 0 when absent)
   or lease (its id, or null for none); the default is value. op: =, !=, <, >; the default is =.
-then, else: put {key, value} with an optional lease (its id, a number or text) or ttl_ms,
+then, else: put {key, value} with an optional lease (a number or text), ttl_ms or expires_at,
   delete {key}, delete_range {prefix} or {from, to}, get {key}, scan {prefix} or {from, to} with an
   optional limit, and the script's other operations with {key, value}, or {key, number} for add,
   max and min.

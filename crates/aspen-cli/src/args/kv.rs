@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use aspen_core::LeaseId;
+use aspen_core::expiry::Expiry;
+use aspen_text::expiry::parse_expires_at;
 use aspen_text::number::parse_lease;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{ArgGroup, Args, Subcommand};
@@ -41,6 +43,8 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         encoding: KeyArgs,
     },
+    /// Change or remove the expiry of a key. Exits with 3 if it does not exist.
+    Expire(ExpireArgs),
     /// Delete keys and print the number deleted.
     ///
     /// The deletion is atomic unless a range or prefix covers more than 100,000 keys in one shard.
@@ -129,6 +133,36 @@ pub(crate) struct SetArgs {
     /// Delete the key after this time, in seconds or with a unit, unless it is modified first.
     #[arg(long, value_parser = parse_duration, conflicts_with = "lease")]
     pub(crate) ttl: Option<Duration>,
+    /// Delete the key at this time, such as 2030-01-31T12:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = parse_expires_at)]
+    #[arg(conflicts_with_all = ["lease", "ttl"])]
+    pub(crate) expires_at: Option<Expiry>,
+    /// Keep the key's expiry or lease.
+    #[arg(long, conflicts_with_all = ["lease", "ttl", "expires_at"])]
+    pub(crate) keep_ttl: bool,
+    /// Set the key only if it does not exist. Exits with 3 if it does.
+    #[arg(long)]
+    pub(crate) if_absent: bool,
+    #[command(flatten)]
+    pub(crate) encoding: KeyArgs,
+}
+
+/// `kv expire`
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("when").required(true).args(["ttl", "expires_at", "persist"])))]
+pub(crate) struct ExpireArgs {
+    /// The key.
+    #[arg(allow_negative_numbers = true)]
+    pub(crate) key: OsString,
+    /// Delete the key after this time, in seconds or with a unit.
+    #[arg(long, value_parser = parse_duration)]
+    pub(crate) ttl: Option<Duration>,
+    /// Delete the key at this time, such as 2030-01-31T12:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = parse_expires_at)]
+    pub(crate) expires_at: Option<Expiry>,
+    /// Make the key permanent.
+    #[arg(long)]
+    persist: bool,
     #[command(flatten)]
     pub(crate) encoding: KeyArgs,
 }

@@ -24,6 +24,7 @@ pub(super) async fn run(
             kv_write::incr(store, encoding.key(&key)?, by, output).await
         }
         KvCommand::Set(args) => kv_write::set(store, args, output).await,
+        KvCommand::Expire(args) => kv_write::expire(leases, args, output).await,
         KvCommand::Del(args) => kv_write::del(store, args, output).await,
         KvCommand::Scan(args) => kv_scan::scan(store, args, output).await,
         KvCommand::Cas(args) => kv_write::cas(store, args, output).await,

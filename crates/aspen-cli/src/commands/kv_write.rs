@@ -1,11 +1,14 @@
-//! The commands `aspen kv set`, `aspen kv del` and `aspen kv cas`.
+//! The commands of `aspen kv` that write.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 
+use aspen_client::txn::Database;
+use aspen_core::expiry::Expiry;
 use aspen_core::{
-    AtomicOperation, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
+    AtomicOperation, Compare, Key, KeyRange, KeyValueStore, Operation, OperationResult, Projection,
     Rejection, Revision, SCAN_RESULTS_MAX, ScanRequest, Transaction, TransactionOutcome,
     WriteCommand, WriteError, WriteFailure,
 };
@@ -13,9 +16,10 @@ use aspen_text::Dialect;
 use serde_json::json;
 
 use super::input;
+use super::kv_read::LeaseSource;
 use super::kv_value::value_from;
 use super::outcome::{print_branch, with_revision};
-use crate::args::kv::{CasArgs, DelArgs, SetArgs};
+use crate::args::kv::{CasArgs, DelArgs, ExpireArgs, SetArgs};
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::removal::check_removal;
@@ -32,12 +36,35 @@ pub(super) async fn set(
         (None, Some(value)) if value == "-" => value_from(Path::new("-"))?,
         (None, value) => input::value(value.as_deref().unwrap_or_default().as_bytes())?,
     };
-    let put = match (args.lease, args.ttl) {
-        (None, Some(ttl)) => Operation::PutTtl { key, value, ttl_ms: input::milliseconds(ttl) },
-        (lease, _) => Operation::Put { key, value, lease },
+    let absent = args.if_absent.then(|| Compare::mod_revision(key.clone(), Revision::ZERO));
+    let keep = args.keep_ttl.then_some(Expiry::Keep);
+    let success = match args.ttl.map(Expiry::After).or(args.expires_at).or(keep) {
+        Some(expiry) => expiry.put(key, value)?,
+        None => vec![Operation::Put { key, value, lease: args.lease }],
     };
-    let outcome = store.write(WriteCommand::Batch { operations: vec![put] }).await?;
-    print_done(&outcome, output)
+    let compares = absent.into_iter().collect();
+    let transaction = Transaction { compares, success, ..Transaction::default() };
+    let outcome = store.write(WriteCommand::Transaction(transaction)).await?;
+    if outcome.succeeded { print_done(&outcome, output) } else { print_branch(&outcome, output) }
+}
+
+pub(super) async fn expire(
+    store: LeaseSource<'_>,
+    args: ExpireArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let LeaseSource::Cluster(client) = store else {
+        return Err(CliError::Invalid(
+            "keys of the etcd keyspace expire only by leases".to_owned(),
+        ));
+    };
+    let key = args.encoding.key(&args.key)?;
+    let expiry = args.ttl.map(Expiry::After).or(args.expires_at).unwrap_or(Expiry::Never);
+    if !Database::new(Arc::new(client.clone())).expire(&key, expiry).await? {
+        output.remark(format!("key not found: {}", text::excerpt(key.as_bytes(), 200)));
+        return Err(CliError::Negative);
+    }
+    if output.is_json() { output.json(&json!({"succeeded": true})) } else { output.line("ok") }
 }
 
 pub(super) async fn incr(

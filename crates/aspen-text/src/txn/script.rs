@@ -164,8 +164,15 @@ fn operation(place: &str, line: &[u8]) -> Result<Operation, InputError> {
 
 fn put(arguments: &Arguments<'_>) -> Result<Operation, InputError> {
     let place = arguments.place;
-    let [key, value] = arguments.exactly(&["lease", "ttl"], "KEY and VALUE")?;
+    let [key, value] = arguments.exactly(&["lease", "ttl", "expires-at"], "KEY and VALUE")?;
     let (key, value) = (self::key(place, key)?, self::value(place, value)?);
+    if let Some(time) = arguments.option("expires-at") {
+        if arguments.option("lease").or(arguments.option("ttl")).is_some() {
+            return Err(error(place, "--expires-at: not allowed together with --lease or --ttl"));
+        }
+        return crate::expiry::put_until(key, value, &String::from_utf8_lossy(time))
+            .map_err(|problem| error(place, format!("--expires-at: {problem}")));
+    }
     match (arguments.option("lease"), arguments.option("ttl")) {
         (Some(_), Some(_)) => Err(error(place, "expected --lease or --ttl, not both")),
         (None, Some(ttl)) => {

@@ -79,4 +79,8 @@ async fn a_key_with_a_ttl_has_a_lease_of_its_own() {
     assert_eq!((&status["ttl_ms"], &status["keys_attached"]), (&json!(60_000), &json!(1)));
     assert_eq!(aspen(&store, "lease list").await.0, "");
     assert_eq!(aspen(&store, "kv set a 1 --ttl 0.5").await.1, 2);
+    let claim = "kv set dated 1 --if-absent --expires-at 9000-01-01T00:00:00+02:00";
+    assert_eq!((aspen(&store, claim).await.1, aspen(&store, claim).await.1), (0, 3));
+    assert_eq!(aspen(&store, "kv set dated 2 --keep-ttl").await.1, 0);
+    assert!(aspen(&store, "kv ttl dated").await.0.trim().parse::<u64>().unwrap() > 60);
 }
