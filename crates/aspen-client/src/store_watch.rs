@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use aspen_core::{
-    Position, ReadError, Revision, ShardId, ShardRevisions, Watch, WatchBatch, WatchError,
-    WatchRequest, WatchSource, WatchStream, runtime,
+    ClusterId, Position, ReadError, Revision, ShardId, ShardRevisions, Watch, WatchBatch,
+    WatchError, WatchRequest, WatchSource, WatchStream, runtime,
 };
 use async_trait::async_trait;
 
@@ -172,6 +172,10 @@ impl Client {
 
 #[async_trait]
 impl Watch for Client {
+    fn cluster_id(&self) -> Option<ClusterId> {
+        Some(self.shared.cluster)
+    }
+
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream, WatchError> {
         request.validate()?;
         let Some(from) = request.from else {

@@ -22,7 +22,7 @@ mod stream;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
-use crate::{ErrorKind, InvalidRequest, KeyRange, Moved, Position, Revision};
+use crate::{ClusterId, ErrorKind, InvalidRequest, KeyRange, Moved, Position, Revision};
 
 pub use event::{WatchBatch, WatchChange, WatchEvent, WatchEvents, WatchUpdate};
 pub use poll::{
@@ -179,6 +179,11 @@ pub trait Watch: Send + Sync {
     /// See [`WatchError`]. Without `from`, a node must be reachable to provide the start revision.
     /// Once that is known, an unreachable cluster is not an error: the stream waits for it.
     async fn watch(&self, request: WatchRequest) -> Result<WatchStream, WatchError>;
+
+    /// Returns the cluster that this store's positions belong to, if it has one.
+    fn cluster_id(&self) -> Option<ClusterId> {
+        None
+    }
 
     /// Begins to watch after a position: that of an earlier stream of the same range
     /// ([`WatchStream::position`]), or that of a snapshot.

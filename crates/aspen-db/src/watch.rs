@@ -3,11 +3,10 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use aspen_core::{
-    KeyRange, Watch as _, WatchChange, WatchEvent, WatchRequest, WatchStream, WatchUpdate,
-};
+use aspen_core::{KeyRange, WatchChange, WatchEvent};
+use aspen_layers::feed::{Feed, FeedBatch, FeedPosition};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
@@ -19,8 +18,8 @@ use crate::{Aspen, Error, Items, Result, Scan, Snapshot};
 /// A change of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change<K, V> {
-    key: K,
-    value: Option<V>,
+    pub(crate) key: K,
+    pub(crate) value: Option<V>,
 }
 
 impl<K, V> Change<K, V> {
@@ -46,15 +45,28 @@ impl<K, V> Change<K, V> {
 /// reconnects, failovers and resizes. The watch fails if it falls further behind than history is
 /// kept, five minutes by default; start again with [`Aspen::snapshot_and_watch`] then.
 #[must_use = "changes are only delivered while the stream is polled"]
-pub struct Watch<K, V>(Items<Change<K, V>>);
+pub struct Watch<K, V> {
+    steps: Items<WatchStep<Result<Change<K, V>>>>,
+    position: FeedPosition,
+}
+
+/// A change or a checkpoint, with the position after it if it ends a batch.
+type WatchStep<T> = (Option<T>, Option<FeedPosition>);
+
+fn steps_of<T>(mut batch: FeedBatch<T>) -> impl Iterator<Item = WatchStep<T>> {
+    let last = (batch.changes.pop(), Some(batch.position));
+    batch.changes.into_iter().map(|change| (Some(change), None)).chain([last])
+}
 
 impl<K: 'static, V: 'static> Watch<K, V> {
     pub(crate) async fn start(
         db: &Aspen,
         range: KeyRange,
+        after: Option<&FeedPosition>,
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<Self> {
-        Ok(Self::new(db, db.if_open()?.client().watch(WatchRequest::new(range)).await?, decoder))
+        let feed = Feed::open(db.if_open()?.client(), range, after).await?;
+        Ok(Self::new(db, feed, move |event| decode(&*decoder, event)))
     }
 
     pub(crate) async fn after_snapshot(
@@ -63,23 +75,24 @@ impl<K: 'static, V: 'static> Watch<K, V> {
         decoder: Arc<dyn Decoder<K, V>>,
     ) -> Result<(Scan<K, V>, Self)> {
         let snapshot = db.if_open()?.database().snapshot_of(&range).await?;
-        let request = WatchRequest::new(range.clone());
-        let changes = db.client().watch_after(request, snapshot.position()).await?;
+        let after = FeedPosition::new(db.client(), &range, snapshot.position().clone());
+        let changes = Self::start(db, range.clone(), Some(&after), decoder.clone()).await?;
         let snapshot = Snapshot { state: snapshot, db: db.clone() };
-        let scan = Scan::new(snapshot.source(), Ok(range), decoder.clone());
-        Ok((scan, Self::new(db, changes, decoder)))
+        Ok((Scan::new(snapshot.source(), Ok(range), decoder), changes))
     }
 
-    fn new(db: &Aspen, changes: WatchStream, decoder: Arc<dyn Decoder<K, V>>) -> Self {
-        let updates = stream::try_unfold(changes, |mut changes| async move {
-            let events = match changes.next().await? {
-                WatchUpdate::Events { events, .. } => events,
-                WatchUpdate::Progress { .. } | WatchUpdate::Lagging { .. } => Default::default(),
-            };
-            Ok::<_, Error>(Some((stream::iter(events).map(Ok), changes)))
+    pub(crate) fn new<T: Send + 'static>(
+        db: &Aspen,
+        feed: Feed<T>,
+        decode: impl Fn(T) -> Result<Change<K, V>> + Send + 'static,
+    ) -> Self {
+        let position = feed.position().clone();
+        let batches = stream::try_unfold(feed, |mut feed| async move {
+            let steps = stream::iter(steps_of(feed.next().await?));
+            Ok::<_, Error>(Some((steps.map(Ok::<_, Error>), feed)))
         });
-        let events = updates.try_flatten();
-        Self(Items::new(db, events.map(move |event: Result<_>| decode(&*decoder, event?))))
+        let steps = batches.try_flatten().map_ok(move |(change, end)| (change.map(&decode), end));
+        Self { steps: Items::new(db, steps), position }
     }
 }
 
@@ -96,7 +109,33 @@ impl<K: 'static, V: 'static> Watch<K, V> {
     /// Waits for the next change. Returns `None` only after an error has ended the watch.
     /// Cancelling the future loses no change.
     pub async fn try_next(&mut self) -> Result<Option<Change<K, V>>> {
-        self.0.try_next().await
+        self.next().await.transpose()
+    }
+
+    /// Waits for the changes of the next transaction, or of several whole ones. A quiet watch
+    /// returns a checkpoint without changes at most every ten seconds. Cancelling the future loses
+    /// no change.
+    ///
+    /// # Errors
+    /// If a change cannot be decoded, its whole batch is dropped. Other errors end the watch.
+    pub async fn next_batch(&mut self) -> Result<FeedBatch<Change<K, V>>> {
+        let mut changes = Vec::new();
+        // Only the first step of a batch waits.
+        while let Some((change, end)) = self.steps.try_next().await? {
+            changes.extend(change);
+            if let Some(position) = end {
+                let changes = changes.into_iter().collect::<Result<_>>()?;
+                self.position = position.clone();
+                return Ok(FeedBatch { changes, position });
+            }
+        }
+        Err(Error::invalid("an earlier error has ended the watch"))
+    }
+
+    /// Returns the position after the last transaction that was delivered completely. A watch that
+    /// resumes there repeats the delivered part of the next one.
+    pub fn position(&self) -> &FeedPosition {
+        &self.position
     }
 }
 
@@ -104,7 +143,15 @@ impl<K, V> Stream for Watch<K, V> {
     type Item = Result<Change<K, V>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        while let Some((change, end)) = ready!(self.steps.poll_next_unpin(context)?) {
+            if let Some(position) = end {
+                self.position = position;
+            }
+            if change.is_some() {
+                return Poll::Ready(change);
+            }
+        }
+        Poll::Ready(None)
     }
 }
 
@@ -118,12 +165,34 @@ impl Aspen {
     /// Watches the keys that start with a prefix. It delivers every change after this call returns.
     #[doc(alias = "subscribe")]
     pub async fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, prefix_range(prefix), Arc::new(AsBytes)).await
+        Watch::start(self, prefix_range(prefix), None, Arc::new(AsBytes)).await
+    }
+
+    /// Resumes a watch of the same prefix after its [`Watch::position`], in any process.
+    ///
+    /// # Errors
+    /// This call or the watch fails with [`crate::Conflict::HistoryExpired`] if the position is
+    /// older than the history, or is from another cluster or prefix.
+    pub async fn watch_after(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        position: &FeedPosition,
+    ) -> Result<Watch<Bytes, Bytes>> {
+        Watch::start(self, prefix_range(prefix), Some(position), Arc::new(AsBytes)).await
     }
 
     /// Watches exactly one key.
     pub async fn watch_key(&self, key: impl AsRef<[u8]>) -> Result<Watch<Bytes, Bytes>> {
-        Watch::start(self, KeyRange::single(&to_key(key)?), Arc::new(AsBytes)).await
+        Watch::start(self, KeyRange::single(&to_key(key)?), None, Arc::new(AsBytes)).await
+    }
+
+    /// Resumes a watch of one key; see [`Aspen::watch_after`].
+    pub async fn watch_key_after(
+        &self,
+        key: impl AsRef<[u8]>,
+        position: &FeedPosition,
+    ) -> Result<Watch<Bytes, Bytes>> {
+        Watch::start(self, KeyRange::single(&to_key(key)?), Some(position), Arc::new(AsBytes)).await
     }
 
     /// Returns the current keys under a prefix, and every change after that state, with no gap or

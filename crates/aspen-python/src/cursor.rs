@@ -5,7 +5,7 @@
 use std::ops::Bound as RangeBound;
 
 use aspen_db::raw::core::runtime;
-use aspen_db::{Error, Scan, Watch};
+use aspen_db::{Error, Scan};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
@@ -102,19 +102,6 @@ impl Cursor {
         }
         let entries = scan.map_ok(|(key, value)| (key.into(), value.into()));
         Ok(Self::new(owner, entries, |(_, value): &(K, V)| value.len_bytes()))
-    }
-
-    /// Yields each key, its value, and whether it was deleted.
-    pub(crate) fn watch<K: Item, V: Item>(
-        owner: &Object<impl Sized>,
-        watch: Watch<impl Into<K> + 'static, impl Into<V> + 'static>,
-    ) -> Self {
-        let changes = watch.map_ok(|change| -> (K, Option<V>, bool) {
-            let (key, value) = change.into_parts();
-            let is_deleted = value.is_none();
-            (key.into(), value.map(Into::into), is_deleted)
-        });
-        Self::endless(owner, changes)
     }
 }
 

@@ -3,14 +3,18 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use aspen_core::Position;
-use clap::Args;
+use aspen_core::{InvalidRequest, Position};
+use aspen_layers::feed::FeedPosition;
+use clap::{ArgGroup, Args};
 
 use super::kv::{KeyArgs, RangeArgs};
 use super::parse_duration;
 
 /// The keys to watch (default: all keys).
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("feed").args(["table", "collection"]).conflicts_with_all([
+    "key", "prefix", "from", "to", "hex_keys", "rev", "previous", "puts", "deletes", "hex",
+])))]
 pub(crate) struct WatchArgs {
     /// Watch a single key.
     #[arg(conflicts_with_all = ["prefix", "from", "to"], allow_negative_numbers = true)]
@@ -19,13 +23,22 @@ pub(crate) struct WatchArgs {
     pub(crate) range: RangeArgs,
     #[command(flatten)]
     pub(crate) encoding: KeyArgs,
+    /// Follow a table: print each transaction's changes and position as one line of JSON.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) table: Option<String>,
+    /// Follow a collection in the same way.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) collection: Option<String>,
+    /// Print the current entries or documents first.
+    #[arg(long, requires = "feed", conflicts_with_all = ["after", "key", "prefix", "from", "to"])]
+    pub(crate) initial: bool,
     /// Start at this revision, inclusive (default: only new changes).
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) rev: Option<u64>,
     /// Resume after a position printed by `--progress`: a revision or, with multiple shards, one
-    /// revision per shard (0:17,1:42).
-    #[arg(long, value_name = "POSITION", conflicts_with = "rev")]
-    pub(crate) after: Option<Position>,
+    /// revision per shard (0:17,1:42). For a table or collection, the `position` of a line.
+    #[arg(long, value_name = "POSITION", conflicts_with = "rev", value_parser = check_position)]
+    pub(crate) after: Option<String>,
     /// Show each key's previous value.
     #[arg(long)]
     pub(crate) previous: bool,
@@ -48,4 +61,11 @@ pub(crate) struct WatchArgs {
     /// Print values in hexadecimal.
     #[arg(long)]
     pub(crate) hex: bool,
+}
+
+fn check_position(text: &str) -> Result<String, InvalidRequest> {
+    if text.parse::<FeedPosition>().is_err() {
+        text.parse::<Position>()?;
+    }
+    Ok(text.to_owned())
 }

@@ -1,11 +1,15 @@
 //! The command `aspen watch`.
 
 mod contact;
+mod feed;
+
+use std::sync::Arc;
 
 use aspen_core::{
     KeyRange, KeyValue, KeyValueStore, Position, Revision, Watch, WatchChange, WatchEvent,
     WatchFilter, WatchRequest, WatchUpdate,
 };
+use aspen_layers::Namespace;
 use aspen_text::Dialect;
 use serde_json::json;
 
@@ -17,6 +21,20 @@ use crate::text;
 
 /// How many characters of a value a line shows.
 const WATCHED_VALUE_CHARS_MAX: usize = 200;
+
+/// Watches a table, a collection or plain keys.
+pub(super) async fn run_in<S: KeyValueStore + Watch + 'static>(
+    store: Arc<S>,
+    namespace: &Namespace,
+    args: WatchArgs,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    match (&args.table, &args.collection) {
+        (Some(name), _) => feed::table(store, namespace, name, &args, output).await,
+        (_, Some(name)) => feed::collection(store, namespace, name, &args, output).await,
+        _ => run(&*store, args, output).await,
+    }
+}
 
 /// Prints changes, one a line, until as many as requested were printed.
 pub(super) async fn run<S: KeyValueStore + Watch + ?Sized>(
@@ -35,7 +53,7 @@ pub(super) async fn run<S: KeyValueStore + Watch + ?Sized>(
         });
     }
     let mut stream = match &args.after {
-        Some(position) => store.watch_after(request, position).await?,
+        Some(position) => store.watch_after(request, &position.parse()?).await?,
         None => store.watch(request).await?,
     };
     let mut left = args.events.unwrap_or(u64::MAX);

@@ -162,3 +162,27 @@ async fn a_revision_of_the_future_is_told() {
     let ((told, _), ()) = tokio::join!(remarks(&cluster, "--rev 4 --events 1"), later);
     assert!(told.contains("revision 4 is in the future (the newest is 2)"), "{told}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_table_is_printed_and_then_followed() {
+    let (store, namespace) = (Arc::new(MemoryStore::new()), Namespace::default());
+    let key = aspen_layers::table::TableKeys::new(&namespace, "t").subspace().pack(&(7,)).unwrap();
+    store.set(key.clone(), Value::try_from("[\n1]").unwrap()).await.unwrap();
+    let watch = async |start: &str| -> Vec<Json> {
+        let line = ["aspen", "watch", "--table", "t", "--events", "1", start];
+        let Command::Watch(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
+        let sink = Captured::default();
+        let mut output = Output::new(false, Box::new(sink.clone()));
+        run_in(store.clone(), &namespace, args, &mut output).await.unwrap();
+        sink.text().lines().map(|line| line.parse().unwrap()).collect()
+    };
+    let delete = async {
+        runtime::sleep(Duration::from_secs(1)).await;
+        store.delete(key).await.unwrap();
+    };
+    let (lines, ()) = tokio::join!(watch("--initial"), delete);
+    assert_eq!(lines[0]["changes"][0]["value"], json!([1]));
+    assert_eq!(lines[2]["changes"][0]["type"], "delete");
+    let after = format!("--after={}", lines[1]["position"].as_str().unwrap());
+    assert_eq!(watch(&after).await, lines[1..]);
+}

@@ -8,7 +8,8 @@ from typing import Any
 
 from aspen_db import _native
 from aspen_db._base import WatchBase, in_time
-from aspen_db._types import Change, Duration, T
+from aspen_db._feed import Batch, FeedBase, countdown
+from aspen_db._types import Change, Duration, K, T, V
 from aspen_db.errors import ClosedError
 
 
@@ -59,5 +60,38 @@ class Watch(WatchBase[T]):
         self.close()
 
 
-def changes(cursor: _native.Cursor[tuple[Any, Any, bool]]) -> Watch[Change[Any, Any]]:
-    return Watch(cursor, lambda fields: Change(*fields))
+class Feed(FeedBase[K, V], Watch[Change[K, V]]):
+    """A watch of keys, a table or a collection, which can be resumed after a position.
+
+    It raises HistoryExpiredError if that is older than the history, or is from another cluster or
+    feed. Start again with `snapshot_and_watch` then.
+    """
+
+    def next_batch(self, timeout: Duration | None = None) -> Batch[K, V]:
+        """Wait for the next whole transactions, or raise TimeoutError.
+
+        A quiet feed returns a checkpoint without changes at most every ten seconds. Save its
+        position too, or the saved one falls behind the history.
+        """
+        if batch := self._take_batch(timeout):
+            return batch
+        raise ClosedError("the watch is closed")
+
+    def batches(self) -> Iterator[Batch[K, V]]:
+        """Iterate over the results of `next_batch`, until the watch is closed."""
+        while batch := self._take_batch(None):
+            yield batch
+
+    def _take(self, timeout: Duration | None) -> list[Any] | None:
+        left = countdown(timeout)
+        while not (change := self._pop_change()) and (steps := super()._take(next(left))):
+            self._steps.extend(steps)
+        return change
+
+    def _take_batch(self, timeout: Duration | None) -> Batch[K, V] | None:
+        while not (batch := self._pop_batch()) and (steps := super()._take(timeout)):
+            self._steps.extend(steps)
+        return batch
+
+    def __enter__(self) -> Feed[K, V]:
+        return self

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any
 
 from aspen_db import _native
 from aspen_db._base import WatchBase, in_time
-from aspen_db._types import Change, Duration, T
+from aspen_db._feed import Batch, FeedBase, countdown
+from aspen_db._types import Change, Duration, K, T, V
 from aspen_db.aio._calls import wait
 from aspen_db.errors import ClosedError
 
@@ -30,15 +31,15 @@ class Scan(AsyncIterator[T]):
         return self._items.popleft()
 
 
-class Column(AsyncIterator[Any]):
-    """The keys or the values of a scan."""
+class Mapped(AsyncIterator[T]):
+    """Like `map`, for a scan."""
 
-    def __init__(self, entries: AsyncIterator[tuple[Any, Any]], index: int) -> None:
-        self._entries = entries
-        self._index = index
+    def __init__(self, convert: Callable[[Any], T], items: AsyncIterator[Any]) -> None:
+        self._convert = convert
+        self._items = items
 
-    async def __anext__(self) -> Any:
-        return (await anext(self._entries))[self._index]
+    async def __anext__(self) -> T:
+        return self._convert(await anext(self._items))
 
 
 class Watch(WatchBase[T]):
@@ -67,5 +68,37 @@ class Watch(WatchBase[T]):
         self.close()
 
 
-def changes(cursor: _native.Cursor[tuple[Any, Any, bool]]) -> Watch[Change[Any, Any]]:
-    return Watch(cursor, lambda fields: Change(*fields))
+class Feed(FeedBase[K, V], Watch[Change[K, V]]):
+    async def next_batch(self, timeout: Duration | None = None) -> Batch[K, V]:
+        if batch := await self._take_batch(timeout):
+            return batch
+        raise ClosedError("the watch is closed")
+
+    def batches(self) -> AsyncIterator[Batch[K, V]]:
+        return _Batches(self)
+
+    async def _take(self, timeout: Duration | None) -> list[Any] | None:
+        left = countdown(timeout)
+        while not (change := self._pop_change()) and (steps := await super()._take(next(left))):
+            self._steps.extend(steps)
+        return change
+
+    async def _take_batch(self, timeout: Duration | None) -> Batch[K, V] | None:
+        while not (batch := self._pop_batch()) and (steps := await super()._take(timeout)):
+            self._steps.extend(steps)
+        return batch
+
+    async def __aenter__(self) -> Feed[K, V]:
+        return self
+
+
+class _Batches(AsyncIterator[Batch[K, V]]):
+    """Unlike a generator, it continues after a cancelled step."""
+
+    def __init__(self, feed: Feed[K, V]) -> None:
+        self._feed = feed
+
+    async def __anext__(self) -> Batch[K, V]:
+        if batch := await self._feed._take_batch(None):
+            return batch
+        raise StopAsyncIteration
