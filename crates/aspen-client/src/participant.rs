@@ -1,15 +1,18 @@
 //! A shard as a participant in transactions over several shards.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use aspen_core::access::KeySet;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::GetConsistentRevisions;
+use aspen_core::request::commit::ValidateNow;
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
     ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, ErrorKind,
     KeyRange, KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict,
     ReadError, ReadRequest, Reply, Revision, ShardId, Validation, WriteError, WriteFailure,
+    runtime,
 };
 use async_trait::async_trait;
 
@@ -18,6 +21,9 @@ use crate::read::{AttemptTimeout, ReadCall, wrong_answer};
 use crate::routes::Affinity;
 use crate::shards::write_unsent;
 use crate::write::wrong_reply;
+
+/// How long commits prepare all their shards before they check again for a finished upgrade.
+const PAUSE_IF_UNSUPPORTED: Duration = Duration::from_secs(30);
 
 #[async_trait]
 impl Participant for ShardClient {
@@ -37,6 +43,24 @@ impl Participant for ShardClient {
             ClientResponse::Validate(result) => result,
             _ => Err(wrong_answer()),
         }
+    }
+
+    fn can_validate_now(&self) -> bool {
+        let refused = *self.shared.unlogged_reads_refused.lock();
+        refused.is_none_or(|refused| runtime::now() >= refused + PAUSE_IF_UNSUPPORTED)
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        let request = ValidateNow { group: self.group.id, reads };
+        // The caller holds locks, and its fallback has retries of its own.
+        let timeout = self.shared.options.attempt_timeout();
+        let response = runtime::timeout(timeout, self.shared.request(&request)).await.ok()?;
+        response.unwrap_or_else(|error| {
+            if error.is_not_enabled() || matches!(if_supported::<()>(Err(error)), Ok(None)) {
+                *self.shared.unlogged_reads_refused.lock() = Some(runtime::now());
+            }
+            None
+        })
     }
 
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aspen_core::access::KeySet;
-use aspen_core::{GroupId, Moved};
+use aspen_core::runtime::Instant;
+use aspen_core::{ClusterId, GroupId, Moved};
 use aspen_net::Ticket;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -19,6 +20,7 @@ use crate::{Channel, ClientOptions};
 
 pub(crate) struct Shared {
     pub(crate) channel: Arc<dyn Channel>,
+    pub(crate) cluster: ClusterId,
     pub(crate) options: ClientOptions,
     pub(crate) routes: Routes,
     pub(crate) has_named_ticket: bool,
@@ -28,6 +30,8 @@ pub(crate) struct Shared {
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
     pub(crate) claims: ClaimLimits,
+    /// When the cluster last turned out not to support unlogged reads.
+    pub(crate) unlogged_reads_refused: Mutex<Option<Instant>>,
     /// The bytes of all load steps so far.
     pub(crate) loaded_bytes: AtomicU64,
     /// The groups that were used so far: one for each shard, and for each that there was before the
@@ -36,12 +40,15 @@ pub(crate) struct Shared {
     /// The latest epoch of the topology with which a node has refused a request.
     latest_epoch: AtomicU64,
     closed: AtomicBool,
+    /// See [`crate::Client::fail_fast_in_outages`].
+    pub(crate) fails_fast: AtomicBool,
 }
 
 impl Shared {
     pub(crate) fn new(channel: Arc<dyn Channel>, ticket: &Ticket, options: ClientOptions) -> Self {
         Self {
             channel,
+            cluster: ticket.cluster,
             routes: Routes::new(ticket),
             has_named_ticket: ticket.grant.as_ref().is_some_and(|grant| grant.id().is_named()),
             readable_keys: OnceLock::new(),
@@ -49,10 +56,12 @@ impl Shared {
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             loaded_bytes: AtomicU64::default(),
             claims: ClaimLimits::new(),
+            unlogged_reads_refused: Mutex::default(),
             groups: Mutex::default(),
             latest_epoch: AtomicU64::default(),
             options,
             closed: AtomicBool::new(false),
+            fails_fast: AtomicBool::new(false),
         }
     }
 

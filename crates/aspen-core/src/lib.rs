@@ -61,6 +61,7 @@ mod cluster;
 mod command;
 mod duration_histogram;
 mod error;
+pub mod expiry;
 mod id;
 mod join_options;
 mod key;
@@ -124,7 +125,7 @@ pub use lease::{
 pub use memory_controller::MemoryController;
 pub use memory_store::{MemoryStore, SqlEngine};
 pub use node_report::{GroupLoad, LatencyCounts, NodeReport};
-pub use participant::{Participant, ReadAt, Shards, Validation};
+pub use participant::{CommitHints, Participant, ReadAt, Shards, Validation};
 pub use peer_text::{InvalidPeer, is_host_and_port};
 pub use pin::{PIN_COUNT_MAX, Pins};
 pub use position::Position;
@@ -150,8 +151,8 @@ pub use session::{
 pub use shard_revisions::{SHARD_COUNT_MAX, ShardRevisions};
 pub use sql::{
     SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SQL_REPLY_BYTES_MAX, SQL_ROWS_DEFAULT, SQL_ROWS_MAX,
-    SQL_TIMEOUT_MS_DEFAULT, SQL_TIMEOUT_MS_MAX, SqlError, SqlQuery, SqlReply, SqlRequest, SqlRow,
-    SqlRows, SqlValue,
+    SQL_TIMEOUT_MS_DEFAULT, SQL_TIMEOUT_MS_MAX, SqlError, SqlParameters, SqlQuery, SqlReply,
+    SqlRequest, SqlRow, SqlRows, SqlValue,
 };
 pub use store::{ClusterController, KeyValueStore};
 pub use transaction_part::{

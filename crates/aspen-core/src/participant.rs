@@ -30,6 +30,18 @@ pub trait Participant: KeyValueStore {
     /// Fails if the check cannot be performed; see [`ReadError`].
     async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError>;
 
+    /// Returns whether [`Participant::validate_now`] is worth trying.
+    fn can_validate_now(&self) -> bool {
+        false
+    }
+
+    /// Like [`Participant::validate`], but never waits for a lock, because the caller holds locks
+    /// of its own. A result also promises that every shard of the store supports
+    /// [`CommitStep::decides_prepared`]. After `None`, the caller must prepare the shard instead.
+    async fn validate_now(&self, _reads: Vec<ReadConflict>) -> Option<Validation> {
+        None
+    }
+
     /// Lists the parts of cross-shard transactions that the shard has applied, linearizably. A
     /// shard that keeps no such list reports none.
     ///
@@ -105,6 +117,18 @@ pub enum Validation {
     Refused(Rejection),
 }
 
+/// Information that can make a commit cheaper; see [`Shards::commit_with`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CommitHints {
+    /// The revision at which each shard's read conflicts were read.
+    pub read_revisions: BTreeMap<ShardId, Revision>,
+    /// Whether sparing even one read-only shard its log entries is worth another round.
+    pub avoids_read_locks: bool,
+    /// Whether to give up early on locks, like [`Shards::try_commit`].
+    pub gives_up_early: bool,
+}
+
 /// The shards of a store, for transactions that may span several of them.
 #[async_trait]
 pub trait Shards: Send + Sync {
@@ -120,6 +144,19 @@ pub trait Shards: Send + Sync {
         keys: Vec<Key>,
         at: &BTreeMap<ShardId, Revision>,
     ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError>;
+
+    /// Like [`Shards::read_at`], but may use [`crate::Consistency::Lease`] for shards without a
+    /// revision. The caller must validate these reads.
+    ///
+    /// # Errors
+    /// Fails like any read.
+    async fn read_at_or_by_lease(
+        &self,
+        keys: Vec<Key>,
+        at: &BTreeMap<ShardId, Revision>,
+    ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError> {
+        self.read_at(keys, at).await
+    }
 
     /// Reads the first page of a range, choosing revisions like [`Shards::read_at`]. The request's
     /// consistency and cursor are ignored. The result has no revision for a shard that did not have
@@ -186,6 +223,23 @@ pub trait Shards: Send + Sync {
         parts: BTreeMap<ShardId, Transaction>,
     ) -> Result<Revision, WriteError> {
         self.commit(coordinator, parts).await
+    }
+
+    /// Like [`Shards::commit`], with hints.
+    ///
+    /// # Errors
+    /// Fails like any write.
+    async fn commit_with(
+        &self,
+        coordinator: ShardId,
+        parts: BTreeMap<ShardId, Transaction>,
+        hints: &CommitHints,
+    ) -> Result<Revision, WriteError> {
+        if hints.gives_up_early {
+            self.try_commit(coordinator, parts).await
+        } else {
+            self.commit(coordinator, parts).await
+        }
     }
 
     /// Checks that nothing has changed since it was read, in any shard, without writing anything.

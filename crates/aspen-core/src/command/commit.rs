@@ -113,7 +113,8 @@ pub enum CommitStep {
         /// The part: read conflicts, and the operations of one branch in `success`.
         transaction: Transaction,
     },
-    /// Commits at the coordinator shard, if nothing that its part read has changed there.
+    /// Commits at the coordinator shard, if nothing that its part read has changed there. See
+    /// also [`CommitStep::decides_prepared`].
     Decide {
         /// The transaction.
         id: TransactionId,
@@ -207,6 +208,18 @@ impl CommitStep {
     /// with other proposals.
     pub fn is_patient(&self) -> bool {
         matches!(self, Self::Finish { commit: true, .. })
+    }
+
+    /// Returns the transaction and its other participants, if this step decides a transaction that
+    /// its coordinator shard has prepared too. Such a `Decide` lists that shard as a participant
+    /// and has an empty part. It may only follow a [`crate::Participant::validate_now`].
+    pub fn decides_prepared(&self) -> Option<(TransactionId, Vec<ShardId>)> {
+        let Self::Decide { id, coordinator, participants, transaction, .. } = self else {
+            return None;
+        };
+        let others = participants.iter().copied().filter(|shard| shard != coordinator);
+        (participants.contains(coordinator) && *transaction == Transaction::default())
+            .then(|| (*id, others.collect()))
     }
 
     /// The part of the transaction that it carries.

@@ -33,6 +33,17 @@ pub fn is_not_empty(rejection: &Rejection) -> bool {
     matches!(rejection, Rejection::Invalid(detail) if detail.starts_with(NOT_EMPTY))
 }
 
+/// Rejects a prepare in a shard that has the transaction's outcome, or an ordinary decide in one
+/// that has prepared it.
+pub fn decided_here() -> Rejection {
+    Rejection::Invalid("a shard either prepares a transaction or decides it, not both".to_owned())
+}
+
+/// Recognizes [`decided_here`].
+pub fn is_decided_here(rejection: &Rejection) -> bool {
+    *rejection == decided_here()
+}
+
 /// Rejects an etcd put that keeps the value or the lease of a missing key.
 pub fn key_not_found() -> Rejection {
     Rejection::Invalid(KEY_NOT_FOUND.to_owned())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Contents;
 use super::transaction;
+use crate::wording::decided_here;
 use crate::{
     ABORT_RECORDS_MAX, Access, COMMIT_RECORDS_MAX, CommitReply, CommitStep, FINISHED_RECORDS_MAX,
     LockHeld, Operation, OperationResult, PREPARED_BYTES_MAX, PREPARED_COUNT_MAX, RANGE_LOCKS_MAX,
@@ -182,6 +183,9 @@ impl Contents {
             self.leases.check_open()?;
         }
         step.validate_at(time_ms)?;
+        if let Some((id, participants)) = step.decides_prepared() {
+            return self.decide_prepared(id, participants).map(CommitReply::Resolved);
+        }
         match step {
             CommitStep::Prepare { id, coordinator, lock_ms, transaction } => {
                 self.prepare(*id, *coordinator, *lock_ms, transaction)
@@ -192,7 +196,7 @@ impl Contents {
                 let record = Record::Committed { coordinator, lock_ms, participants };
                 self.decide(*id, record, transaction)
             }
-            CommitStep::Finish { id, commit } => Ok(self.finish(*id, *commit)),
+            CommitStep::Finish { id, commit } => Ok(self.finish(*id, *commit, Vec::new())),
             CommitStep::Resolve { id, abort } => {
                 Ok(CommitReply::Resolved(self.transactions.resolve(*id, *abort)))
             }
@@ -272,7 +276,30 @@ impl Contents {
         Ok(CommitReply::Decided(outcome))
     }
 
-    fn finish(&mut self, id: TransactionId, commit: bool) -> CommitReply {
+    fn decide_prepared(
+        &mut self,
+        id: TransactionId,
+        participants: Vec<ShardId>,
+    ) -> Result<Resolution, Rejection> {
+        let (coordinator, lock_ms) = match self.transactions.records.get(&id) {
+            Some(Record::Committed { .. } | Record::Finished) => {
+                return Ok(self.transactions.resolve(id, false));
+            }
+            Some(Record::Prepared { coordinator, lock_ms, .. })
+                if !self.transactions.is_aborted(id) =>
+            {
+                (*coordinator, *lock_ms)
+            }
+            _ => return Err(Rejection::Aborted { floor_ms: self.transactions.floor_ms }),
+        };
+        self.transactions.check_records()?;
+        self.finish(id, true, participants.clone());
+        let record = Record::Committed { coordinator, lock_ms, participants };
+        self.transactions.records.insert(id, record);
+        Ok(self.transactions.resolve(id, false))
+    }
+
+    fn finish(&mut self, id: TransactionId, commit: bool, others: Vec<ShardId>) -> CommitReply {
         if matches!(self.transactions.records.get(&id), Some(Record::Prepared { .. }))
             && let Some(Record::Prepared { transaction, coordinator, .. }) =
                 self.transactions.records.remove(&id)
@@ -284,7 +311,7 @@ impl Contents {
             let operations: Vec<Operation> =
                 operations.map(|operation| self.without_ended_lease(operation, revision)).collect();
             transaction::finish(&mut self.history, &mut self.leases, &operations);
-            self.note_part(id, coordinator, Vec::new(), before);
+            self.note_part(id, coordinator, others, before);
         }
         CommitReply::Finished { revision: self.history.revision() }
     }
@@ -321,9 +348,4 @@ impl Contents {
             operation => operation,
         }
     }
-}
-
-fn decided_here() -> Rejection {
-    let detail = "a shard either prepares a transaction or decides it, not both";
-    Rejection::Invalid(detail.to_owned())
 }

@@ -67,6 +67,14 @@ impl Participant for MemoryStore {
         Ok(self.validate_reads(&reads))
     }
 
+    fn can_validate_now(&self) -> bool {
+        true
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        Some(self.validate_reads(&reads))
+    }
+
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
         request.validate()?;
         let contents = self.up_to_date();

@@ -7,13 +7,13 @@ use aspen_core::request::RequestError;
 use aspen_core::request::etcd::{DefragmentEtcd, ProposeEtcd};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, Command, Consistency, GroupId, LeaseRequest,
-    LeaseResponse, PartsReply, PartsRequest, Proposal, ReadConflict, ReadError, ReadRequest, Reply,
-    ScanRequest, SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll,
-    WatchPollError, WatchReply, WriteError, WriteFailure, runtime,
+    LeaseResponse, PartsReply, PartsRequest, Proposal, ReadError, ReadRequest, Reply, ScanRequest,
+    SessionStamp, SqlError, SqlReply, SqlRequest, Validation, WatchPoll, WatchPollError,
+    WatchReply, WriteError, WriteFailure, runtime,
 };
 use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
-use futures_util::future::{join_all, join3};
+use futures_util::future::{BoxFuture, join_all, join3};
 
 use super::closed_shard::RestoreGuard;
 use super::contended_writes::{propose_in_turn, refuse_for_reads};
@@ -137,7 +137,7 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers = group.propose(proposals).await;
+            let answers = super::unlogged_reads::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.waiting_snapshots.record(id, lock, reply);
@@ -225,7 +225,7 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
             ClientResponse::Sql(sql_all_shards(service, request).await)
         }
         ClientRequest::Validate { group, reads } => {
-            let answer = validate(core, group, reads).await;
+            let answer = validate(core, group, |replica| replica.validate(reads)).await;
             ClientResponse::Validate(answer.map_err(|error| locate(&core.directory, error)))
         }
         ClientRequest::Parts { group, request } => {
@@ -239,14 +239,14 @@ async fn other(service: &Service, caller: Caller, request: ClientRequest) -> Cli
     }
 }
 
-async fn validate(
+pub(super) async fn validate(
     core: &Core,
     id: GroupId,
-    reads: Vec<ReadConflict>,
+    check: impl FnOnce(&Group) -> BoxFuture<'_, Result<Validation, ReadError>>,
 ) -> Result<Validation, ReadError> {
     let group = core.host.group(id).ok_or(ReadError::NoSuchGroup(id))?;
     let restore = RestoreGuard::new(&group);
-    let answer = group.validate(reads).await;
+    let answer = check(&group).await;
     restore.check(Consistency::Linearizable)?;
     if let Ok(Validation::Refused(rejection)) = &answer {
         core.contention.record(id, rejection);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use aspen_core::trace::{Stage, Timeline};
 use aspen_core::{
     Access, Consistency, KeyRange, PartsReply, PartsRequest, Projection, ReadConflict, ReadError,
-    ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
-    Validation, runtime,
+    ReadReply, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, SqlError, SqlReply,
+    SqlRequest, Validation, runtime,
 };
 use aspen_storage::ShardedSql;
 
@@ -174,6 +174,24 @@ impl Reader {
         }
         // Locks that were not released in time make this check fail.
         Ok(replica.timed_read(state.validate(reads, prepares)).await?)
+    }
+
+    /// Like `validate`, but refuses locked keys without waiting.
+    pub(crate) async fn validate_now(
+        &self,
+        reads: Vec<ReadConflict>,
+    ) -> Result<Validation, ReadError> {
+        if runtime::planted("validation-waits-for-locks") {
+            return self.validate(reads).await;
+        }
+        self.confirm(&self.linearizable).await?;
+        let prepares = if runtime::planted("validation-ignores-locks") { 0 } else { u64::MAX };
+        let replica = &self.replica;
+        let validation = replica.timed_read(replica.state.validate(reads, prepares)).await?;
+        if matches!(validation, Validation::Refused(Rejection::LockHeld(_))) {
+            replica.lock_contended.notify_one();
+        }
+        Ok(validation)
     }
 
     /// Lists what was applied of transactions over several shards.

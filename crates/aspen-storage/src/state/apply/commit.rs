@@ -3,7 +3,7 @@
 use aspen_core::{
     Access, CommitReply, CommitStep, Operation, OperationResult, ReadConflict, Rejection, Reply,
     Resolution, Revision, ShardId, Transaction, TransactionId, TransactionPart, Validation,
-    Versionstamp,
+    Versionstamp, wording,
 };
 
 use super::transaction::{self, DryRun, Refusal};
@@ -16,7 +16,21 @@ pub(super) fn apply<T: Tables + ?Sized>(
     tables: &mut T,
     step: CommitStep,
 ) -> Result<Reply, StateError> {
-    match run(tables, step) {
+    to_reply(run(tables, step))
+}
+
+/// Commits a transaction that this shard has prepared and also decides.
+pub(super) fn decide_prepared<T: Tables + ?Sized>(
+    tables: &mut T,
+    id: TransactionId,
+    participants: Vec<ShardId>,
+) -> Result<Reply, StateError> {
+    let committed = commit_prepared(tables, id, participants);
+    to_reply(committed.map(|()| CommitReply::Resolved(resolve(tables, id, false))))
+}
+
+fn to_reply(result: Result<CommitReply, Refusal>) -> Result<Reply, StateError> {
+    match result {
         Ok(reply) => Ok(Reply::Commit(reply)),
         Err(Refusal::Rejected(rejection)) => Ok(Reply::Rejected(rejection)),
         Err(Refusal::Failed(error)) => Err(error),
@@ -32,7 +46,7 @@ fn run<T: Tables + ?Sized>(tables: &mut T, step: CommitStep) -> Result<CommitRep
         CommitStep::Decide { id, coordinator, participants, lock_ms, transaction } => {
             decide(tables, id, CommitRecord { coordinator, lock_ms, participants }, transaction)
         }
-        CommitStep::Finish { id, commit } => Ok(finish(tables, id, commit)?),
+        CommitStep::Finish { id, commit } => Ok(finish(tables, id, commit, Vec::new())?),
         CommitStep::Resolve { id, abort } => Ok(CommitReply::Resolved(resolve(tables, id, abort))),
         CommitStep::Forget { id, told } => {
             tables.group_mut().transactions.forget(id, told);
@@ -72,7 +86,7 @@ fn prepare<T: Tables + ?Sized>(
             let results = expected_results(tables, held.transaction.clone())?;
             return Ok(CommitReply::Prepared { results });
         }
-        Some(_) => return Err(decided_here()),
+        Some(_) => return Err(wording::decided_here().into()),
         None => {}
     }
     transactions.check_room(id, &prepared.transaction).map_err(Rejection::from)?;
@@ -110,7 +124,7 @@ fn decide<T: Tables + ?Sized>(
             let participants = Vec::new();
             return Ok(CommitReply::Resolved(Resolution::Committed { participants }));
         }
-        Some(TransactionState::Prepared(_)) => return Err(decided_here()),
+        Some(TransactionState::Prepared(_)) => return Err(wording::decided_here().into()),
         _ if transactions.is_aborted(id) => {
             return Err(Rejection::Aborted { floor_ms: transactions.floor_ms_of(id) }.into());
         }
@@ -125,10 +139,32 @@ fn decide<T: Tables + ?Sized>(
     Ok(CommitReply::Decided(outcome))
 }
 
+fn commit_prepared<T: Tables + ?Sized>(
+    tables: &mut T,
+    id: TransactionId,
+    participants: Vec<ShardId>,
+) -> Result<(), Refusal> {
+    let transactions = &tables.group().transactions;
+    let record = match transactions.get(&id) {
+        Some(TransactionState::Committed(_) | TransactionState::Finished) => return Ok(()),
+        // Below the floor, a participant may have been told to abort before the prepare arrived.
+        Some(TransactionState::Prepared(held)) if !transactions.is_aborted(id) => {
+            CommitRecord { coordinator: held.coordinator, lock_ms: held.lock_ms, participants }
+        }
+        _ => return Err(Rejection::Aborted { floor_ms: transactions.floor_ms_of(id) }.into()),
+    };
+    transactions.check_records(id).map_err(Rejection::from)?;
+    finish(tables, id, true, record.participants.clone())?;
+    tables.group_mut().transactions.commit(id, record);
+    Ok(())
+}
+
+/// Applies or discards a prepared part. Only the deciding shard lists `participants`.
 fn finish<T: Tables + ?Sized>(
     tables: &mut T,
     id: TransactionId,
     commit: bool,
+    participants: Vec<ShardId>,
 ) -> Result<CommitReply, StateError> {
     let transactions = &mut tables.group_mut().transactions;
     let held = match transactions.get(&id) {
@@ -141,7 +177,7 @@ fn finish<T: Tables + ?Sized>(
             let before = tables.group().revision;
             let operations = without_ended_leases(tables, held.transaction.success.clone());
             transaction::apply_prepared(tables, operations)?;
-            note_part(tables, id, held.coordinator, Vec::new(), before);
+            note_part(tables, id, held.coordinator, participants, before);
         }
     }
     Ok(CommitReply::Finished { revision: tables.group().revision })
@@ -197,15 +233,10 @@ fn resolve<T: Tables + ?Sized>(tables: &mut T, id: TransactionId, abort: bool) -
         }
         Some(TransactionState::Aborted) => return Resolution::Aborted,
         None if id.begun_ms <= transactions.floor_ms_of(id) => return Resolution::Unknown,
-        // One that is prepared here named the wrong coordinator: no shard can decide it.
         Some(TransactionState::Prepared(_)) | None if !abort => return Resolution::Undecided,
         Some(TransactionState::Prepared(_)) | None => {}
     }
+    // This also discards a part that is prepared here.
     transactions.abort(id);
     Resolution::Aborted
-}
-
-fn decided_here() -> Refusal {
-    let detail = "a shard either prepares a transaction or decides it, not both";
-    Rejection::Invalid(detail.to_owned()).into()
 }

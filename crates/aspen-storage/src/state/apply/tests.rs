@@ -13,6 +13,7 @@ use super::*;
 use crate::state::MemoryTables;
 
 mod atomic;
+mod decide_prepared;
 
 pub(super) fn key(text: &str) -> Key {
     Key::try_from(text).unwrap()

@@ -1,0 +1,73 @@
+//! Tests of transactions that their deciding shard has prepared.
+
+use aspen_core::{CommitReply, CommitStep, MemoryStore, ShardId, TransactionId, codec};
+
+use super::*;
+use crate::state::transactions::TransactionTable;
+
+const ID: TransactionId = TransactionId { begun_ms: 5, nonce: [9; 16] };
+const HERE: ShardId = ShardId::new(1);
+const OTHER: ShardId = ShardId::new(2);
+
+fn prepare() -> CommitStep {
+    let transaction = Transaction { success: vec![put("k")], ..Transaction::default() };
+    CommitStep::Prepare { id: ID, coordinator: HERE, lock_ms: 1, transaction }
+}
+
+fn decide() -> CommitStep {
+    let (participants, transaction) = (vec![HERE, OTHER], Transaction::default());
+    CommitStep::Decide { id: ID, coordinator: HERE, participants, lock_ms: 1, transaction }
+}
+
+/// Applies a step as a leader logs it.
+fn log(tables: &mut MemoryTables, step: CommitStep) -> Reply {
+    let Some((id, participants)) = step.decides_prepared() else {
+        return propose(tables, 0, None, Command::Commit(step));
+    };
+    extended::apply(tables, ExtendedCommand::DecidePrepared { id, participants }).unwrap()
+}
+
+#[test]
+fn every_order_of_five_steps_matches_the_model() {
+    let steps = [
+        prepare(),
+        decide(),
+        CommitStep::Resolve { id: ID, abort: true },
+        CommitStep::Finish { id: ID, commit: false },
+        CommitStep::Forget { id: ID, told: false },
+    ];
+    for order in 0..5usize.pow(5) {
+        let (mut tables, model) = (MemoryTables::new(), MemoryStore::new());
+        for place in 0..5 {
+            let step = &steps[order / 5usize.pow(place) % 5];
+            assert_eq!(log(&mut tables, step.clone()), model.execute_step(step, 0));
+            assert_eq!(tables.group().revision, model.revision());
+            assert_eq!(tables.group().transactions.locks().held(), model.held_transactions());
+        }
+    }
+}
+
+#[test]
+fn only_a_transaction_above_the_floor_commits() {
+    for floor_ms in [4, 5] {
+        let mut tables = MemoryTables::new();
+        tables.group_mut().transactions = TransactionTable::load(floor_ms, [].into());
+        assert!(matches!(log(&mut tables, prepare()), Reply::Commit(CommitReply::Prepared { .. })));
+        let is_aborted =
+            log(&mut tables, decide()) == Reply::Rejected(Rejection::Aborted { floor_ms });
+        assert_eq!(is_aborted, floor_ms == ID.begun_ms);
+        let listed =
+            tables.group().transactions.parts().of(ID).map(|part| part.participants.clone());
+        assert_eq!(listed, (!is_aborted).then(|| vec![OTHER]));
+    }
+}
+
+#[test]
+fn the_command_is_pinned_and_an_ordinary_decide_keeps_its_meaning() {
+    let command = ExtendedCommand::DecidePrepared { id: ID, participants: vec![OTHER] };
+    assert_eq!(codec::encode(&command).unwrap(), [&[6, 5][..], &[9; 16], &[1, 2]].concat());
+    let mut tables = MemoryTables::new();
+    log(&mut tables, prepare());
+    let reply = propose(&mut tables, 0, None, Command::Commit(decide()));
+    assert_eq!(reply, Reply::Rejected(aspen_core::wording::decided_here()));
+}
