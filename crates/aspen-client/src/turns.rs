@@ -1,6 +1,7 @@
 //! A shard's turns and protections. They are hints, so a request that fails is not retried.
 
 mod hot_keys;
+mod probe;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
 use self::hot_keys::HotKeys;
+use self::probe::Probes;
 use crate::ShardClient;
 use crate::attempts::Attempts;
 use crate::deadline::Deadline;
@@ -77,6 +79,9 @@ impl ClaimLimits {
 pub(crate) struct GroupTurns {
     hot_keys: HotKeys,
     paused_until: Mutex<Option<Instant>>,
+    probes: Mutex<Probes>,
+    /// One place beyond [`QUEUED_TURNS_MAX`], which the waiters of a failed shard cannot take.
+    reserved_place: tokio::sync::Mutex<()>,
 }
 
 #[async_trait]
@@ -102,7 +107,11 @@ impl Turns for ShardClient {
     }
 
     async fn take(&self, claim: Claim) -> Option<Grant> {
-        let _place = self.shared.claims.queued.acquire().await.ok()?;
+        let _place = tokio::select! {
+            biased;
+            shared = self.shared.claims.queued.acquire() => (shared.ok(), None),
+            reserved = self.group.turns.reserved_place.lock() => (None, Some(reserved)),
+        };
         if self.are_turns_paused() {
             return None;
         }
@@ -124,6 +133,18 @@ impl Turns for ShardClient {
         Some(grant)
     }
 
+    fn is_responsive(&self) -> bool {
+        self.answers_probes() && !self.are_turns_paused()
+    }
+
+    async fn take_while_responsive(&self, claim: Claim) -> Option<Grant> {
+        tokio::select! {
+            biased;
+            grant = self.take(claim) => grant,
+            () = self.until_silent() => None,
+        }
+    }
+
     async fn protect(&self, claim: Claim) {
         let claim = self.shared.claims.extended(claim);
         if let Err(pause) = self.send_hint(&ProtectReads { group: self.group(), claim }).await {
@@ -138,6 +159,8 @@ impl ShardClient {
     }
 
     fn pause_turns(&self, pause: Duration) {
+        // Otherwise the next transaction after the pause would have to find out.
+        self.probe();
         let mut until = self.group.turns.paused_until.lock();
         *until = (*until).max(Some(runtime::now() + pause));
     }

@@ -56,6 +56,17 @@ pub trait Turns: Send + Sync {
     /// Waits for a turn. Returns `None` if the shard cannot grant one.
     async fn take(&self, claim: Claim) -> Option<Grant>;
 
+    /// Returns whether the queue can serve transactions that do not use this shard.
+    fn is_responsive(&self) -> bool {
+        true
+    }
+
+    /// Like [`Turns::take`], for a transaction that does not use this shard. Returns `None` soon
+    /// after the shard stops responding.
+    async fn take_while_responsive(&self, claim: Claim) -> Option<Grant> {
+        self.take(claim).await
+    }
+
     /// Asks the leader to hold back other writes to the keys that a claim reads. A commit passes
     /// if its part in this shard has exactly the claim's footprint. Repeating the call replaces
     /// the footprint, but does not extend the protection.

@@ -12,9 +12,9 @@ use crate::commit::Commit;
 use crate::stored_reads::Prefetched;
 use crate::{RunOptions, Transaction};
 
-/// The shard whose queue orders all cross-shard transactions. With a single queue, nobody holds
-/// one turn while waiting for another, so there is no deadlock.
-const CROSS_SHARD_QUEUE: ShardId = ShardId::new(0);
+/// Cross-shard transactions meet in the first responsive queue of this many shards. Each takes a
+/// single turn, so nobody holds one while waiting for another, and there is no deadlock.
+const SHARED_QUEUES: u16 = 3;
 
 /// A claim lasts this long, plus [`HOLD_PER_CLOSURE`] times as long as the closure last took. That
 /// covers two attempts and their commits. Others wait as long for a client that has died.
@@ -43,8 +43,12 @@ pub(crate) fn queue_of(commit: &Commit) -> Option<(ShardId, &dyn Turns)> {
         return None;
     }
     let first = *commit.parts.keys().next()?;
-    let shard = if commit.parts.len() == 1 { first } else { CROSS_SHARD_QUEUE };
-    Some((shard, commit.store.turns(shard)?))
+    let queue = |shard| Some((shard, commit.store.turns(shard)?));
+    let shared = if commit.parts.len() == 1 { 0 } else { first.get().min(SHARED_QUEUES) };
+    let mut shared = (0..shared).map(ShardId::new).filter_map(queue);
+    shared
+        .find(|(_, turns)| turns.is_responsive() || runtime::planted("turns-wait-for-shard-0"))
+        .or_else(|| queue(first))
 }
 
 impl Turn {
@@ -62,9 +66,15 @@ impl Turn {
         let hold_ms = u64::try_from(hold.as_millis()).unwrap_or(u64::MAX).min(HOLD_MS_MAX);
         let footprint = Footprint::of(commit.parts.values());
         let keys = footprint.read_keys().to_vec();
-        let Grant { waits, values } = queue.take(Claim { id, footprint, hold_ms }).await?;
-        // The attempt's read revision was current during this run, and so was any later one.
-        let read_revision = commit.read_revisions.get(&shard).filter(|_| commit.parts.len() == 1);
+        let claim = Claim { id, footprint, hold_ms };
+        let is_own =
+            commit.parts.contains_key(&shard) || runtime::planted("turns-wait-for-shard-0");
+        let taking = if is_own { queue.take(claim) } else { queue.take_while_responsive(claim) };
+        let Grant { waits, values } = taking.await?;
+        // An attempt on one shard makes no lease reads. Its read revision was therefore current
+        // during this run, and so was any later one.
+        let is_one_shard = commit.parts.len() == 1 && commit.read_revisions.len() == 1;
+        let read_revision = commit.read_revisions.get(&shard).filter(|_| is_one_shard);
         let prefetched = values
             .filter(|reply| read_revision.is_some_and(|read| reply.revision >= *read))
             .filter(|reply| reply.values.len() == keys.len())

@@ -66,6 +66,8 @@ pub(super) struct Script {
     pub(super) status_takes: Option<Duration>,
     /// Nodes that take a second for a read.
     pub(super) slow: BTreeSet<u8>,
+    /// If set, requests of the open set take this long and get an empty response.
+    pub(super) request_takes: Option<Duration>,
     /// Every call: the node and the request.
     pub(super) calls: Vec<(u8, ClientRequest)>,
     pub(super) in_flight_now: usize,
@@ -247,6 +249,11 @@ impl Channel for FakeCluster {
     ) -> Result<EncodedResponse, CallError> {
         if self.script.lock().down.contains(&peer.endpoint.as_bytes()[0]) {
             return Err(CallError::Unreachable("connection refused".to_owned()));
+        }
+        let takes = self.script.lock().request_takes;
+        if let Some(takes) = takes {
+            aspen_core::runtime::sleep(takes).await;
+            return Ok(Ok(Default::default()));
         }
         Ok(Err(RequestError::not_carried("Channel::request")))
     }

@@ -1,0 +1,38 @@
+//! The optional requests of commits, when nodes do not serve them.
+
+use std::time::Duration;
+
+use aspen_core::turn::{Claim, Footprint, Turns};
+use aspen_core::{Participant, ShardId, TransactionId, runtime};
+
+use super::fake::FakeCluster;
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_queue_is_skipped_until_it_answers_a_probe() {
+    let cluster = FakeCluster::three();
+    let client = cluster.client(&[1]);
+    let shard = client.shard(ShardId::new(0)).await.unwrap();
+    cluster.script.lock().request_takes = Some(Duration::from_secs(3_600));
+    assert!(shard.is_responsive());
+    let claim = Claim { id: TransactionId::default(), footprint: Footprint::default(), hold_ms: 1 };
+    let taking = runtime::timeout(Duration::from_millis(500), shard.take_while_responsive(claim));
+    assert_eq!(taking.await.ok(), Some(None));
+    for _ in 0..3 {
+        assert!(!shard.is_responsive());
+        runtime::sleep(Duration::from_secs(10)).await;
+    }
+    cluster.script.lock().request_takes = Some(Duration::ZERO);
+    assert!(!shard.is_responsive());
+    runtime::sleep(Duration::from_millis(10)).await;
+    assert!(shard.is_responsive());
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsupported_validations_are_tried_again_only_after_a_pause() {
+    let client = FakeCluster::three().client(&[1]);
+    let shard = client.shard(ShardId::new(0)).await.unwrap();
+    assert_eq!(shard.validate_now(Vec::new()).await, None);
+    assert!(!shard.can_validate_now());
+    runtime::sleep(Duration::from_secs(30)).await;
+    assert!(shard.can_validate_now());
+}
