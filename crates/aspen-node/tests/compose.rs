@@ -30,5 +30,7 @@ mod sharding;
 #[cfg(not(madsim))]
 #[path = "compose/sql.rs"]
 mod sql;
+#[path = "compose/unlogged_reads.rs"]
+mod unlogged_reads;
 #[path = "compose/watching.rs"]
 mod watching;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{
-    Access, Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Rejection, Revision,
-    ShardId, Shards, Span, TRANSACTION_BYTES_MAX, Transaction, WriteError, WriteFailure,
+    Access, Applied, CommitHints, InvalidRequest, KeyRange, KeyValueStore, Operation, Rejection,
+    Revision, ShardId, Shards, Span, TRANSACTION_BYTES_MAX, Transaction, WriteError, WriteFailure,
 };
 use futures_util::future::BoxFuture;
 
@@ -27,6 +27,7 @@ pub(crate) struct Commit {
     pub(crate) parts: BTreeMap<ShardId, Transaction>,
     /// `None` for a read-only transaction.
     pub(crate) deciding_shard: Option<ShardId>,
+    avoids_read_locks: bool,
 }
 
 impl Inner {
@@ -59,7 +60,8 @@ impl Inner {
             (None, ShardAccess::One(_)) => Conflicts::new(),
         };
         let parts = parts(shards, conflicts, operations);
-        Ok(Commit { store: self.stored().fixed_store(), read_revisions, parts, deciding_shard })
+        let (store, avoids_read_locks) = (self.stored().fixed_store(), state.avoids_read_locks);
+        Ok(Commit { store, read_revisions, parts, deciding_shard, avoids_read_locks })
     }
 
     pub(crate) async fn send_commit(
@@ -78,7 +80,11 @@ impl Inner {
         };
         self.stored().check_age()?;
         check_limits(&commit.parts)?;
-        match shards.commit(deciding_shard, commit.parts.clone(), patience).await {
+        let mut hints = CommitHints::default();
+        hints.read_revisions.clone_from(&commit.read_revisions);
+        hints.avoids_read_locks = commit.avoids_read_locks;
+        hints.gives_up_early = patience == Patience::Low;
+        match shards.commit(deciding_shard, commit.parts.clone(), &hints).await {
             Ok(revision) => Ok(Some(revision)),
             Err(error) => committed_without_results(error).map(Some),
         }

@@ -18,6 +18,7 @@ mod short_scan;
 mod snapshot;
 mod snapshot_lock;
 mod split;
+mod unlogged_reads;
 mod watch;
 mod write;
 

@@ -8,6 +8,7 @@ use futures_util::stream::{self, BoxStream};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::TransactionError;
+use crate::attachments::Attachments;
 use crate::range_query::{RangePage, RangeQuery};
 use crate::read_set::ReadSet;
 use crate::stored_reads::StoredReads;
@@ -20,6 +21,7 @@ pub(crate) struct Inner {
     state: Mutex<Option<State>>,
     /// The last read that failed.
     failed_read: Mutex<Option<TransactionError>>,
+    pub(crate) attachments: Attachments,
 }
 
 /// The reads and writes that the commit needs.
@@ -27,6 +29,7 @@ pub(crate) struct Inner {
 pub(crate) struct State {
     pub(crate) reads: ReadSet,
     pub(crate) writes: WriteSet,
+    pub(crate) avoids_read_locks: bool,
 }
 
 /// Whether reads are checked at the commit.
@@ -41,7 +44,12 @@ pub(crate) enum Isolation {
 impl Inner {
     /// The state of a transaction that has read and written nothing.
     pub(crate) fn new(stored: StoredReads) -> Self {
-        Self { stored, state: Mutex::new(Some(State::default())), failed_read: Mutex::new(None) }
+        Self {
+            stored,
+            state: Mutex::new(Some(State::default())),
+            failed_read: Mutex::new(None),
+            attachments: Attachments::default(),
+        }
     }
 
     /// Ends the transaction; returns what it read and wrote.
@@ -122,7 +130,7 @@ impl Inner {
         let unknown: Vec<Key> = unknown.map(|(key, _)| key.clone()).collect();
         let found = match unknown.is_empty() {
             true => Vec::new(),
-            false => self.stored.values(unknown.clone()).await?,
+            false => self.stored.values(unknown.clone(), isolation).await?,
         };
         if isolation == Isolation::Serializable {
             self.add_conflicts(unknown, &found)?;

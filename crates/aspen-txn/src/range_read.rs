@@ -40,7 +40,9 @@ impl Inner {
                     Some(self.stored().narrowed(page.request(range, &segment)).await?);
             }
             let stored = match &segment.unknown {
-                Some(range) => Some(self.stored().scan(page.request(range, &segment)).await?),
+                Some(range) => {
+                    Some(self.stored().scan(page.request(range, &segment), isolation).await?)
+                }
                 None => None,
             };
             let observed = page.observed(&segment, stored.as_ref());

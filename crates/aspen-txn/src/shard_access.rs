@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use aspen_core::{
-    Consistency, Key, KeyRange, KeyValue, KeyValueStore, ReadAt, ReadError, ReadRequest, Revision,
-    ScanPage, ScanRequest, ShardId, Shards, Transaction, WriteCommand, WriteError,
+    CommitHints, Consistency, Key, KeyRange, KeyValue, KeyValueStore, ReadAt, ReadError,
+    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, Transaction, WriteCommand,
+    WriteError,
 };
-
-use crate::cross_shard::Patience;
 
 /// The id that the shard of [`ShardAccess::One`] has here, whatever its id in the store.
 pub(crate) const SOLE_SHARD: ShardId = ShardId::new(0);
@@ -72,17 +71,14 @@ impl ShardAccess<'_> {
         self,
         deciding_shard: ShardId,
         mut parts: BTreeMap<ShardId, Transaction>,
-        patience: Patience,
+        hints: &CommitHints,
     ) -> Result<Revision, WriteError> {
         match self {
             Self::One(store) => {
                 let part = parts.remove(&SOLE_SHARD).unwrap_or_default();
                 Ok(store.write(WriteCommand::Transaction(part)).await?.revision)
             }
-            Self::All(shards) => match patience {
-                Patience::Full => shards.commit(deciding_shard, parts).await,
-                Patience::Low => shards.try_commit(deciding_shard, parts).await,
-            },
+            Self::All(shards) => shards.commit_with(deciding_shard, parts, hints).await,
         }
     }
 }

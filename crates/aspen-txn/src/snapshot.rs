@@ -11,6 +11,7 @@ use futures_util::stream::{self, BoxStream};
 
 use crate::TransactionError;
 use crate::error::has_lost_session;
+use crate::inner::Isolation;
 use crate::moved::{has_moved, retry_moved};
 use crate::pin::Pin;
 use crate::range_query::{RangePage, RangeQuery};
@@ -197,7 +198,7 @@ impl Snapshot {
     /// See [`Snapshot::get`]. Also fails if the request exceeds `READ_KEYS_MAX` or
     /// `READ_BYTES_MAX`; the error names the limit.
     pub async fn get_many(&self, keys: &[Key]) -> Result<Vec<Option<KeyValue>>, TransactionError> {
-        self.stored.values(keys.to_vec()).await
+        self.stored.values(keys.to_vec(), Isolation::Snapshot).await
     }
 
     /// Reads the first page of a range.
@@ -216,7 +217,7 @@ impl Snapshot {
         }
         let order = query.order;
         let request = ScanRequest { order, limit: wanted, ..ScanRequest::new(query.range.clone()) };
-        let page = self.stored.scan(request).await?;
+        let page = self.stored.scan(request, Isolation::Snapshot).await?;
         let rest = page.cursor.is_some().then(|| rest_of(&query.range, &page, order));
         let next = rest.and_then(|rest| query.rest(rest, page.entries.len()));
         Ok(RangePage { entries: page.entries, next })
@@ -228,7 +229,7 @@ impl Snapshot {
     /// See [`Snapshot::get`].
     pub async fn count(&self, range: KeyRange) -> Result<u64, TransactionError> {
         let request = ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range) };
-        Ok(self.stored.scan(request).await?.count)
+        Ok(self.stored.scan(request, Isolation::Snapshot).await?.count)
     }
 
     /// Reads a range page by page, as the stream is polled.

@@ -1,24 +1,26 @@
 //! Reads of the store, in each shard at the revision of its first read.
 
+mod progress;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     Consistency, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection,
-    ReadAt, ReadError, Revision, ScanPage, ScanRequest, ShardId,
+    ReadError, Revision, ScanPage, ScanRequest, ShardId, runtime,
 };
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, OwnedMutexGuard};
 
+use self::progress::{ReadInFlight, ReadProgress};
 use crate::TransactionError;
+use crate::inner::Isolation;
 use crate::range_read::extent;
 use crate::retry_snapshot::RetrySnapshot;
 use crate::shard_access::{Revisions, SOLE_SHARD, ShardAccess};
 
-/// Reads of a store. The first read of a shard is linearizable and sets the revision of all others
-/// there. If the store's transactions cannot span shards, only one shard may be read: the first.
+/// Reads of a store. The first read of a shard sets the revision of all others there.
+/// If the store's transactions cannot span shards, only one shard may be read: the first.
 pub(crate) struct StoredReads {
     store: Arc<dyn KeyValueStore>,
     /// The same store with the shards that it had at the first use; `None` in it when the store
@@ -38,6 +40,7 @@ pub(crate) struct StoredReads {
     prefetched: BTreeMap<Key, Option<KeyValue>>,
     /// Supplies the revision for the first read of each of its shards.
     snapshot: Option<RetrySnapshot>,
+    allows_lease_reads: bool,
 }
 
 /// Values that came with a turn. Their revision was current at some point during the run.
@@ -56,25 +59,6 @@ enum Scope {
     One,
     /// Those whose revisions are given.
     Known,
-}
-
-/// The state of the reads so far.
-#[derive(Default)]
-struct ReadProgress {
-    revisions: Revisions,
-    /// When the first read began.
-    began: Option<Instant>,
-    requests: u32,
-    /// Held during the first read of a shard, so that concurrent reads wait for its revision.
-    first_reads: BTreeMap<ShardId, Arc<Mutex<()>>>,
-}
-
-/// A read that has begun and not ended.
-struct ReadInFlight {
-    /// The revisions that were known when it began.
-    at: Revisions,
-    began: Instant,
-    _first_reads: Vec<OwnedMutexGuard<()>>,
 }
 
 impl StoredReads {
@@ -122,7 +106,13 @@ impl StoredReads {
             progress,
             prefetched: BTreeMap::new(),
             snapshot: None,
+            allows_lease_reads: false,
         }
+    }
+
+    /// Lets checked reads of keys rely on leaders' leases, if they will need validation anyway.
+    pub(crate) fn with_lease_reads(self) -> Self {
+        Self { allows_lease_reads: true, ..self }
     }
 
     /// Makes prefetched values the first read of their shard.
@@ -240,11 +230,12 @@ impl StoredReads {
             }
             if self.is_one_shard() {
                 // Every answer holds the revision.
-                self.values(Vec::new()).await?;
+                self.values(Vec::new(), Isolation::Snapshot).await?;
             } else {
                 let projection = Projection::KeysOnly;
                 let range = range.clone();
-                self.scan(ScanRequest { limit: 1, projection, ..ScanRequest::new(range) }).await?;
+                let request = ScanRequest { limit: 1, projection, ..ScanRequest::new(range) };
+                self.scan(request, Isolation::Serializable).await?;
             }
             Ok(self.lowest(&owners).unwrap_or(Revision::ZERO))
         })
@@ -308,6 +299,7 @@ impl StoredReads {
     pub(crate) async fn values(
         &self,
         keys: Vec<Key>,
+        isolation: Isolation,
     ) -> Result<Vec<Option<KeyValue>>, TransactionError> {
         let shards = self.shards().await?;
         let mut owners = Vec::new();
@@ -321,19 +313,31 @@ impl StoredReads {
         {
             return self.check_age().map(|()| found);
         }
-        let in_flight = self.begin_read(&owners).await?;
-        let found = shards.read_at(keys, &in_flight.at).await;
+        let mut in_flight = self.begin_read(&owners, isolation).await?;
+        let found = match shards {
+            ShardAccess::All(shards)
+                if self.allows_lease_reads && in_flight.will_be_validated(&owners) =>
+            {
+                in_flight.is_by_lease = true;
+                shards.read_at_or_by_lease(keys, &in_flight.at).await
+            }
+            _ => shards.read_at(keys, &in_flight.at).await,
+        };
         let found = found.map_err(|error| self.read_error(error))?;
-        Ok(self.end_read(in_flight, found))
+        Ok(self.progress.lock().end_read(in_flight, found))
     }
 
     /// Reads a page of a range. The request's consistency and cursor are ignored.
-    pub(crate) async fn scan(&self, request: ScanRequest) -> Result<ScanPage, TransactionError> {
+    pub(crate) async fn scan(
+        &self,
+        request: ScanRequest,
+        isolation: Isolation,
+    ) -> Result<ScanPage, TransactionError> {
         let shards = self.shards().await?;
-        let in_flight = self.begin_read(&self.owners(shards, &request.range)?).await?;
+        let in_flight = self.begin_read(&self.owners(shards, &request.range)?, isolation).await?;
         let found = shards.scan_at(request, &in_flight.at).await;
         let found = found.map_err(|error| self.read_error(error))?;
-        Ok(self.end_read(in_flight, found))
+        Ok(self.progress.lock().end_read(in_flight, found))
     }
 
     /// Returns the part of its range that a scan with a limit will probably need, if it is the
@@ -353,7 +357,11 @@ impl StoredReads {
     }
 
     /// Begins a read of shards; waits for a running first read that sets their revisions.
-    async fn begin_read(&self, owners: &[ShardId]) -> Result<ReadInFlight, TransactionError> {
+    async fn begin_read(
+        &self,
+        owners: &[ShardId],
+        isolation: Isolation,
+    ) -> Result<ReadInFlight, TransactionError> {
         self.check_age()?;
         // A read of no keys still returns revisions.
         let all = owners.is_empty().then(|| self.shards_known().owners(&KeyRange::all()));
@@ -363,7 +371,8 @@ impl StoredReads {
             self.progress.lock().revisions.extend(known);
         }
         // Locked in the order of the shards, so that concurrent reads cannot deadlock.
-        let is_unread = |shard: &ShardId| !self.progress.lock().revisions.contains_key(shard);
+        let is_unread =
+            |shard: &ShardId| self.progress.lock().revision(*shard, isolation).is_none();
         let unread: BTreeSet<ShardId> = owners.iter().copied().filter(is_unread).collect();
         let mut first_reads = Vec::new();
         for shard in unread {
@@ -371,22 +380,7 @@ impl StoredReads {
             first_reads.extend(Some(lock.lock_owned().await).filter(|_| is_unread(&shard)));
             self.check_age()?;
         }
-        let mut progress = self.progress.lock();
-        progress.requests += 1;
-        Ok(ReadInFlight {
-            at: progress.revisions.clone(),
-            began: runtime::now(),
-            _first_reads: first_reads,
-        })
-    }
-
-    fn end_read<T>(&self, in_flight: ReadInFlight, read: ReadAt<T>) -> T {
-        let mut progress = self.progress.lock();
-        progress.began = Some(progress.began.map_or(in_flight.began, |it| it.min(in_flight.began)));
-        for (shard, revision) in read.revisions {
-            progress.revisions.entry(shard).or_insert(revision);
-        }
-        read.found
+        Ok(self.progress.lock().begin_read(isolation, first_reads))
     }
 
     fn read_error(&self, error: ReadError) -> TransactionError {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aspen_core::{
     AtomicOperation, InvalidRequest, Key, KeyRange, KeyValueStore, LeaseId, Revision,
-    StampPosition, Value, validate_ttl,
+    StampPosition, Value,
 };
 use futures_util::stream::BoxStream;
 
@@ -19,8 +19,9 @@ use crate::{RunOptions, SnapshotReads, TransactionError};
 /// commits.
 ///
 /// The first read is linearizable and sets the revision for all later reads. With multiple shards,
-/// this applies per shard, and reads may be inconsistent, even within one shard, until the commit
-/// has validated them. Code that must never see two states should read a [`crate::Snapshot`].
+/// each has its own revision, and reads may be stale or inconsistent, even within one shard, until
+/// the commit has validated them. Code that must never see two states should read a
+/// [`crate::Snapshot`].
 ///
 /// All reads are validated at commit, except those served from the transaction's own writes. Clones
 /// refer to the same transaction, and operations may run concurrently.
@@ -37,6 +38,12 @@ impl Transaction {
         prefetched: Option<Prefetched>,
     ) -> Self {
         let stored = StoredReads::new(store, Some(options.age_ms_max)).starting_from(prefetched);
+        Self { inner: Arc::new(Inner::new(stored)) }
+    }
+
+    /// Begins a transaction whose caller validates its reads, however it ends.
+    pub(crate) fn with_lease_reads(store: Arc<dyn KeyValueStore>, options: &RunOptions) -> Self {
+        let stored = StoredReads::new(store, Some(options.age_ms_max)).with_lease_reads();
         Self { inner: Arc::new(Inner::new(stored)) }
     }
 
@@ -85,6 +92,7 @@ impl Transaction {
 
     /// Returns a handle for reads that are not checked for conflicts. They see the same revision
     /// and the transaction's own writes, but their results may be stale by the time it commits.
+    /// Once the transaction has read several shards, they may see a later revision instead.
     pub fn snapshot(&self) -> SnapshotReads {
         SnapshotReads { inner: self.inner.clone() }
     }
@@ -116,6 +124,15 @@ impl Transaction {
         self.inner.note_failed_read(self.inner.stored().revision_of(&range).await)?;
         self.inner.open()?.reads.add_range(range);
         Ok(())
+    }
+
+    /// Asks the commit to write no log entry in shards that were only read, which takes one more
+    /// round. Use it if many transactions read the same rarely changed key. Isolation is
+    /// unaffected. A commit with two or more such shards does this by default.
+    pub fn avoid_read_locks(&self) {
+        if let Ok(mut state) = self.inner.open() {
+            state.avoids_read_locks = true;
+        }
     }
 
     /// Sets a key and detaches it from its lease, if it has one.
@@ -152,7 +169,7 @@ impl Transaction {
         ttl_ms: u64,
     ) -> Result<(), TransactionError> {
         self.try_write(|writes| {
-            validate_ttl(ttl_ms)?;
+            aspen_core::expiry::KeyTtl::validate(ttl_ms)?;
             writes.put(key, value, Lifetime::TtlMs(ttl_ms));
             Ok(())
         })
@@ -248,8 +265,9 @@ impl Transaction {
         self.inner.failed_read()
     }
 
-    /// Ends the transaction without a commit.
-    pub(crate) fn end(&self) {
+    /// Ends the transaction without a commit. Later calls fail with [`TransactionError::Finished`].
+    #[doc(alias = "abort", alias = "rollback")]
+    pub fn end(&self) {
         drop(self.inner.close());
     }
 

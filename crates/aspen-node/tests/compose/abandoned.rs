@@ -21,7 +21,7 @@ fn put(key: &Key) -> Transaction {
 }
 
 /// A key with the shard that has it.
-async fn key_in(client: &Client, shard: ShardId) -> (ShardClient, Key) {
+pub(crate) async fn key_in(client: &Client, shard: ShardId) -> (ShardClient, Key) {
     let owner = client.shard(shard).await.unwrap();
     for number in 0.. {
         let key = Key::try_from(format!("key/{number}").as_str()).unwrap();
@@ -38,7 +38,7 @@ fn held(running: &[Running]) -> usize {
     groups.map(|group| group.state().held_transactions().len()).sum()
 }
 
-async fn until_nothing_is_held(running: &[Running]) {
+pub(crate) async fn until_nothing_is_held(running: &[Running]) {
     let waited = runtime::timeout(PATIENCE, async {
         while held(running) > 0 {
             runtime::sleep(Duration::from_millis(20)).await;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use aspen_core::{
-    Applied, CommitReply, CommitStep, LockHeld, OperationResult, Participant, Rejection,
-    Resolution, Revision, ShardId, Transaction, TransactionId, WriteError, WriteFailure, runtime,
+    Applied, CommitHints, CommitReply, CommitStep, LockHeld, OperationResult, Participant,
+    Rejection, Resolution, Revision, ShardId, Transaction, TransactionId, WriteError, WriteFailure,
+    runtime, wording,
 };
 use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::future::join;
@@ -18,6 +19,7 @@ use super::finisher::Finisher;
 use super::lock_wait::{LockWait, lock_of};
 use super::resolver::{Resolver, unexpected_reply};
 use super::shards::write_error_in;
+use super::unlogged_reads::UnloggedReads;
 use crate::error::has_lost_session;
 
 /// A transaction's part in each shard, and the deciding shard.
@@ -60,17 +62,19 @@ impl<S: ?Sized> Clone for Coordinator<S> {
 }
 
 /// The reason why an attempt to commit failed.
-enum CommitFailure {
+pub(super) enum CommitFailure {
     /// A shard refused because another transaction holds a lock there.
     Held(ShardId, LockHeld),
     /// Another client aborted the transaction, or an answer was lost: another attempt may succeed.
     Aborted(WriteError),
     /// Another attempt at the same transaction would fail too.
     Final(WriteError),
+    /// A shard could not validate its reads, so the next attempt must prepare it.
+    NotValidated,
 }
 
 impl CommitFailure {
-    fn new(shard: ShardId, error: WriteError) -> Self {
+    pub(super) fn new(shard: ShardId, error: WriteError) -> Self {
         match (lock_of(&error), &error.failure) {
             (Some(held), _) => Self::Held(shard, held.clone()),
             (None, WriteFailure::Rejected(Rejection::Aborted { .. })) => Self::Aborted(error),
@@ -80,6 +84,10 @@ impl CommitFailure {
 
     /// A failed prepare has written nothing, whether it has arrived or not: nothing is decided.
     fn of_prepare(shard: ShardId, error: WriteError) -> Self {
+        if matches!(&error.failure, WriteFailure::Rejected(why) if wording::is_decided_here(why)) {
+            // Another client's abort reached the deciding shard before the prepare.
+            return Self::Aborted(WriteError::not_applied(Rejection::Aborted { floor_ms: 0 }));
+        }
         // When the results were dropped, the shard is prepared, but the results of the operations
         // are lost.
         match is_dropped_result(&error) || has_lost_session(&error) {
@@ -113,16 +121,21 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
     pub(super) async fn commit(
         &self,
         parts: &Parts,
-        patience: Patience,
+        hints: &CommitHints,
     ) -> Result<Results, WriteError> {
         let (mut lock_wait, mut has_met_lock) = (LockWait::new(&self.options), false);
+        let mut unlogged = UnloggedReads::of(&self.resolver, parts, hints);
         loop {
-            let (again, error) = match self.attempt(parts).await {
+            let (again, error) = match self.attempt(parts, unlogged.as_ref()).await {
                 Ok(results) => return Ok(results),
+                Err(CommitFailure::NotValidated) => {
+                    unlogged = None;
+                    continue;
+                }
                 Err(CommitFailure::Final(error)) => return Err(error),
                 Err(CommitFailure::Aborted(error)) => (lock_wait.pause().await, error),
                 Err(CommitFailure::Held(shard, held)) => {
-                    let again = (patience == Patience::Full || !has_met_lock)
+                    let again = !(hints.gives_up_early && has_met_lock)
                         && lock_wait.wait(&self.resolver, shard, &held).await;
                     has_met_lock = true;
                     (again, WriteError::not_applied(Rejection::LockHeld(held)))
@@ -134,10 +147,25 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         }
     }
 
-    async fn attempt(&self, parts: &Parts) -> Result<Results, CommitFailure> {
+    async fn attempt(
+        &self,
+        parts: &Parts,
+        unlogged: Option<&UnloggedReads>,
+    ) -> Result<Results, CommitFailure> {
         let id = self.new_id();
-        let prepared = self.prepare(id, parts).await?;
-        self.decide(id, parts, prepared).await
+        let locks_all_writes = unlogged.is_some() && !runtime::planted("deciding-shard-unlocked");
+        let mut participants: Vec<ShardId> = parts.parts.keys().copied().collect();
+        participants.retain(|shard| locks_all_writes || *shard != parts.deciding_shard);
+        let mut locked = participants.clone();
+        locked.retain(|shard| !unlogged.is_some_and(|reads| reads.include(*shard)));
+        let results = self.prepare(id, parts, &locked).await?;
+        if let Some(reads) = unlogged
+            && let Err(failure) = reads.validate(&self.resolver).await
+        {
+            self.release(id, locked).await;
+            return Err(failure);
+        }
+        self.decide(id, parts, if locks_all_writes { locked } else { participants }, results).await
     }
 
     fn new_id(&self) -> TransactionId {
@@ -148,10 +176,15 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
 
     /// Prepares every participant, in parallel. The first refusal ends the attempt: the locks are
     /// released without waiting for the other answers.
-    async fn prepare(&self, id: TransactionId, parts: &Parts) -> Result<Results, CommitFailure> {
+    async fn prepare(
+        &self,
+        id: TransactionId,
+        parts: &Parts,
+        participants: &[ShardId],
+    ) -> Result<Results, CommitFailure> {
         let (deciding_shard, lock_ms) = (parts.deciding_shard, self.options.lock_ms);
         let mut requests = Vec::with_capacity(parts.parts.len());
-        for (shard, part) in parts.parts.iter().filter(|(shard, _)| **shard != deciding_shard) {
+        for (shard, part) in parts.parts.iter().filter(|(shard, _)| participants.contains(shard)) {
             let transaction = part.clone();
             let step =
                 CommitStep::Prepare { id, coordinator: deciding_shard, lock_ms, transaction };
@@ -190,17 +223,18 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         &self,
         id: TransactionId,
         parts: &Parts,
+        mut participants: Vec<ShardId>,
         mut results: Results,
     ) -> Result<Results, CommitFailure> {
         let deciding_shard = parts.deciding_shard;
-        let participants: Vec<ShardId> =
-            parts.parts.keys().copied().filter(|shard| *shard != deciding_shard).collect();
+        let unprepared =
+            parts.parts.get(&deciding_shard).filter(|_| !participants.contains(&deciding_shard));
         let step = CommitStep::Decide {
             id,
             coordinator: deciding_shard,
             participants: participants.clone(),
             lock_ms: self.options.lock_ms,
-            transaction: parts.parts.get(&deciding_shard).cloned().unwrap_or_default(),
+            transaction: unprepared.cloned().unwrap_or_default(),
         };
         let answer = async { self.resolver.shard(deciding_shard)?.commit_step(step).await }.await;
         let own = match answer {
@@ -217,8 +251,9 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
                 self.resolve_lost_decide(id, deciding_shard, &participants, error).await?
             }
         };
+        participants.retain(|shard| *shard != deciding_shard);
         self.finisher.commit(id, deciding_shard, participants).await;
-        match own {
+        match results.remove(&deciding_shard).or(own) {
             Some(own) => {
                 results.insert(deciding_shard, own);
                 Ok(results)

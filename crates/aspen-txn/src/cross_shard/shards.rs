@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 
 use aspen_core::access::KeySet;
 use aspen_core::{
-    Conflict, Consistency, Key, KeyRange, KeyValue, KeyValueStore, Participant, Projection, ReadAt,
-    ReadConflict, ReadError, ReadRequest, Rejection, Revision, ScanPage, ScanRequest, ShardId,
-    Shards, TRANSACTION_OPERATIONS_MAX, Transaction, TransactionOutcome, Validation, WriteCommand,
-    WriteError, WriteFailure,
+    CommitHints, Conflict, Consistency, Key, KeyRange, KeyValue, KeyValueStore, Participant,
+    Projection, ReadAt, ReadConflict, ReadError, ReadRequest, Rejection, Revision, ScanPage,
+    ScanRequest, ShardId, Shards, TRANSACTION_OPERATIONS_MAX, Transaction, TransactionOutcome,
+    Validation, WriteCommand, WriteError, WriteFailure, runtime,
 };
 use aspen_sharding::{SHARDS_ASKED_MAX, ShardRevisions};
 use async_trait::async_trait;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::CrossShardStore;
-use super::commit::{Parts, Patience, Results};
+use super::commit::{Parts, Results};
 use super::leases::attached;
 use super::lock_wait::LockWait;
 
@@ -31,15 +31,47 @@ const VALIDATED_OVERHEAD_BYTES: usize = 128;
 const _: () = assert!(VALIDATED_BYTES_MAX / VALIDATED_OVERHEAD_BYTES <= TRANSACTION_OPERATIONS_MAX);
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
-    /// Reads one shard's keys at a revision, or linearizably if there is none.
+    /// Reads each shard at its revision in `at`, or else with the consistency `first`.
+    async fn read_keys(
+        &self,
+        keys: Vec<Key>,
+        at: &BTreeMap<ShardId, Revision>,
+        first: Consistency,
+    ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError> {
+        let request = ReadRequest { keys, consistency: Consistency::Stale };
+        request.validate()?;
+        let mut found = vec![None; request.keys.len()];
+        let mut parts = BTreeMap::<ShardId, IndexedKeys>::new();
+        for (place, key) in request.keys.into_iter().enumerate() {
+            let shard = self.router().shard_for_key(key.as_bytes());
+            parts.entry(shard).or_default().push((place, key));
+        }
+        let mut requests = Vec::with_capacity(parts.len());
+        for (shard, part) in parts {
+            let consistency = at.get(&shard).copied().map_or(first, Consistency::AtRevision);
+            requests.push(self.read_keys_of_shard(shard, part, consistency));
+        }
+        let mut answers = stream::iter(requests).buffer_unordered(SHARDS_ASKED_MAX);
+        let mut revisions = BTreeMap::new();
+        let mut bytes = aspen_core::ReadBytes::default();
+        while let Some(answer) = answers.next().await {
+            let (shard, revision, values) = answer?;
+            revisions.insert(shard, revision);
+            for (place, value) in values {
+                value.as_ref().map_or(Ok(()), |entry| bytes.charge(entry))?;
+                found[place] = value;
+            }
+        }
+        Ok(ReadAt { found, revisions })
+    }
+
     pub(super) async fn read_keys_of_shard(
         &self,
         shard: ShardId,
         part: IndexedKeys,
-        at: Option<Revision>,
+        consistency: Consistency,
     ) -> Result<(ShardId, Revision, Vec<(usize, Option<KeyValue>)>), ReadError> {
         let (places, keys): (Vec<usize>, Vec<Key>) = part.into_iter().unzip();
-        let consistency = at.map_or(Consistency::Linearizable, Consistency::AtRevision);
         let store = self.routed.shard(shard).ok_or_else(|| no_shard(shard))?;
         let reply = store.read(ReadRequest { keys, consistency }).await;
         let reply = reply.map_err(|error| read_error_in(shard, error))?;
@@ -101,30 +133,13 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     pub(super) async fn commit_across(
         &self,
         parts: &Parts,
-        patience: Patience,
+        hints: &CommitHints,
     ) -> Result<Results, WriteError> {
         let attached = attached(parts.parts.iter().map(|(shard, part)| (*shard, part)));
         if attached.is_empty() {
-            return self.coordinator.commit(parts, patience).await;
+            return self.coordinator.commit(parts, hints).await;
         }
-        self.with_leases(attached, || Box::pin(self.coordinator.commit(parts, patience))).await
-    }
-
-    /// Commits a transaction whose results are not needed, and returns its revision.
-    async fn commit_for_revision(
-        &self,
-        mut parts: Parts,
-        patience: Patience,
-    ) -> Result<Revision, WriteError> {
-        if parts.parts.len() == 1
-            && let Some((shard, part)) = parts.parts.pop_first()
-        {
-            return Ok(self.commit_in_one_shard(shard, part).await?.revision);
-        }
-        match self.commit_across(&parts, patience).await {
-            Err(error) if !super::commit::is_dropped_result(&error) => Err(error),
-            _ => Ok(Revision::OF_SEVERAL_SHARDS),
-        }
+        self.with_leases(attached, || Box::pin(self.coordinator.commit(parts, hints))).await
     }
 
     pub(super) async fn validate_all(
@@ -179,30 +194,21 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
         keys: Vec<Key>,
         at: &BTreeMap<ShardId, Revision>,
     ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError> {
-        let request = ReadRequest { keys, consistency: Consistency::Stale };
-        request.validate()?;
-        let mut found = vec![None; request.keys.len()];
-        let mut parts = BTreeMap::<ShardId, IndexedKeys>::new();
-        for (place, key) in request.keys.into_iter().enumerate() {
-            let shard = self.router().shard_for_key(key.as_bytes());
-            parts.entry(shard).or_default().push((place, key));
-        }
-        let mut requests = Vec::with_capacity(parts.len());
-        for (shard, part) in parts {
-            requests.push(self.read_keys_of_shard(shard, part, at.get(&shard).copied()));
-        }
-        let mut answers = stream::iter(requests).buffer_unordered(SHARDS_ASKED_MAX);
-        let mut revisions = BTreeMap::new();
-        let mut bytes = aspen_core::ReadBytes::default();
-        while let Some(answer) = answers.next().await {
-            let (shard, revision, values) = answer?;
-            revisions.insert(shard, revision);
-            for (place, value) in values {
-                value.as_ref().map_or(Ok(()), |entry| bytes.charge(entry))?;
-                found[place] = value;
-            }
-        }
-        Ok(ReadAt { found, revisions })
+        self.read_keys(keys, at, Consistency::Linearizable).await
+    }
+
+    async fn read_at_or_by_lease(
+        &self,
+        keys: Vec<Key>,
+        at: &BTreeMap<ShardId, Revision>,
+    ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError> {
+        // Simulates a leader that trusts its lease for too long.
+        let first = if runtime::buggify("lease-read-stale") {
+            Consistency::Stale
+        } else {
+            Consistency::Lease
+        };
+        self.read_keys(keys, at, first).await
     }
 
     async fn scan_at(
@@ -254,7 +260,7 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
         deciding_shard: ShardId,
         parts: BTreeMap<ShardId, Transaction>,
     ) -> Result<Revision, WriteError> {
-        self.commit_for_revision(Parts { deciding_shard, parts }, Patience::Full).await
+        self.commit_with(deciding_shard, parts, &CommitHints::default()).await
     }
 
     async fn try_commit(
@@ -262,7 +268,26 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
         deciding_shard: ShardId,
         parts: BTreeMap<ShardId, Transaction>,
     ) -> Result<Revision, WriteError> {
-        self.commit_for_revision(Parts { deciding_shard, parts }, Patience::Low).await
+        let mut hints = CommitHints::default();
+        hints.gives_up_early = true;
+        self.commit_with(deciding_shard, parts, &hints).await
+    }
+
+    async fn commit_with(
+        &self,
+        deciding_shard: ShardId,
+        mut parts: BTreeMap<ShardId, Transaction>,
+        hints: &CommitHints,
+    ) -> Result<Revision, WriteError> {
+        if parts.len() == 1
+            && let Some((shard, part)) = parts.pop_first()
+        {
+            return Ok(self.commit_in_one_shard(shard, part).await?.revision);
+        }
+        match self.commit_across(&Parts { deciding_shard, parts }, hints).await {
+            Err(error) if !super::commit::is_dropped_result(&error) => Err(error),
+            _ => Ok(Revision::OF_SEVERAL_SHARDS),
+        }
     }
 
     async fn validate(
@@ -274,7 +299,7 @@ impl<S: Participant + ?Sized + 'static> Shards for CrossShardStore<S> {
 }
 
 /// Splits reads into requests of at most [`VALIDATED_BYTES_MAX`].
-fn chunks(reads: Vec<ReadConflict>) -> Vec<Vec<ReadConflict>> {
+pub(super) fn chunks(reads: Vec<ReadConflict>) -> Vec<Vec<ReadConflict>> {
     let mut chunks = vec![Vec::new()];
     let mut bytes = 0;
     for read in reads {

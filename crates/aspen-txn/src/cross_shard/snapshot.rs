@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aspen_core::access::{KeySet, TicketTag};
 use aspen_core::{
-    KeyRange, Participant, ReadConflict, Rejection, Revision, ShardId, Shards, WriteError,
-    WriteFailure, runtime,
+    Consistency, KeyRange, Participant, ReadConflict, Rejection, Revision, ShardId, Shards,
+    WriteError, WriteFailure, runtime,
 };
 use aspen_sharding::{SHARDS_ASKED_MAX, ShardSet};
 use futures_util::future::join_all;
@@ -152,7 +152,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     }
 
     async fn revision_of(&self, shard: ShardId) -> Result<(ShardId, Revision), WriteError> {
-        let read = self.read_keys_of_shard(shard, Vec::new(), None).await;
+        let read = self.read_keys_of_shard(shard, Vec::new(), Consistency::Linearizable).await;
         read.map(|(shard, revision, _)| (shard, revision)).map_err(to_write_error)
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use aspen_core::{
-    Compare, Consistency, Key, KeyRange, KeyValue, Participant, ReadConflict, ReadRequest,
-    Rejection, Revision, Transaction, TransactionOutcome, WriteError, WriteFailure,
+    CommitHints, Compare, Consistency, Key, KeyRange, KeyValue, Participant, ReadConflict,
+    ReadRequest, Rejection, Revision, Transaction, TransactionOutcome, WriteError, WriteFailure,
 };
 
 use super::CrossShardStore;
-use super::commit::{Parts, Patience, Results};
+use super::commit::{Parts, Results};
 use super::lock_wait::LockWait;
 use super::shards::to_write_error;
 use super::split::SplitTransaction;
@@ -71,7 +71,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             let outcome = self.commit_in_one_shard(shard, part).await?;
             return Ok(Results::from([(shard, outcome.results)]));
         }
-        self.commit_across(&parts, Patience::Full).await
+        self.commit_across(&parts, &CommitHints::default()).await
     }
 
     async fn read_compared_keys(&self, compares: &[Compare]) -> Result<ComparedKeys, WriteError> {

@@ -117,7 +117,9 @@ impl Link {
 
     fn freshness(&self, consistency: Consistency) -> Consistency {
         match consistency {
-            Consistency::Linearizable if self.process.has(Bug::ReadIgnoresLock) => {
+            Consistency::Linearizable | Consistency::Lease
+                if self.process.has(Bug::ReadIgnoresLock) =>
+            {
                 Consistency::Stale
             }
             consistency => consistency,
@@ -303,6 +305,14 @@ impl Participant for Link {
             }
             answer => answer,
         })
+    }
+
+    fn can_validate_now(&self) -> bool {
+        true
+    }
+
+    async fn validate_now(&self, reads: Vec<ReadConflict>) -> Option<Validation> {
+        self.validate(reads).await.ok()
     }
 
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {
