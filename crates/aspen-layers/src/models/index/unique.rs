@@ -28,16 +28,13 @@ impl<'a, C: Codec> UniqueCheck<'a, C> {
     }
 
     /// Adds the changes of entries to `writes`, unless a new entry belongs to another record
-    /// already.
-    pub(crate) async fn check<'d>(
+    /// already. `found` must include the result of [`read_entries`] for the keys of `diffs`.
+    pub(crate) fn check<'d>(
         &self,
-        tx: &Transaction,
+        found: &mut BTreeMap<Key, Value>,
         diffs: impl Iterator<Item = &'d EntryDiff> + Clone,
         writes: &mut BufferedWrites,
     ) -> Result<(), IndexError> {
-        let all = diffs.clone().flat_map(|it| it.removed.keys().chain(it.added.keys()));
-        let keys: Vec<Key> = all.cloned().collect();
-        let mut found = self.read(tx, keys).await?;
         for (key, value) in diffs.clone().flat_map(|it| &it.removed) {
             // While the index is being built, the stored entry may belong to another record, since
             // this one was never indexed.
@@ -56,19 +53,6 @@ impl<'a, C: Codec> UniqueCheck<'a, C> {
             writes.sets.push((key.clone(), value.clone()));
         }
         Ok(())
-    }
-
-    async fn read(
-        &self,
-        tx: &Transaction,
-        keys: Vec<Key>,
-    ) -> Result<BTreeMap<Key, Value>, IndexError> {
-        let reader = match runtime::planted("unique-check-racing") {
-            true => Reader::from(&tx.snapshot()),
-            false => Reader::from(tx),
-        };
-        let values = reader.get_in_batches(&keys).await?;
-        Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
     }
 
     /// Whether the stored entry belongs to the same record as another value for its key.
@@ -91,4 +75,18 @@ impl<'a, C: Codec> UniqueCheck<'a, C> {
             other: owner(other).unwrap_or_default(),
         }
     }
+}
+
+/// Reads entries of any number of unique indexes together. Returns those that exist.
+pub(crate) async fn read_entries(
+    tx: &Transaction,
+    keys: Vec<Key>,
+) -> Result<BTreeMap<Key, Value>, IndexError> {
+    let reader = if runtime::planted("unique-check-racing") {
+        Reader::from(&tx.snapshot())
+    } else {
+        Reader::from(tx)
+    };
+    let values = reader.get_in_batches(&keys).await?;
+    Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
 }

@@ -12,8 +12,8 @@ use super::collection::CollectionInner;
 use super::entry::display_key;
 use super::keys::Keys;
 use super::stored_record::{FirstPart, part_keys, split};
-use super::unique::UniqueCheck;
-use super::{Change, Codec, IndexDefinition, IndexError, Reader};
+use super::unique::{UniqueCheck, read_entries};
+use super::{Change, Codec, IndexDefinition, IndexError, Placement, Reader};
 use crate::subspace::Subspace;
 
 /// One write in this many updates the record count, on behalf of all of them: the count is an
@@ -52,6 +52,10 @@ impl<C: Codec> PartitionWrite<'_, C> {
         &self,
         changes: Vec<(usize, Change<C>)>,
     ) -> Result<(PreviousRecords<C>, PreparedWrite), IndexError> {
+        if self.collection.placement == Placement::Global {
+            // Every write reads the one catalog, so locking it would make its shard the bottleneck.
+            self.tx.avoid_read_locks();
+        }
         let (catalog, mut changed_records) = self.read(&changes).await?;
         let mut previous = Vec::with_capacity(changes.len());
         for (at, change) in changes {
@@ -69,12 +73,19 @@ impl<C: Codec> PartitionWrite<'_, C> {
             };
             diffs.push(EntryDiff::between(&changed.entries_before, entries_after));
         }
+        let mut unique_keys = Vec::new();
+        for (at, index) in catalog.maintained.iter().enumerate() {
+            if self.collection.indexes[index.definition].unique {
+                unique_keys.extend(diffs.iter().flat_map(|of_record| of_record[at].keys()));
+            }
+        }
+        let mut found = read_entries(self.tx, unique_keys).await?;
         let mut prepared = PreparedWrite::default();
         for (at, index) in catalog.maintained.iter().enumerate() {
             let definition = &self.collection.indexes[index.definition];
             let of_index = diffs.iter().map(|of_record| &of_record[at]);
             let writes = &mut prepared.entries;
-            write_entries(self.tx, definition, &index.entries, of_index, writes).await?;
+            add_entries(&mut found, definition, &index.entries, of_index, writes)?;
         }
         for changed in changed_records.values() {
             self.write_record(changed, &mut prepared.records)?;
@@ -225,8 +236,7 @@ impl PreparedWrite {
     }
 }
 
-/// Adds the changes of an index's entries to `writes`: first all that are removed, so that records
-/// can exchange unique values.
+/// Checks the changes of one index's entries, and adds them to `writes`.
 pub(crate) async fn write_entries<'d, C: Codec>(
     tx: &Transaction,
     definition: &IndexDefinition<C>,
@@ -234,8 +244,25 @@ pub(crate) async fn write_entries<'d, C: Codec>(
     diffs: impl Iterator<Item = &'d EntryDiff> + Clone,
     writes: &mut BufferedWrites,
 ) -> Result<(), IndexError> {
+    let keys = if definition.unique {
+        diffs.clone().flat_map(EntryDiff::keys).collect()
+    } else {
+        Vec::new()
+    };
+    add_entries(&mut read_entries(tx, keys).await?, definition, entries, diffs, writes)
+}
+
+/// Adds the changes of an index's entries to `writes`: first all that are removed, so that records
+/// can exchange unique values. `found` holds the stored entries of unique indexes.
+fn add_entries<'d, C: Codec>(
+    found: &mut BTreeMap<Key, Value>,
+    definition: &IndexDefinition<C>,
+    entries: &Subspace,
+    diffs: impl Iterator<Item = &'d EntryDiff> + Clone,
+    writes: &mut BufferedWrites,
+) -> Result<(), IndexError> {
     if definition.unique {
-        return UniqueCheck::new(definition, entries).check(tx, diffs, writes).await;
+        return UniqueCheck::new(definition, entries).check(found, diffs, writes);
     }
     writes.deletes.extend(diffs.clone().flat_map(|it| it.removed.keys().cloned()));
     let added = diffs.flat_map(|it| &it.added);
@@ -266,6 +293,10 @@ impl EntryDiff {
     /// The entries of a record that was not in the index.
     pub(crate) fn adding(added: BTreeMap<Key, Value>) -> Self {
         Self { removed: BTreeMap::new(), added }
+    }
+
+    fn keys(&self) -> impl Iterator<Item = Key> {
+        self.removed.keys().chain(self.added.keys()).cloned()
     }
 
     fn between(before: &EntriesByIndex, after: EntriesByIndex) -> Vec<Self> {
