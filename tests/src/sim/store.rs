@@ -10,9 +10,9 @@ use aspen_core::pacing::{Clients, ClusterLatencies};
 use aspen_core::runtime::sim::sleep;
 use aspen_core::turn::Turns;
 use aspen_core::{
-    Key, KeyRange, KeyValue, KeyValueStore, Position, ReadAt, ReadConflict, ReadError, ReadReply,
-    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, Transaction, TransactionOutcome,
-    WriteCommand, WriteError, WriteFailure,
+    CommitHints, Key, KeyRange, KeyValue, KeyValueStore, Position, ReadAt, ReadConflict, ReadError,
+    ReadReply, ReadRequest, Revision, ScanPage, ScanRequest, ShardId, Shards, Transaction,
+    TransactionOutcome, WriteCommand, WriteError, WriteFailure,
 };
 use async_trait::async_trait;
 
@@ -128,6 +128,18 @@ impl Shards for ThinkingStore {
         result
     }
 
+    async fn read_at_or_by_lease(
+        &self,
+        keys: Vec<Key>,
+        at: &BTreeMap<ShardId, Revision>,
+    ) -> Result<ReadAt<Vec<Option<KeyValue>>>, ReadError> {
+        self.think().await;
+        let shards = self.store.shards().ok_or_else(|| ReadError::Bug(ONE_SHARD.to_owned()))?;
+        let result = shards.read_at_or_by_lease(keys, at).await;
+        self.record("lease read over shards", &result, 0);
+        result
+    }
+
     async fn scan_at(
         &self,
         request: ScanRequest,
@@ -177,15 +189,17 @@ impl Shards for ThinkingStore {
         result
     }
 
-    async fn try_commit(
+    async fn commit_with(
         &self,
         coordinator: ShardId,
         parts: BTreeMap<ShardId, Transaction>,
+        hints: &CommitHints,
     ) -> Result<Revision, WriteError> {
         self.think().await;
         let bug = || WriteError::not_applied(WriteFailure::Bug(ONE_SHARD.to_owned()));
-        let result = self.store.shards().ok_or_else(bug)?.try_commit(coordinator, parts).await;
-        self.record("try to commit over shards", &result, 0);
+        let result =
+            self.store.shards().ok_or_else(bug)?.commit_with(coordinator, parts, hints).await;
+        self.record("commit over shards", &result, 0);
         result
     }
 

@@ -6,6 +6,9 @@
 //! shards, so that only their read conflicts exclude each other: a slot with two holders shows a
 //! phantom.
 
+#[cfg(madsim)]
+mod races;
+
 use aspen_core::{Key, KeyRange};
 use aspen_txn::{Transaction, TransactionError};
 use async_trait::async_trait;
@@ -103,6 +106,12 @@ impl Workload for ShardedPhantom {
             self.visit(&context, &format!("{run:04}-{visits:07}")).await?;
         }
         Ok(())
+    }
+
+    #[cfg(madsim)]
+    async fn check_fairness(&self, connect: &super::Connect<'_>) -> Result<(), Violation> {
+        let client = connect(0).connection;
+        races::check(&client).await
     }
 
     async fn check(&self, context: &Context) -> Result<(), Violation> {

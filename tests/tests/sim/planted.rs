@@ -70,6 +70,11 @@ fn slow_a_lease_that_ends_with_its_leader_is_found() {
 }
 
 #[test]
+fn slow_a_ttl_that_starts_afresh_is_found() {
+    is_found("ttls-restart", "expiry", 40);
+}
+
+#[test]
 fn slow_a_lease_that_ends_in_one_shard_only_is_found() {
     is_found("lease-ends-in-one-shard", "leases", 40);
 }
@@ -102,6 +107,31 @@ fn slow_a_read_that_ignores_locks_is_found() {
 #[test]
 fn slow_a_scan_that_ignores_later_locks_is_found() {
     is_found("scan-ignores-later-locks", "sharded_lists", 10);
+}
+
+#[test]
+fn slow_a_validation_before_all_writes_are_locked_is_found() {
+    is_found("deciding-shard-unlocked", "sharded_phantom", 10);
+}
+
+#[test]
+fn slow_a_validation_that_ignores_locks_is_found() {
+    is_found("validation-ignores-locks", "sharded_phantom", 10);
+}
+
+#[test]
+fn slow_a_validation_that_waits_for_locks_is_found() {
+    is_found("validation-waits-for-locks", "sharded_phantom", 10);
+}
+
+#[test]
+fn slow_a_lease_read_that_is_not_validated_is_found() {
+    is_found("lease-read-not-validated", "sharded_phantom", 10);
+}
+
+#[test]
+fn slow_an_unchecked_read_that_trusts_a_lease_is_found() {
+    is_found("unchecked-read-trusts-lease", "sharded_phantom", 10);
 }
 
 #[test]

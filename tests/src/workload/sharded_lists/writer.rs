@@ -110,6 +110,9 @@ impl<'a> Writer<'a> {
 
     async fn attempt(&self, tx: Transaction, writes: bool) -> Steps {
         let (workload, mut steps) = (self.workload, Vec::new());
+        if self.context.random.one_in(2) {
+            tx.avoid_read_locks();
+        }
         for &(list, element) in &self.lists {
             let mut elements = workload.get(&tx, list).await?;
             steps.push(ListOp::saw(list.name(), elements.clone()));
