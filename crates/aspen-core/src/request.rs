@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod backup;
+pub mod commit;
 pub mod contention;
 pub mod credentials;
 pub mod etcd;
@@ -16,6 +17,7 @@ pub mod health;
 pub mod integrity;
 pub mod replication;
 pub mod snapshot;
+pub mod sql;
 pub mod transfers;
 pub mod upgrade;
 pub mod watch;
@@ -63,7 +65,7 @@ pub struct RequestSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RequestId(u16);
 
-/// What a request waits for. A batch is answered as a whole, so it holds requests of one class.
+/// What a request waits for. A batch may be answered as a whole, so it holds only one class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BatchClass {
     /// Nothing: the node answers from its own state.
@@ -84,6 +86,8 @@ pub struct EncodedRequest {
     /// Only the sender batches.
     #[serde(skip, default = "alone")]
     batch: BatchClass,
+    #[serde(skip)]
+    group: Option<GroupId>,
 }
 
 fn alone() -> BatchClass {
@@ -100,7 +104,7 @@ impl EncodedRequest {
     /// If a field exceeds its limit.
     pub fn new<R: Request>(request: &R) -> Result<Self, RequestError> {
         let payload = codec::encode(request).map_err(|error| invalid::<R>(&error))?;
-        Ok(Self { id: R::SPEC.id, payload, batch: R::SPEC.batch })
+        Ok(Self { id: R::SPEC.id, payload, batch: R::SPEC.batch, group: request.leader_of() })
     }
 
     /// Returns the id of the request's type.
@@ -111,6 +115,11 @@ impl EncodedRequest {
     /// Returns the batch class of the request's type.
     pub fn batch_class(&self) -> BatchClass {
         self.batch
+    }
+
+    /// Returns [`Request::leader_of`]. Only the sender knows it.
+    pub fn group(&self) -> Option<GroupId> {
+        self.group
     }
 
     /// Returns the length of the encoded fields.

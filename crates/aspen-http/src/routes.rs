@@ -3,13 +3,18 @@
 mod browse;
 mod cluster;
 mod collections;
+mod commit;
+mod document_token;
 mod documents;
+mod expiry;
+mod feeds;
 mod keys;
 mod leases;
 mod locks;
 mod queues;
 mod ranges;
 mod sql;
+mod table_keys;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -17,11 +22,13 @@ mod time_series;
 mod transactions;
 mod watch;
 
+use axum::http::HeaderMap;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH, IF_NONE_MATCH};
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
 
 use crate::call::Call;
-use crate::problem::Result;
+use crate::problem::{Code, Result, invalid};
 use crate::reply::Reply;
 
 pub(crate) struct Route {
@@ -39,6 +46,8 @@ pub(crate) enum Kind {
     Key,
     /// Only reads, but possibly a lot.
     Query,
+    /// Writes in one commit, through `idempotency` if the request has a key.
+    Commit,
     Write,
     /// Spends most of its time waiting.
     Wait,
@@ -47,6 +56,33 @@ pub(crate) enum Kind {
 impl Route {
     pub(crate) fn writes(&self) -> bool {
         self.method != MethodFilter::GET && self.kind != Kind::Query
+    }
+
+    pub(crate) fn accepts_idempotency_key(&self) -> bool {
+        self.writes() && matches!(self.kind, Kind::Key | Kind::Commit)
+    }
+
+    /// Refuses headers that change the meaning of a request, and that the route would ignore.
+    pub(crate) fn check_headers(&self, headers: &HeaderMap) -> Result<()> {
+        let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+        if is_conditional && self.kind != Kind::Key {
+            let detail = "only single keys and table entries support If-Match and If-None-Match";
+            return Err(Code::Invalid.because(detail));
+        }
+        if [MethodFilter::GET, MethodFilter::DELETE].contains(&self.method) {
+            return Ok(());
+        }
+        if headers.contains_key(CONTENT_RANGE) {
+            return Err(invalid("Content-Range", "not supported; send the whole body"));
+        }
+        let mut codings = headers.get_all(CONTENT_ENCODING).iter();
+        if codings
+            .any(|name| !name.is_empty() && !name.as_bytes().eq_ignore_ascii_case(b"identity"))
+        {
+            let advice = "not supported; decode the body, or omit the header to store it as it is";
+            return Err(invalid("Content-Encoding", advice));
+        }
+        Ok(())
     }
 
     /// Returns whether the handler stops if the caller disconnects. An abandoned commit or snapshot
@@ -70,20 +106,24 @@ macro_rules! routes {
 
 pub(crate) static ROUTES: &[Route] = routes! {
     GET "/kv/{*key}" "raw etcd snapshot" => Key keys::get;
-    PUT "/kv/{*key}" "ttl_ms lease" => Key keys::put;
+    PUT "/kv/{*key}" "ttl_ms expires_at keep_ttl lease" => Key keys::put;
     DELETE "/kv/{*key}" "" => Key keys::delete;
+    GET "/ttl/{*key}" "" => Query expiry::of_key;
+    PUT "/ttl/{*key}" "ttl_ms expires_at persist" => Write expiry::change_key;
     GET "/range" "prefix from to limit reverse cursor paged keys_only etcd snapshot"
         => Query ranges::page;
-    DELETE "/range" "prefix from to" => Write ranges::delete;
+    DELETE "/range" "prefix from to" => Commit ranges::delete;
     GET "/count" "prefix from to etcd snapshot" => Query ranges::count;
     GET "/tree" "prefix from etcd" => Query browse::tree;
     GET "/history" "key limit etcd" => Query browse::history;
     GET "/watch" "key prefix from to after previous etcd" => Wait watch::open;
+    GET "/watch/tables/{name}" "namespace after snapshot" => Wait feeds::table;
+    GET "/watch/collections/{name}" "namespace after snapshot" => Wait feeds::collection;
 
     POST "/snapshot" "" => Query transactions::snapshot;
     POST "/read" "snapshot" => Query transactions::read;
-    POST "/commit" "" => Write transactions::commit;
-    POST "/txn" "" => Write transactions::conditional;
+    POST "/commit" "namespace" => Commit commit::commit;
+    POST "/txn" "" => Commit transactions::conditional;
 
     POST "/leases" "" => Write leases::grant;
     GET "/leases/{lease}" "keys" => Query leases::status;
@@ -95,19 +135,24 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/locks/{name}" "namespace" => Wait locks::acquire;
 
     GET "/queues" "namespace" => Query queues::list;
-    GET "/queues/{name}" "namespace limit dead" => Query queues::peek;
-    POST "/queues/{name}" "namespace" => Write queues::send;
+    GET "/queues/{name}" "namespace limit dead delayed" => Query queues::peek;
+    POST "/queues/{name}" "namespace delay_ms" => Commit queues::send;
     POST "/queues/{name}/receive" "namespace" => Wait queues::receive;
-    POST "/queues/{name}/ack" "namespace" => Write queues::ack;
+    POST "/queues/{name}/ack" "namespace" => Commit queues::ack;
     POST "/queues/{name}/extend" "namespace" => Write queues::extend;
     POST "/queues/{name}/retry" "namespace" => Write queues::retry;
+    POST "/queues/{name}/discard" "namespace" => Write queues::discard;
 
     GET "/tables" "namespace snapshot" => Query tables::list;
     GET "/tables/{name}" "namespace key_type from to limit reverse cursor paged snapshot"
         => Query tables::page;
     GET "/tables/{name}/{key}" "namespace key_type snapshot" => Key tables::get;
-    PUT "/tables/{name}/{key}" "namespace key_type ttl_ms lease" => Key tables::put;
+    PUT "/tables/{name}/{key}" "namespace key_type ttl_ms expires_at keep_ttl lease"
+        => Key tables::put;
     DELETE "/tables/{name}/{key}" "namespace key_type" => Key tables::delete;
+    GET "/tables/{name}/{key}/ttl" "namespace key_type" => Query expiry::of_entry;
+    PUT "/tables/{name}/{key}/ttl" "namespace key_type ttl_ms expires_at persist"
+        => Write expiry::change_entry;
 
     GET "/collections" "namespace snapshot" => Query collections::list;
     GET "/collections/{name}" "namespace" => Query collections::describe;
@@ -115,17 +160,18 @@ pub(crate) static ROUTES: &[Route] = routes! {
     DELETE "/collections/{name}" "namespace" => Write collections::remove;
     POST "/collections/{name}/find" "namespace snapshot" => Query documents::find;
     POST "/collections/{name}/explain" "namespace" => Query documents::explain;
-    POST "/collections/{name}/documents" "namespace id" => Write documents::insert;
+    POST "/collections/{name}/documents" "namespace id" => Commit documents::insert;
     GET "/collections/{name}/documents/{id}" "namespace snapshot" => Query documents::get;
-    PUT "/collections/{name}/documents/{id}" "namespace" => Write documents::put;
-    PATCH "/collections/{name}/documents/{id}" "namespace" => Write documents::patch;
-    DELETE "/collections/{name}/documents/{id}" "namespace" => Write documents::delete;
+    PUT "/collections/{name}/documents/{id}" "namespace" => Commit documents::put;
+    PATCH "/collections/{name}/documents/{id}" "namespace" => Commit documents::patch;
+    DELETE "/collections/{name}/documents/{id}" "namespace" => Commit documents::delete;
 
     GET "/timeseries" "namespace" => Query time_series::list;
     GET "/timeseries/{name}" "namespace" => Query time_series::series;
     PUT "/timeseries/{name}" "namespace" => Write time_series::create;
     DELETE "/timeseries/{name}" "namespace" => Write time_series::remove;
     POST "/timeseries/{name}" "namespace" => Write time_series::ingest;
+    POST "/timeseries/{name}/expire" "namespace" => Write time_series::expire;
     POST "/timeseries/{name}/query" "namespace" => Query time_series::query;
     POST "/timeseries/{name}/read" "namespace" => Query time_series::read;
 

@@ -30,6 +30,7 @@ mod stranded_watches;
 mod tests;
 mod tickets;
 mod transfers;
+mod unlogged_reads;
 mod wait_for_members;
 pub(crate) mod waiting_snapshots;
 
@@ -186,7 +187,7 @@ impl RequestHandler for Service {
     }
 
     async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
-        requests::dispatch(&self.core, None, caller, request).await
+        requests::dispatch(self, None, caller, request).await
     }
 
     async fn for_ticket(

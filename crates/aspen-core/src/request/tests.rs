@@ -67,6 +67,16 @@ fn backup_requests_are_pinned() {
     let (leases, revision) = (vec![crate::LeaseId::new(5)], crate::Revision::new(6));
     let request = super::backup::GetGrantedTtls { group, leases, revision };
     pin(&request, &[9, 4, 1, 1, 5, 6], &vec![Some(7)], &[1, 1, 7]);
+    let request = super::backup::GetAgedTtls { group, leases: request.leases };
+    pin(&request, &[41, 3, 1, 1, 5], &vec![Some(7)], &[1, 1, 7]);
+}
+
+#[test]
+fn commit_requests_are_pinned() {
+    let (key, expected) = (crate::Key::try_from("k").unwrap(), crate::Revision::new(7));
+    let reads = vec![crate::ReadConflict::Key { key, expected }];
+    let request = commit::ValidateNow { group: GroupId::from_raw(1), reads };
+    pin(&request, &[45, 6, 1, 1, 0, 1, b'k', 7], &Some(crate::Validation::Unchanged), &[1, 0]);
 }
 
 #[test]
@@ -250,4 +260,34 @@ fn transfers_are_pinned() {
     let repair = RepairProgress { group: GroupId::META, received_bytes: 4, total_bytes: 5 };
     let node = NodeTransfers { node: NodeId::new(2), backup_bytes: Some(3), repair: Some(repair) };
     pin(&GetTransfers, &[38, 0], &vec![node], &[1, 2, 1, 3, 1, 0, 4, 5]);
+}
+
+#[test]
+fn sql_statements_are_pinned() {
+    use super::sql::{SqlPage, SqlPaging, SqlPosition, SqlStatement};
+    use crate::{Revision, SqlReply, SqlRequest, SqlValue};
+
+    let revision = Revision::new(4);
+    let position = SqlPosition {
+        revisions: vec![revision],
+        offset: 5,
+        checksum: Some(6),
+        added_columns: vec![("t".into(), "c".into())],
+        node: None,
+    };
+    let request = SqlRequest { rows_max: 2, timeout_ms: 3, ..SqlRequest::new("q") };
+    let mut statement = SqlStatement::new(
+        request,
+        "n".into(),
+        crate::SqlParameters::named([("p", SqlValue::Null)]),
+    );
+    statement.paging = SqlPaging::Streaming;
+    let reply = SqlReply { revision, columns: vec![], rows: vec![], truncated: true };
+    let page = SqlPage { reply, warnings: vec!["w".into()], next: Some(position) };
+    pin(
+        &statement,
+        &[44, 15, 1, b'q', 2, 3, 0, 1, b'n', 1, 1, 1, b'p', 0, 0, 2, 0],
+        &Ok(Some(page)),
+        &[0, 1, 4, 0, 0, 1, 1, 1, b'w', 1, 1, 4, 5, 1, 6, 1, 1, b't', 1, b'c', 0],
+    );
 }

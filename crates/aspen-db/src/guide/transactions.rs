@@ -94,6 +94,7 @@
 //! The first read is linearizable and fixes the transaction's *read revision*. Later reads see the
 //! state at that revision, regardless of concurrent commits. A write-only transaction needs no read
 //! revision and takes a single round trip. With several shards, each has its own read revision.
+//! Read keys with one `get_many` where you can: it asks all their shards in a single round trip.
 //!
 //! A `RangeQuery` consists of a range, an order (`reverse()`), a limit on the total number of
 //! results (`limit(n)`) and a page size (`page(n)`, 1,000 by default and at most 10,000). Pages are

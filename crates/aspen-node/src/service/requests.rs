@@ -5,8 +5,9 @@ use aspen_core::request::access::{
     GetCookies, IssueTicket, ListTickets, ReissueTicket, RevokeTicket,
 };
 use aspen_core::request::backup::{
-    GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
+    GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
 };
+use aspen_core::request::commit::ValidateNow;
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
 use aspen_core::request::credentials::{
     GetCredentials, GetCredentialsRevision, RestoreCredentials,
@@ -19,6 +20,7 @@ use aspen_core::request::health::{GetAilments, GetLeader};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
+use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::transfers::GetTransfers;
 use aspen_core::request::upgrade::{
     FinishUpgrade, GetBuildInfo, GetUpgradeStatus, RequireCapabilities,
@@ -29,7 +31,9 @@ use aspen_core::{Caller, ErrorKind, KeyRange, ReadError, Rights, codec, runtime}
 
 use super::named_ticket::NamedTicket;
 use super::scope::Touches;
-use super::{UNNAMED, backup, checks, credentials, replication, rights, tickets, transfers};
+use super::{
+    Service, UNNAMED, backup, checks, credentials, replication, rights, tickets, transfers,
+};
 use crate::core::Core;
 use crate::etcd::keyspace;
 use crate::{contention, integrity, metrics, resize, upgrade, watches};
@@ -38,15 +42,17 @@ use crate::{contention, integrity, metrics, resize, upgrade, watches};
 macro_rules! handlers {
     ($($request:ty => $handler:path,)+) => {
         #[cfg(test)]
-        const SPECS: &[RequestSpec] = &[GetReadableRanges::SPEC, $(<$request>::SPEC),+];
+        const SPECS: &[RequestSpec] =
+            &[GetReadableRanges::SPEC, SqlStatement::SPEC, $(<$request>::SPEC),+];
 
         /// Handles one request.
         pub(super) async fn dispatch(
-            core: &Core,
+            service: &Service,
             ticket: Option<&NamedTicket>,
             caller: Caller,
             request: EncodedRequest,
         ) -> EncodedResponse {
+            let core: &Core = &service.core;
             $(if request.id() == <$request>::SPEC.id {
                 let handle = |decoded| $handler(core, caller, decoded);
                 return Box::pin(serve::<$request, _>(core, ticket, caller, &request, handle)).await;
@@ -54,6 +60,11 @@ macro_rules! handlers {
             // The only request that is about the caller's ticket.
             if request.id() == GetReadableRanges::SPEC.id {
                 let handle = |GetReadableRanges| std::future::ready(Ok(readable_ranges(ticket)));
+                return Box::pin(serve(core, ticket, caller, &request, handle)).await;
+            }
+            // The only request that reads through the node's own client.
+            if request.id() == SqlStatement::SPEC.id {
+                let handle = |statement| super::all_shards_sql::statement(service, statement);
                 return Box::pin(serve(core, ticket, caller, &request, handle)).await;
             }
             Err(RequestError::unsupported())
@@ -71,6 +82,7 @@ handlers! {
     GetConsistentRevisions => backup::consistent_revisions,
     GetRestoringGroups => backup::restoring_groups,
     GetGrantedTtls => backup::granted_ttls,
+    GetAgedTtls => backup::aged_ttls,
     GetBackupJob => backup::job,
     GetTransfers => transfers::report,
     GetCredentialsRevision => credentials::revision,
@@ -101,6 +113,7 @@ handlers! {
     GetGrowth => resize::auto::status,
     DefragmentEtcd => super::data::defragment_etcd,
     TakeSnapshot => super::shared_snapshots::take,
+    ValidateNow => super::unlogged_reads::validate_now,
 }
 
 fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use aspen_core::KeyRange;
 use aspen_core::request::{
-    Request, access, backup, contention, credentials, etcd, growth, health, integrity, replication,
-    snapshot, transfers, upgrade, watch,
+    Request, access, backup, commit, contention, credentials, etcd, growth, health, integrity,
+    replication, snapshot, sql, transfers, upgrade, watch,
 };
 use aspen_core::turn::Footprint;
+use aspen_core::{KeyRange, ReadConflict};
 use aspen_net::Ticket;
 
 use super::{Scope, Verdict};
@@ -18,9 +18,11 @@ pub(in crate::service) enum Target<'a> {
     Keys(&'a KeyRange),
     Ranges(&'a [KeyRange]),
     Footprint(&'a Footprint),
+    Reads(&'a [ReadConflict]),
     /// A named ticket.
     Ticket(&'a str),
     NewTicket(&'a access::IssueTicket),
+    Sql,
     Cluster,
 }
 
@@ -47,9 +49,12 @@ targets! {
     contention::GetContendedKeys => |request| Target::Keys(&request.range);
     backup::GetConsistentRevisions => |request| Target::Keys(&request.range);
     snapshot::TakeSnapshot => |request| Target::Ranges(&request.ranges);
+    commit::ValidateNow => |request| Target::Reads(&request.reads);
+    sql::SqlStatement => |_| Target::Sql;
     snapshot::GetReadableRanges => |_| Target::Caller;
     backup::GetBackupJob, credentials::GetCredentialsRevision, credentials::GetCredentials,
-    credentials::RestoreCredentials, transfers::GetTransfers => |_| Target::Cluster;
+    credentials::RestoreCredentials, transfers::GetTransfers, backup::GetAgedTtls
+        => |_| Target::Cluster;
     access::IssueTicket => |request| Target::NewTicket(request);
     access::ReissueTicket, access::RevokeTicket => |request| Target::Ticket(&request.name);
     access::ListTickets, access::GetCookies, backup::GetRestoringGroups, backup::GetGrantedTtls,
@@ -66,8 +71,10 @@ impl Scope {
     pub(in crate::service) fn check_target(&self, target: Target<'_>) -> Verdict {
         match target {
             Target::Caller => Ok(()),
+            Target::Sql => Err(self.excludes("SQL")),
             Target::Keys(range) => self.check_range(range),
             Target::Ranges(ranges) => ranges.iter().try_for_each(|range| self.check_range(range)),
+            Target::Reads(reads) => reads.iter().try_for_each(|read| self.check_read(read)),
             Target::Footprint(footprint) => {
                 footprint.keys().try_for_each(|key| self.check_key(key))?;
                 footprint.ranges().try_for_each(|range| self.check_range(range))
@@ -88,9 +95,13 @@ impl fmt::Display for Target<'_> {
             Self::NewTicket(access::IssueTicket { name, id, rights, prefixes, .. }) => {
                 write!(f, " {}", Ticket::redact(&format!("{name} {id} {rights:?} {prefixes:?}")))
             }
-            Self::Caller | Self::Keys(_) | Self::Ranges(_) | Self::Footprint(_) | Self::Cluster => {
-                Ok(())
-            }
+            Self::Caller
+            | Self::Keys(_)
+            | Self::Ranges(_)
+            | Self::Footprint(_)
+            | Self::Reads(_)
+            | Self::Sql
+            | Self::Cluster => Ok(()),
         }
     }
 }
