@@ -44,6 +44,7 @@
 //! * [`coordination`]: locks with fencing tokens, elections, barriers, semaphores, counters,
 //!   sequences, queues and rate limiters.
 //! * [`table`]: untyped access to the typed tables of `aspen-db`.
+//! * [`feed`]: resumable change feeds.
 //! * [`sql`]: collections and typed tables as SQL tables.
 //!
 //! Data models, each behind a feature that is enabled by default:
@@ -75,9 +76,11 @@ mod boxed;
 pub mod coordination;
 pub mod directory;
 mod error_conversions;
+pub mod feed;
 mod models;
 mod names;
 mod namespace;
+pub mod number;
 mod removal_progress;
 pub mod sql;
 pub mod subspace;

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use aspen_core::InvalidRequest;
+use aspen_core::{InvalidRequest, Key};
 use bytes::Bytes;
 
 /// Leaves room for each layer's own prefix within that layer's limit.
@@ -30,6 +30,29 @@ impl Namespace {
     pub fn join(&self, rest: impl AsRef<[u8]>) -> Bytes {
         [&self.0, rest.as_ref()].concat().into()
     }
+
+    /// Returns whether a key or prefix lies within this namespace, or one nested in it.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        key.starts_with(&self.0)
+    }
+
+    /// Returns whether a key is another namespace's table entry, or part of its directory of
+    /// collections.
+    pub fn is_foreign(&self, key: &Key) -> bool {
+        let bytes = key.as_bytes();
+        !self.contains(bytes) && (crate::table::is_entry_key(key) || is_directory_node(bytes))
+    }
+}
+
+/// A node's key is the namespace, `0xfe`, and a packed prefix that starts with the namespace again.
+fn is_directory_node(key: &[u8]) -> bool {
+    (0..key.len().min(NAMESPACE_BYTES_MAX + 1)).any(|at| {
+        let (namespace, rest) = key.split_at(at);
+        rest.strip_prefix(b"\xfe\x01").is_some_and(|packed| {
+            // Packing escapes a zero byte.
+            packed.starts_with(namespace.split(|byte| *byte == 0).next().unwrap_or_default())
+        })
+    })
 }
 
 impl FromStr for Namespace {

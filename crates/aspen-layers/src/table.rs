@@ -40,6 +40,18 @@ impl TableKeys {
     }
 }
 
+/// Returns whether a stored key has the form of a table's entry, in any namespace.
+pub fn is_entry_key(key: &Key) -> bool {
+    let key = key.as_bytes();
+    let names = (0..key.len()).filter_map(|at| key[at..].strip_prefix(b"table/"));
+    let mut elements = names.filter_map(|name| name.splitn(2, |byte| *byte == b'/').nth(1));
+    // Some type codes are printable, so text can happen to look like a float or a UUID.
+    elements.any(|element| {
+        (element.len() == 1 || !crate::number::is_text(element))
+            && crate::tuple::unpack::<(Element,)>(element).is_ok()
+    })
+}
+
 /// Returns the names of the tables that have entries, in order.
 ///
 /// # Errors

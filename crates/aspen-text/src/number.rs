@@ -1,43 +1,16 @@
 //! Numbers in values: decimal text, or the 64 bits that atomic operations change.
 
 use aspen_core::LeaseId;
+pub use aspen_layers::number::{counter, decimal, is_text, number};
 
 /// The largest number that is shown to people in place of its bytes. Eight bytes that mean
 /// something else, as a float or a hash, are nearly always larger.
 const SHOWN_MAX: u64 = 1 << 48;
 
-/// Whether people have written these bytes: UTF-8 with no control characters but white space, and
-/// not that alone.
-pub fn is_text(bytes: &[u8]) -> bool {
-    let is_typed = |c: char| !c.is_control() || c.is_ascii_whitespace();
-    let text = std::str::from_utf8(bytes).ok();
-    text.is_some_and(|text| !text.trim().is_empty() && text.chars().all(is_typed))
-}
-
-/// The number in eight bytes, little-endian, unless they are text: a counter with only printable
-/// bytes would have passed 2^61.
-pub fn counter(bytes: &[u8]) -> Option<i64> {
-    let number = i64::from_le_bytes(bytes.try_into().ok()?);
-    (!is_text(bytes)).then_some(number)
-}
-
 /// A counter as people read it.
 pub fn counter_text(bytes: &[u8]) -> Option<String> {
     let number = counter(bytes).filter(|number| number.unsigned_abs() < SHOWN_MAX)?;
     Some(format!("{number} (number)"))
-}
-
-/// A whole number written as Rust writes it (`007` is a name), and the line end behind it.
-pub fn decimal(bytes: &[u8]) -> Option<(i128, &str)> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let digits = text.trim_end_matches(['\r', '\n']);
-    let number: i128 = digits.parse().ok()?;
-    (number.to_string() == digits).then_some((number, &text[digits.len()..]))
-}
-
-/// The number that a value holds in either form.
-pub fn number(bytes: &[u8]) -> Option<i128> {
-    counter(bytes).map(i128::from).or_else(|| decimal(bytes).map(|(number, _)| number))
 }
 
 /// Parses a lease's id, also in the quotes that it has in JSON.

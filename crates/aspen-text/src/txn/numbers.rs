@@ -12,6 +12,7 @@ use aspen_core::{
     AtomicOperation, Key, KeyRange, Operation, ReadConflict, ReadReply, Revision,
     TRANSACTION_OPERATIONS_MAX, Transaction, Value,
 };
+use aspen_layers::table::is_entry_key;
 
 use crate::{number, text};
 
@@ -64,9 +65,11 @@ impl Fitted {
         let (success, success_refused) = branch(&transaction.success);
         let (failure, failure_refused) = branch(&transaction.failure);
         let compares = transaction.compares.clone();
-        let rest = compares.len() + success.len() + failure.len();
-        let read_conflicts =
+        let rest =
+            transaction.read_conflicts.len() + compares.len() + success.len() + failure.len();
+        let mut read_conflicts =
             conflicts(keys, found, TRANSACTION_OPERATIONS_MAX.saturating_sub(rest));
+        read_conflicts.extend_from_slice(&transaction.read_conflicts);
         let transaction = Transaction { compares, read_conflicts, success, failure };
         Self { transaction, success_refused, failure_refused }
     }
@@ -97,7 +100,7 @@ fn fit(operations: &[Operation], mut values: Values) -> Result<Vec<Operation>, S
         let operation = match changed_number(operation) {
             Some((key, change)) => {
                 let current = values.get(key).and_then(Option::as_ref);
-                let change = fit_change(change, current).map_err(|problem| {
+                let change = fit_change(key, change, current).map_err(|problem| {
                     let key = text::escape(key.as_bytes());
                     format!(
                         "nothing was written, because the value of {key} is not a number: {problem}"
@@ -136,10 +139,18 @@ fn follow(operation: &Operation, values: &mut Values) {
 
 /// An operation with the effect that a change has on the number of a value.
 fn fit_change(
+    key: &Key,
     change: &AtomicOperation,
     current: Option<&Value>,
 ) -> Result<AtomicOperation, String> {
-    let Some(current) = current.map(Value::as_bytes) else { return Ok(change.clone()) };
+    let Some(current) = current.map(Value::as_bytes) else {
+        // A table holds JSON. Each of these operations sets a missing key to its operand.
+        let start = if matches!(change, AtomicOperation::Min(_)) { i128::MAX } else { 0 };
+        return match changed_decimal(change, start).filter(|_| is_entry_key(key)) {
+            Some(number) => replacement(&[], number.to_string().as_bytes()),
+            None => Ok(change.clone()),
+        };
+    };
     if let Some((number, line_end)) = number::decimal(current) {
         let changed =
             changed_decimal(change, number).ok_or_else(|| format!("{number} is too large"))?;

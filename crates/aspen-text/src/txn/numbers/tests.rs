@@ -38,6 +38,23 @@ fn a_number_keeps_the_form_that_it_has() {
 }
 
 #[test]
+fn only_a_new_table_entry_becomes_json() {
+    let five = Value::new(5_u64.to_le_bytes().to_vec()).unwrap();
+    for operation in [AtomicOperation::Add, AtomicOperation::Max, AtomicOperation::Min] {
+        let created = |key: &str| {
+            let change = fit_change(&Key::try_from(key).unwrap(), &operation(five.clone()), None);
+            change.unwrap().apply(None).unwrap()
+        };
+        for entry in ["table/t/\x02a/b\0", "app/table/t/\x15\x01", "timetable/table/t/'"] {
+            assert_eq!(created(entry).as_bytes(), b"5", "{entry:?}");
+        }
+        for plain in ["table/t", "table/t/", "table/t/seats", "table/t/00000000000000001"] {
+            assert_eq!(created(plain), five, "{plain:?}");
+        }
+    }
+}
+
+#[test]
 fn what_is_no_number_is_refused() {
     for value in ["five", "1.50", "007", "1 2", "a text of more than eight bytes"] {
         let problem = changed(Some(value.as_bytes()), "add n 1").unwrap_err();

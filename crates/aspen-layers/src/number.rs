@@ -1,0 +1,100 @@
+//! Counters: JSON integers in tables, and decimal text or 64 bits in plain keys.
+
+use aspen_core::{InvalidRequest, Key, Value};
+use aspen_txn::{Transaction, TransactionError};
+
+/// Whether people have written these bytes: UTF-8 with no control characters but white space, and
+/// not that alone.
+pub fn is_text(bytes: &[u8]) -> bool {
+    let is_typed = |c: char| !c.is_control() || c.is_ascii_whitespace();
+    let text = std::str::from_utf8(bytes).ok();
+    text.is_some_and(|text| !text.trim().is_empty() && text.chars().all(is_typed))
+}
+
+/// The number in eight bytes, little-endian, unless they are text: a counter with only printable
+/// bytes would have passed 2^61.
+pub fn counter(bytes: &[u8]) -> Option<i64> {
+    let number = i64::from_le_bytes(bytes.try_into().ok()?);
+    (!is_text(bytes)).then_some(number)
+}
+
+/// A whole number written as Rust writes it (`007` is a name), and the line end behind it.
+pub fn decimal(bytes: &[u8]) -> Option<(i128, &str)> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let digits = text.trim_end_matches(['\r', '\n']);
+    let number: i128 = digits.parse().ok()?;
+    (number.to_string() == digits).then_some((number, &text[digits.len()..]))
+}
+
+/// The number that a value holds in either form.
+pub fn number(bytes: &[u8]) -> Option<i128> {
+    counter(bytes).map(i128::from).or_else(|| decimal(bytes).map(|(number, _)| number))
+}
+
+/// Returns the integer that a key's value holds as decimal text, or in up to 64 little-endian bits.
+///
+/// # Errors
+/// If the value is anything else.
+pub fn integer_in(key: &Key, value: &[u8]) -> Result<i64, InvalidRequest> {
+    let mut bits = [0; size_of::<i64>()];
+    if value.len() <= bits.len() && !is_text(value) {
+        bits[..value.len()].copy_from_slice(value);
+        return Ok(i64::from_le_bytes(bits));
+    }
+    let integer = decimal(value).and_then(|(number, _)| number.try_into().ok());
+    integer.ok_or_else(|| InvalidRequest::new(format!("key {key} does not hold a 64-bit integer")))
+}
+
+/// Adds to the JSON integer in a table entry, and returns the sum. A missing entry counts as 0, and
+/// the TTL is kept. Additions to one key in one transaction must not run concurrently.
+///
+/// # Errors
+/// If the value or the sum is not a 64-bit integer, or the read fails.
+pub async fn add_to_entry(
+    tx: &Transaction,
+    key: &Key,
+    delta: i64,
+) -> Result<i64, TransactionError> {
+    let sum = sum(key, tx.get(key).await?.as_ref(), delta)?;
+    overwrite(tx, key.clone(), Value::new(sum.to_string().into_bytes())?)?;
+    Ok(sum)
+}
+
+/// Like [`add_to_entry`], for a plain key. Decimal text stays text, and a new key gets 64 bits.
+///
+/// # Errors
+/// As [`add_to_entry`].
+pub async fn add_to_key(tx: &Transaction, key: &Key, delta: i64) -> Result<i64, TransactionError> {
+    if crate::table::is_entry_key(key) {
+        return add_to_entry(tx, key, delta).await;
+    }
+    let current = tx.get(key).await?;
+    let sum = sum(key, current.as_ref(), delta)?;
+    let value = match current.as_ref().and_then(|value| decimal(value.as_bytes())) {
+        Some((_, line_end)) => format!("{sum}{line_end}").into_bytes(),
+        // These bits would be read back as text.
+        None if is_text(&sum.to_le_bytes()) => sum.to_string().into_bytes(),
+        None => sum.to_le_bytes().to_vec(),
+    };
+    overwrite(tx, key.clone(), Value::new(value)?)?;
+    Ok(sum)
+}
+
+/// Sets the value of a key. Unlike a put, this keeps its TTL or lease.
+///
+/// # Errors
+/// If the transaction has finished, or exceeds a limit.
+pub fn overwrite(tx: &Transaction, key: Key, value: Value) -> Result<(), TransactionError> {
+    tx.set_with_expiry(key, value, aspen_core::expiry::Expiry::Keep)
+}
+
+/// Adds to the integer in a key's value, which is 0 if the key is missing.
+///
+/// # Errors
+/// If the value or the sum is not a 64-bit integer.
+pub fn sum(key: &Key, current: Option<&Value>, delta: i64) -> Result<i64, InvalidRequest> {
+    let current = current.map_or(Ok(0), |value| integer_in(key, value.as_bytes()))?;
+    current.checked_add(delta).ok_or_else(|| {
+        InvalidRequest::new(format!("adding {delta} to {current} in key {key} overflows 64 bits"))
+    })
+}
