@@ -5,26 +5,15 @@ use aspen_layers::index::Placement;
 use aspen_layers::query::{AccessPath, Explanation, IndexPath, OrderSource, Query};
 use serde_json::{Value as Json, json};
 
-/// Parses a filter, and the fields to sort by, each with an optional `:asc` or `:desc`.
+/// Parses a filter, and the fields to sort by; see [`Query::order_by`].
 pub fn parse_query(text: Option<&str>, order_by: &[String]) -> Result<Query, DocumentError> {
     let query = Query::new(text.map(filter).transpose()?.unwrap_or_default());
-    Ok(order_by.iter().fold(query, |query, field| match field.strip_suffix(":desc") {
-        Some(field) => query.descending(field),
-        None => query.ascending(field.strip_suffix(":asc").unwrap_or(field)),
-    }))
+    Ok(order_by.iter().fold(query, |query, field| query.order_by(field)))
 }
 
 /// Parses `local`, `local:8` or `global`.
 pub fn parse_placement(text: &str) -> Result<Placement, String> {
-    match text.split_once(':') {
-        None if text == "global" => Ok(Placement::Global),
-        None if text == "local" => Ok(Placement::default()),
-        Some(("local", number)) => match number.parse() {
-            Ok(partitions) => Ok(Placement::Local { partitions }),
-            Err(_) => Err(format!("{number:?} is not a valid number of partitions")),
-        },
-        _ => Err("expected local, local:N or global".to_owned()),
-    }
+    text.parse()
 }
 
 /// Converts a query plan to JSON.

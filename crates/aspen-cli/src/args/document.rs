@@ -132,9 +132,13 @@ pub(crate) struct DocQueryArgs {
     pub(crate) collection: String,
     /// The filter (default: all documents).
     pub(crate) filter: Option<String>,
-    /// Sort by this field, or use `FIELD:desc` for descending order. Can be repeated.
+    /// Sort by this field, or use `FIELD:desc` or `--order-by=-FIELD` for descending order. Can be
+    /// repeated.
     #[arg(long, value_name = "FIELD")]
     pub(crate) order_by: Vec<String>,
+    /// Use this index, and fail if it cannot serve the query.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) index: Option<String>,
     /// Return only these fields instead of whole documents, such as a,b.c
     #[arg(long, value_name = "FIELDS", value_delimiter = ',')]
     pub(crate) fields: Vec<String>,

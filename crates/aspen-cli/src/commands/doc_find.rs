@@ -55,6 +55,16 @@ pub(super) fn query(args: &DocQueryArgs) -> Result<Query, CliError> {
     Ok(parse_query(args.filter.as_deref(), &args.order_by)?)
 }
 
+/// Opens the collection of a query, limited to the index that it names.
+pub(super) async fn open_queried(
+    database: &Database,
+    namespace: &Namespace,
+    args: &DocQueryArgs,
+) -> Result<Collection, CliError> {
+    let documents = open(database, namespace, &args.collection).await?;
+    Ok(args.index.as_ref().map(|name| documents.using_index(name)).unwrap_or(documents))
+}
+
 fn predicate(text: Option<&str>) -> Result<Predicate, CliError> {
     Ok(text.map(filter).transpose()?.unwrap_or_default())
 }
@@ -65,7 +75,7 @@ pub(super) async fn find(
     args: FindArgs,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let documents = open(database, namespace, &args.query.collection).await?;
+    let documents = open_queried(database, namespace, &args.query).await?;
     let mut query = query(&args.query)?;
     let snapshot = documents.snapshot().await?;
     if args.count {

@@ -11,7 +11,7 @@ use aspen_text::documents::explanation_json;
 use serde_json::{Value as Json, json};
 
 use super::doc::open;
-use super::doc_find::query;
+use super::doc_find::{open_queried, query};
 use super::operations::with_progress;
 use crate::args::document::{ExplainArgs, IndexCommand, IndexCreateArgs};
 use crate::exit::CliError;
@@ -231,7 +231,7 @@ pub(super) async fn explain(
     output: &mut Output,
 ) -> Result<(), CliError> {
     let database = Database::new(store);
-    let documents = open(&database, namespace, &args.query.collection).await?;
+    let documents = open_queried(&database, namespace, &args.query).await?;
     let mut query = query(&args.query)?;
     query.limit = args.limit;
     let snapshot = documents.snapshot().await?;

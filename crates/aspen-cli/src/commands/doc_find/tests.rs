@@ -46,3 +46,10 @@ async fn documents_that_are_not_shown_are_told() {
         }
     }
 }
+
+#[tokio::test]
+async fn both_spellings_of_a_descending_order_are_obeyed() {
+    for order in ["-name", "name:desc"] {
+        assert_eq!(found(&format!("--ids-only --order-by={order}")).await.0, "c\nb\na\n");
+    }
+}

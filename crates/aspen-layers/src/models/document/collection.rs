@@ -19,6 +19,8 @@ use crate::subspace::Subspace;
 #[derive(Clone)]
 pub struct Collection {
     inner: Arc<Inner>,
+    /// The index that queries must use.
+    pub(super) named_index: Option<String>,
 }
 
 struct Inner {
@@ -92,7 +94,7 @@ impl Collection {
         let opened = Box::pin(OpenedCollection::newest(intent, database, subspace)).await?;
         let (database, subspace) = (database.clone(), subspace.clone());
         let inner = Inner { database, subspace, opened: Mutex::new(Arc::new(opened)) };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), named_index: None })
     }
 
     /// The database that it is part of.
@@ -150,6 +152,26 @@ impl Collection {
         database.run(changed).await?;
         self.refresh().await?;
         Ok(())
+    }
+
+    /// Sets or removes the schema. Existing documents are checked only when they are written again.
+    ///
+    /// # Errors
+    /// As [`Collection::change_options`].
+    pub async fn set_schema(&self, schema: Option<serde_json::Value>) -> Result<(), DocumentError> {
+        self.change_options(|options| {
+            options.schema.clone_from(&schema);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns a handle whose queries use this index or fail; see
+    /// [`crate::index::Collection::using_index`].
+    #[must_use]
+    #[doc(alias = "hint")]
+    pub fn using_index(&self, name: impl Into<String>) -> Self {
+        Self { inner: self.inner.clone(), named_index: Some(name.into()) }
     }
 
     pub(crate) fn opened(&self) -> Arc<OpenedCollection> {

@@ -4,6 +4,7 @@ use aspen_core::KeyRange;
 use aspen_txn::{Database, RangeQuery, Transaction};
 
 use super::field_recorder::FieldRecorder;
+use super::metadata::Metadata;
 use super::{Collection, CollectionOptions, DocumentError};
 use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
@@ -52,7 +53,9 @@ impl Collections {
         let create = async |tx: Transaction| {
             let directory = match self.directories.create(&tx, &path, LAYER).await {
                 Err(DirectoryError::Exists { path }) => {
-                    return Err(DocumentError::CollectionExists { name: path.join("/") });
+                    let is_dropping = self.is_dropping(&tx, &path).await?;
+                    let name = if is_dropping { dropping(&path) } else { path.join("/") };
+                    return Err(DocumentError::CollectionExists { name });
                 }
                 created => created?,
             };
@@ -78,10 +81,18 @@ impl Collections {
         let directory = database.run(async |tx| self.directory(&tx, &path).await).await?;
         match Collection::open(database, directory.subspace()).await {
             Err(DocumentError::NoCollection { .. }) => {
-                Err(DocumentError::NoCollection { name: path.join("/") })
+                Err(DocumentError::NoCollection { name: dropping(&path) })
             }
             opened => opened,
         }
+    }
+
+    /// Returns whether a drop has removed the collection's metadata, but not yet its directory.
+    #[boxed]
+    async fn is_dropping(&self, tx: &Transaction, path: &[String]) -> Result<bool, DocumentError> {
+        let directory = self.directories.open(tx, path, b"").await?;
+        let metadata = Metadata::key(directory.subspace())?;
+        Ok(directory.layer() == LAYER && tx.get(&metadata).await?.is_none())
     }
 
     /// Opens a collection without writing anything.
@@ -291,6 +302,35 @@ impl Collections {
     }
 }
 
+/// Names a collection whose drop is running or was interrupted, for an error.
+fn dropping(path: &[String]) -> String {
+    format!("{} (its drop is unfinished; drop it again to finish)", path.join("/"))
+}
+
 fn names(path: impl IntoIterator<Item: AsRef<str>>) -> Vec<String> {
     path.into_iter().map(|name| name.as_ref().to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use aspen_core::MemoryStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn errors_name_an_interrupted_drop() {
+        let database = Database::new(Arc::new(MemoryStore::new()));
+        let collections = Collections::default();
+        let create = || collections.create(&database, ["c"], CollectionOptions::default());
+        let created = create().await.unwrap();
+        assert_eq!(create().await.unwrap_err().to_string(), "collection c already exists");
+        database.run(async |tx| Collection::close_in(&tx, created.subspace()).await).await.unwrap();
+        for refused in [create().await, collections.open(&database, ["c"]).await] {
+            assert!(refused.unwrap_err().to_string().contains("drop it again"));
+        }
+        collections.drop(&database, ["c"]).await.unwrap();
+        create().await.unwrap();
+    }
 }

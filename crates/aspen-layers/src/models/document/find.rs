@@ -4,9 +4,10 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value;
 
+use super::codec::DocumentCodec;
 use super::field::{json_path, normalized_test};
 use super::{Collection, Document, DocumentError, DocumentId, JsonPath, Located};
-use crate::index::Reader;
+use crate::index::{self, Intent, Reader};
 use crate::query::{Cursor, Explanation, Predicate, Query};
 use crate::tuple::Element;
 
@@ -37,7 +38,7 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Found<Document>, DocumentError> {
-        let found = self.opened().records.find(reader, normalized_query(query.into())?).await?;
+        let found = self.queried().await?.find(reader, normalized_query(query.into())?).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), body)| async move { Document::read(id, body) }).boxed())
     }
@@ -55,7 +56,7 @@ impl Collection {
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Found<(DocumentId, Vec<Value>)>, DocumentError> {
         let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        let found = self.opened().records.select(reader, query, fields).await?;
+        let found = self.queried().await?.select(reader, query, fields).await?;
         let found = found.map_err(DocumentError::from);
         Ok(found.and_then(|((id,), fields)| async move { selected(id, fields) }).boxed())
     }
@@ -71,7 +72,7 @@ impl Collection {
         fields: impl IntoIterator<Item: AsRef<str>>,
     ) -> Result<Explanation, DocumentError> {
         let (query, fields) = (normalized_query(query.into())?, json_paths(fields)?);
-        Ok(self.opened().records.explain_select(reader, query, fields).await?)
+        Ok(self.queried().await?.explain_select(reader, query, fields).await?)
     }
 
     /// Finds a page of up to `size` documents: the first page, or the one after a cursor. All pages
@@ -88,7 +89,7 @@ impl Collection {
         cursor: Option<&Cursor>,
     ) -> Result<DocumentPage, DocumentError> {
         let query = normalized_query(query.into())?;
-        let page = self.opened().records.page(query, size, cursor).await?;
+        let page = self.queried().await?.page(query, size, cursor).await?;
         let documents = page.records.into_iter().map(|((id,), body)| Document::read(id, body));
         Ok(DocumentPage { documents: documents.collect::<Result<_, _>>()?, cursor: page.cursor })
     }
@@ -102,7 +103,7 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<u64, DocumentError> {
-        Ok(self.opened().records.count(reader, normalized_query(query.into())?).await?)
+        Ok(self.queried().await?.count(reader, normalized_query(query.into())?).await?)
     }
 
     /// Explains how [`Collection::find`] executes a query.
@@ -114,7 +115,7 @@ impl Collection {
         reader: impl Into<Reader>,
         query: impl Into<Query>,
     ) -> Result<Explanation, DocumentError> {
-        Ok(self.opened().records.explain(reader, normalized_query(query.into())?).await?)
+        Ok(self.queried().await?.explain(reader, normalized_query(query.into())?).await?)
     }
 
     /// Runs a JSONPath query on the documents that a query finds; documents without a match are
@@ -139,6 +140,17 @@ impl Collection {
             std::future::ready(found)
         });
         Ok(located.boxed())
+    }
+
+    /// Returns the records, limited to the named index if there is one.
+    async fn queried(&self) -> Result<index::Collection<DocumentCodec>, DocumentError> {
+        let mut opened = self.opened();
+        let Some(name) = &self.named_index else { return Ok(opened.records.clone()) };
+        // Another client may have added it.
+        if opened.metadata.options.indexes.iter().all(|index| index.name != *name) {
+            opened = self.refresh_for(Intent::Read).await?;
+        }
+        Ok(opened.records.using_index(name))
     }
 }
 

@@ -4,6 +4,7 @@ use aspen_txn::Transaction;
 use serde_json::Value;
 
 use super::codec::Body;
+use super::metadata::Metadata;
 use super::opened::{DocumentWrite, is_outdated};
 use super::{Collection, Document, DocumentError, DocumentId, Patch};
 use crate::index::Reader;
@@ -174,11 +175,16 @@ impl Collection {
         tx: &Transaction,
         writes: Vec<DocumentWrite<'_>>,
     ) -> Result<Vec<Option<Body>>, DocumentError> {
-        match self.opened().write(tx, &writes).await {
-            Err(DocumentError::Index(error)) if is_outdated(&error) => {
-                self.refresh().await?.write(tx, &writes).await
+        let opened = self.opened();
+        let written = opened.write(tx, &writes).await;
+        let must_repeat = match &written {
+            Err(DocumentError::Index(error)) => is_outdated(error),
+            // The schema is checked first, and another client may have relaxed it.
+            Err(DocumentError::Schema(_)) => {
+                Metadata::read(tx, self.subspace()).await?.generation > opened.metadata.generation
             }
-            written => written,
-        }
+            _ => false,
+        };
+        if must_repeat { self.refresh().await?.write(tx, &writes).await } else { written }
     }
 }

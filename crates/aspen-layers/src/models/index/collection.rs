@@ -25,6 +25,8 @@ use crate::subspace::Subspace;
 /// [`IndexError::UnknownIndex`], since its writes would leave the index out of date.
 pub struct Collection<C: Codec> {
     pub(crate) inner: Arc<CollectionInner<C>>,
+    /// The index that queries must use.
+    pub(crate) named_index: Option<String>,
 }
 
 pub(crate) struct CollectionInner<C: Codec> {
@@ -43,7 +45,7 @@ pub(crate) struct CollectionInner<C: Codec> {
 
 impl<C: Codec> Clone for Collection<C> {
     fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
+        Self { inner: self.inner.clone(), named_index: self.named_index.clone() }
     }
 }
 
@@ -94,7 +96,7 @@ impl<C: Codec> Collection<C> {
             statistics_cache,
             pending_generation: is_pending.then_some(generation),
         };
-        Ok(Self { inner: Arc::new(inner) })
+        Ok(Self { inner: Arc::new(inner), named_index: None })
     }
 
     /// The database that it is part of.

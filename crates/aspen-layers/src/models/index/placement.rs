@@ -39,3 +39,20 @@ impl fmt::Display for Placement {
         }
     }
 }
+
+/// Parses `local`, `local:8` or `global`.
+impl std::str::FromStr for Placement {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once(':') {
+            None if text == "global" => Ok(Self::Global),
+            None if text == "local" => Ok(Self::default()),
+            Some(("local", number)) => match number.parse() {
+                Ok(partitions) => Ok(Self::Local { partitions }),
+                Err(_) => Err(format!("{number:?} is not a valid number of partitions")),
+            },
+            _ => Err("expected local, local:N or global".to_owned()),
+        }
+    }
+}

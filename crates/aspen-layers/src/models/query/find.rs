@@ -35,6 +35,15 @@ pub struct QueryPage<T> {
 }
 
 impl<C: Codec> Collection<C> {
+    /// Returns a handle whose queries use this index, whatever the statistics say. A query fails if
+    /// the index is missing or not built, may lack matching records, or matches neither the filter
+    /// nor the order.
+    #[must_use]
+    #[doc(alias = "hint")]
+    pub fn using_index(&self, name: impl Into<String>) -> Self {
+        Self { inner: self.inner.clone(), named_index: Some(name.into()) }
+    }
+
     /// Finds the records that match.
     ///
     /// # Errors

@@ -63,6 +63,9 @@ pub(crate) async fn plan<C: Codec>(
     let catalogs = inner.catalogs(reader).await?;
     let (mut indexes, mut unused) = (Vec::new(), Vec::new());
     for (at, definition) in inner.indexes.iter().enumerate() {
+        if collection.named_index.as_ref().is_some_and(|name| name != definition.name()) {
+            continue;
+        }
         let stored = catalogs.iter().map(|catalog| {
             let index = catalog.index(definition.name());
             let index = index.filter(|it| it.definition_in(&inner.indexes).is_some());
@@ -102,10 +105,14 @@ impl<C: Codec> Planner<'_, C> {
         let conjuncts = self.query.filter.conjuncts().to_vec();
         let usable = self.usable(&conjuncts)?;
         let rows = self.rows(&usable);
-        let mut choices = vec![self.scan(rows)];
+        let mut choices =
+            Vec::from_iter(self.collection.named_index.is_none().then(|| self.scan(rows)));
         choices.extend(usable.iter().filter_map(|index| self.index(index, rows)));
         choices.extend(self.intersection(&usable));
         choices.extend(self.union(&conjuncts)?);
+        if let Some(name) = self.collection.named_index.as_ref().filter(|_| choices.is_empty()) {
+            return Err(self.refusal(name).into());
+        }
         if let Some(route) = self.route {
             choices.retain(|choice| choice.access.route() == *route);
         }
@@ -121,6 +128,16 @@ impl<C: Codec> Planner<'_, C> {
         let choice = choices.remove(0);
         let Self { query, unused, .. } = self;
         Ok(Plan { query, choice, rows, others: choices, unused })
+    }
+
+    /// Explains why the named index, the only one that was considered, gave no plan.
+    fn refusal(&self, name: &str) -> InvalidRequest {
+        let reason = match self.unused.first() {
+            Some((_, reason)) => reason.as_str(),
+            None if self.indexes.is_empty() => "the collection has no such index",
+            None => "its leading fields match neither the filter nor the order",
+        };
+        InvalidRequest::new(format!("index `{name}` cannot serve the query: {reason}"))
     }
 
     /// The indexes that contain every record that can match.
@@ -218,7 +235,10 @@ impl<C: Codec> Planner<'_, C> {
         // Reading a whole index and looking up each record is worse than a scan, unless the index
         // provides the order.
         let gives_order = !self.query.order.is_empty() && !sorts;
-        if index.found.conditions.is_empty() && !is_covering && !gives_order {
+        // A partial index matches the filter by what it leaves out.
+        let is_named_partial =
+            self.collection.named_index.is_some() && definition.only != Predicate::Everything;
+        if index.found.conditions.is_empty() && !is_covering && !gives_order && !is_named_partial {
             return None;
         }
         let each = if is_covering { 1.0 } else { 1.0 + FETCH_COST };

@@ -57,6 +57,18 @@ impl Query {
         self.ordered(path.into(), true)
     }
 
+    /// Adds a field to the order: `total` or `total:asc` is ascending, and `-total` or `total:desc`
+    /// is descending. With a suffix, a leading `-` is part of the name.
+    pub fn order_by(self, field: &str) -> Self {
+        if let Some(path) = field.strip_suffix(":asc") {
+            return self.ascending(path);
+        }
+        match field.strip_suffix(":desc").or_else(|| field.strip_prefix('-')) {
+            Some(path) => self.descending(path),
+            None => self.ascending(field),
+        }
+    }
+
     /// Limits the number of records.
     pub fn limit(self, limit: u64) -> Self {
         Self { limit: Some(limit), ..self }
