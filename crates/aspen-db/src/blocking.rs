@@ -20,13 +20,16 @@
 //! }
 //!
 //! // Any other operation of the async API:
-//! let jobs = db.as_async().queue("jobs")?;
-//! wait(jobs.send("resize image 7"))?;
+//! let election = db.as_async().election("scheduler")?;
+//! assert!(wait(election.leader())?.is_none());
 //! # Ok(())
 //! # }
 //! ```
 
+mod queue;
 mod table;
+#[cfg(feature = "time-series")]
+mod time_series;
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -36,8 +39,14 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Runtime;
 
-use crate::{Error, ErrorKind, KeyBounds, Result, Rights, Rows, Scan, Watch};
+use crate::{
+    Change, Error, ErrorKind, Expiry, FeedBatch, FeedPosition, KeyBounds, Result, Rights, Rows,
+    Scan, Watch,
+};
+pub use queue::{Message, Queue};
 pub use table::{SnapshotTable, Table, TransactionTable};
+#[cfg(feature = "time-series")]
+pub use time_series::{TimeSeries, TransactionTimeSeries};
 
 /// How many threads run the background work.
 const WORKER_THREADS: usize = 2;
@@ -98,7 +107,7 @@ impl Aspen {
     /// Opens the database in a directory; see [`crate::Aspen::open`].
     #[cfg(feature = "node")]
     pub fn open(dir: impl Into<std::path::PathBuf>) -> Result<Self> {
-        Self::open_with(crate::Aspen::builder(dir))
+        wait(crate::Aspen::open(dir)).map(Self)
     }
 
     /// Opens a database with the options of a builder.
@@ -118,17 +127,34 @@ impl Aspen {
         wait(crate::Aspen::connect(ticket)).map(Self)
     }
 
+    /// See [`crate::Aspen::connect_with_timeout`].
+    pub fn connect_with_timeout(ticket: impl AsRef<str>, timeout: Duration) -> Result<Self> {
+        wait(crate::Aspen::connect_with_timeout(ticket, timeout)).map(Self)
+    }
+
     blocking! { "Aspen":
         fn get(key: impl AsRef<[u8]>) -> Option<Bytes>;
+        fn get_many(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<Option<Bytes>>;
+        fn get_number(key: impl AsRef<[u8]>) -> Option<i64>;
+        fn add(key: impl AsRef<[u8]>, delta: i64) -> i64;
         fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> ();
         fn put_with_ttl(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> ();
         fn put_if_absent(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> bool;
+        fn put_with(
+            key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, expiry: impl Into<Expiry>
+        ) -> ();
+        fn put_if_absent_with(
+            key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, expiry: impl Into<Expiry>
+        ) -> bool;
+        fn ttl(key: impl AsRef<[u8]>) -> Option<Duration>;
+        fn expire(key: impl AsRef<[u8]>, expiry: impl Into<Expiry>) -> bool;
         fn compare_and_swap(
             key: impl AsRef<[u8]>, expected: impl AsRef<[u8]>, value: impl AsRef<[u8]>
         ) -> bool;
         fn delete(key: impl AsRef<[u8]>) -> bool;
         fn delete_prefix(prefix: impl AsRef<[u8]>) -> ();
         fn sql(query: impl Into<String>) -> Rows;
+        fn sql_with(query: impl Into<String>, parameters: impl Into<crate::SqlParameters>) -> Rows;
         fn backup(path: impl AsRef<Path>) -> u64;
         fn backup_with_report(path: impl AsRef<Path>) -> crate::BackupReport;
         fn restore(path: impl AsRef<Path>) -> u64;
@@ -147,9 +173,27 @@ impl Aspen {
         wait(self.0.watch(prefix)).map(Iter)
     }
 
+    /// See [`crate::Aspen::watch_after`].
+    pub fn watch_after(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        position: &FeedPosition,
+    ) -> Result<Iter<Watch<Bytes, Bytes>>> {
+        wait(self.0.watch_after(prefix, position)).map(Iter)
+    }
+
     /// Runs a closure in a transaction; see [`crate::Aspen::transact`].
     pub fn transact<T>(&self, mut body: impl FnMut(Transaction) -> Result<T>) -> Result<T> {
         wait(self.0.transact(|tx| std::future::ready(body(Transaction(tx)))))
+    }
+
+    /// Streams the result of a query; see [`crate::Aspen::sql_pages`].
+    pub fn sql_pages(
+        &self,
+        query: impl Into<String>,
+        parameters: impl Into<crate::SqlParameters>,
+    ) -> Iter<crate::SqlPages> {
+        Iter(self.0.sql_pages(query, parameters))
     }
 
     /// Takes a snapshot; see [`crate::Aspen::snapshot`].
@@ -171,6 +215,11 @@ impl Aspen {
         self.0.namespace(prefix).map(Self)
     }
 
+    /// See [`crate::Aspen::with_timeouts`].
+    pub fn with_timeouts(&self, attempt: Duration, transaction: Duration) -> Result<Self> {
+        self.0.with_timeouts(attempt, transaction).map(Self)
+    }
+
     /// Returns the async handle, whose operations [`wait`] runs.
     pub fn as_async(&self) -> &crate::Aspen {
         &self.0
@@ -184,6 +233,9 @@ pub struct Transaction(crate::Transaction);
 impl Transaction {
     blocking! { "Transaction":
         fn get(key: impl AsRef<[u8]>) -> Option<Bytes>;
+        fn get_many(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<Option<Bytes>>;
+        fn get_number(key: impl AsRef<[u8]>) -> Option<i64>;
+        fn add(key: impl AsRef<[u8]>, delta: i64) -> i64;
     }
 
     /// Sets the value of a key.
@@ -211,6 +263,8 @@ pub struct Snapshot(crate::Snapshot);
 impl Snapshot {
     blocking! { "Snapshot":
         fn get(key: impl AsRef<[u8]>) -> Option<Bytes>;
+        fn get_many(keys: impl IntoIterator<Item: AsRef<[u8]>>) -> Vec<Option<Bytes>>;
+        fn get_number(key: impl AsRef<[u8]>) -> Option<i64>;
     }
 
     scans!();
@@ -241,6 +295,18 @@ impl<K, V> Iter<Scan<K, V>> {
     /// Returns at most `limit` entries.
     pub fn limit(self, limit: u64) -> Self {
         Self(self.0.limit(limit))
+    }
+}
+
+impl<K: 'static, V: 'static> Iter<Watch<K, V>> {
+    /// See [`Watch::next_batch`].
+    pub fn next_batch(&mut self) -> Result<FeedBatch<Change<K, V>>> {
+        wait(self.0.next_batch())
+    }
+
+    /// See [`Watch::position`]. `position` is taken by `Iterator`.
+    pub fn feed_position(&self) -> &FeedPosition {
+        self.0.position()
     }
 }
 

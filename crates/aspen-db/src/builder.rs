@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use aspen_client::{Client, ClientOptions, PeerAddress, Ticket};
 use aspen_core::{ErrorKind, runtime};
 use aspen_node::{DataDirError, Firewall, MemoryNode, Node, NodeBuilder, ReachSetting, StartError};
 use tokio::sync::oneshot;
 
 use crate::embedded::{EmbeddedNode, StoppingOnDrop, is_any_stopping};
 use crate::files::with_file;
+use crate::handle::client_options;
 use crate::sharing::{self, Sharing};
 use crate::{Aspen, Error, Result};
 
@@ -25,13 +27,25 @@ const LOCK_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a killed host may take to release the directory's other locks after the first.
 const HOST_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The settings that the builder's other methods decide.
+const BUILDER_SETTINGS: [&str; 6] = ["id", "dir", "listen", "cookie", "join", "bootstrap"];
+
+/// The settings that only the program `aspen-node` reads.
+const PROGRAM_SETTINGS: [&str; 3] = ["log_filter", "log_format", "otlp_url"];
+
 impl Aspen {
-    /// Opens the database in a directory, creating both if needed. It opens no socket.
+    /// Opens the database in a directory, creating both if needed. It opens no socket. As in
+    /// SQLite, `:memory:` stands for [`Aspen::memory`], unless a directory has that name.
     ///
     /// # Errors
     /// If the directory is in use, is damaged, or belongs to a cluster of several nodes.
     pub async fn open(dir: impl Into<PathBuf>) -> Result<Self> {
-        Self::builder(dir).open().await
+        let dir: PathBuf = dir.into();
+        if is_memory(&dir).await? {
+            Box::pin(Self::memory()).await
+        } else {
+            Self::builder(dir).open().await
+        }
     }
 
     /// Creates an empty database in memory. Its data is lost when it is dropped.
@@ -61,7 +75,14 @@ impl Aspen {
     pub fn builder(dir: impl Into<PathBuf>) -> Builder {
         let dir = dir.into();
         let node = NodeBuilder::new(1, &dir);
-        Builder { node, dir, address: None, joins: false, sharing: Sharing::Exclusive }
+        Builder {
+            node,
+            dir,
+            address: None,
+            joins: false,
+            sharing: Sharing::Exclusive,
+            client: ClientOptions::default(),
+        }
     }
 }
 
@@ -96,6 +117,7 @@ pub struct Builder {
     pub(crate) address: Option<SocketAddr>,
     joins: bool,
     pub(crate) sharing: Sharing,
+    pub(crate) client: ClientOptions,
 }
 
 impl Builder {
@@ -155,6 +177,30 @@ impl Builder {
         Self { sharing: Sharing::Guest, ..self }
     }
 
+    /// Sets how long a request may take with its retries. The default is 10 seconds.
+    pub fn request_timeout(self, timeout: Duration) -> Self {
+        Self { client: client_options(timeout), ..self }
+    }
+
+    /// Changes a setting of the node by its name in `aspen-node`, such as `history_ms`.
+    ///
+    /// # Errors
+    /// If an embedded node has no such setting, or the value has the wrong type.
+    pub fn setting(self, name: &str, value: impl std::fmt::Display) -> Result<Self> {
+        if BUILDER_SETTINGS.contains(&name) {
+            return Err(Error::invalid(format!(
+                "`{name}` follows from the path, `Builder::listen` and `Builder::join`"
+            )));
+        }
+        if PROGRAM_SETTINGS.contains(&name) {
+            return Err(Error::invalid(format!("`{name}` has no effect on an embedded node")));
+        }
+        Ok(Self {
+            node: self.node.setting(name, &value.to_string()).map_err(Error::custom)?,
+            ..self
+        })
+    }
+
     /// Changes any other setting of the node, such as its timeouts or metrics address.
     pub fn configure(self, change: impl FnOnce(NodeBuilder) -> NodeBuilder) -> Self {
         Self { node: change(self.node), ..self }
@@ -173,6 +219,10 @@ impl Builder {
         if self.dir.as_os_str().is_empty() {
             return Err(Error::invalid("the directory path is empty"));
         }
+        if is_memory(&self.dir).await? {
+            return Err(Error::invalid("use `Aspen::memory`, or `./:memory:` for a directory"));
+        }
+        self.client.validate()?;
         // In a task, so that a caller who gives up leaves no half-started node behind.
         let (opened, result) = oneshot::channel();
         let abandoned = StoppingOnDrop::default();
@@ -195,7 +245,20 @@ impl Builder {
             return sharing::open(Self { dir, node, ..self }).await;
         }
         let node = self.serve(is_abandoned).await?;
-        Ok(EmbeddedNode::handle(node.client(), self.address.is_none(), node.shutdown()))
+        if self.client == ClientOptions::default() {
+            return Ok(EmbeddedNode::handle(
+                node.client(),
+                self.address.is_none(),
+                node.shutdown(),
+            ));
+        }
+        let peers = vec![PeerAddress::from(&node.record())];
+        let ticket = Ticket { cluster: node.cluster(), peers, grant: None };
+        let client = Client::over(node.client().channel(), ticket, self.client);
+        Ok(EmbeddedNode::handle(client.clone(), self.address.is_none(), async move {
+            client.close().await;
+            node.shutdown().await;
+        }))
     }
 
     /// Starts the node, and waits until it serves.
@@ -244,6 +307,10 @@ impl Builder {
             }
         }
     }
+}
+
+async fn is_memory(dir: &Path) -> Result<bool> {
+    Ok(dir.as_os_str() == ":memory:" && !with_file(dir, |dir| dir.try_exists()).await?)
 }
 
 fn not_serving(is_alone: bool) -> Error {

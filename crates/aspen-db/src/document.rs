@@ -29,16 +29,23 @@
 //! # }
 //! ```
 
+mod batches;
+mod feed;
+mod management;
+mod queries;
+
 use std::fmt;
 
 use aspen_layers::document::{self as layer, CollectionOptions, Collections, TypedCollection};
 use aspen_layers::index::{IndexState, Reader};
 use futures_util::{Stream, TryStreamExt, future, stream};
 
-pub use aspen_layers::document::{DocumentError, DocumentId, DocumentIndex, Json, filter};
-pub use aspen_layers::query::{Field, Predicate, Query, field};
+pub use aspen_layers::document::{DocumentError, DocumentId, DocumentIndex, Json, Patch, filter};
+pub use aspen_layers::index::Placement;
+pub use aspen_layers::query::{Cursor, Explanation, Field, Predicate, Query, field};
 pub use aspen_layers_derive::DbDocumentType as DocumentType;
 pub use document_type::*;
+pub use queries::Page;
 
 /// This name is both a trait and a macro. As a glob import, the macro yields to the one above.
 mod document_type {
@@ -155,6 +162,13 @@ impl<T: DocumentType + 'static> Collection<T> {
         self.db.transact(async |tx| tx.collection(self).update(id.clone(), &change).await).await
     }
 
+    /// Applies a JSON Patch or Merge Patch atomically. Returns the result, or `None` if the
+    /// document does not exist. The result must still be a `T` with the same id.
+    pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
+        let id = to_id(id)?;
+        self.db.transact(async |tx| tx.collection(self).patch(id.clone(), patch).await).await
+    }
+
     /// Deletes a document. Returns whether it existed.
     pub async fn delete(&self, id: impl fmt::Display) -> Result<bool> {
         let id = to_id(id)?;
@@ -172,7 +186,7 @@ impl<T: DocumentType + 'static> Collection<T> {
         Ok(self.raw().count(&self.raw().snapshot().await?, query).await?)
     }
 
-    /// Returns the untyped collection, for patches, paging, query plans and index maintenance.
+    /// Returns the untyped collection, for selected fields, JSONPath and index maintenance.
     pub fn raw(&self) -> &aspen_layers::document::Collection {
         self.documents.collection()
     }
@@ -229,6 +243,20 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
             return Err(Error::invalid(format!("an update cannot change the id of document {id}")));
         }
         self.documents.replace(self.tx.raw(), &id, readable(&document)?).await?;
+        Ok(Some(document))
+    }
+
+    /// Applies a JSON Patch or Merge Patch; see [`Collection::patch`].
+    pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
+        let (id, untyped) = (to_id(id)?, self.documents.collection());
+        let Some(stored) = untyped.get(self.tx.raw(), &id).await? else { return Ok(None) };
+        let json = patch.apply(stored.value()?).map_err(DocumentError::from)?;
+        let document: T = serde_json::from_value(json.clone())
+            .map_err(|error| Error::invalid(format!("cannot patch document {id}: {error}")))?;
+        if document.id()?.is_some_and(|changed| changed != id) {
+            return Err(Error::invalid(format!("a patch cannot change the id of document {id}")));
+        }
+        untyped.replace(self.tx.raw(), &id, &json).await?;
         Ok(Some(document))
     }
 

@@ -10,6 +10,7 @@ use aspen_core::{
     ValueTooLarge, WatchError, WriteError,
 };
 use aspen_layers::coordination::CoordinationError;
+use aspen_layers::feed::FeedError;
 use aspen_layers::tuple::PackError;
 use aspen_txn::TransactionError;
 
@@ -112,6 +113,9 @@ impl fmt::Display for Error {
         if self.is_damaged_store() {
             f.write_str(" (if no other node has the data, restore a backup into a new directory)")?;
         }
+        if matches!(self.conflict(), Some(crate::Conflict::TransactionExpired { .. })) {
+            f.write_str(" (`with_timeouts` allows longer attempts)")?;
+        }
         if self.is_expired_snapshot() {
             f.write_str(" (the snapshot has expired; start again with a new one)")?;
         }
@@ -148,9 +152,20 @@ macro_rules! from_errors {
 from_errors!(ReadError, WriteError, WatchError, SqlError, ControlError);
 from_errors!(ConnectError, TransactionError, CoordinationError, BackupError);
 #[cfg(feature = "documents")]
-from_errors!(aspen_layers::document::DocumentError);
+from_errors!(aspen_layers::query::QueryError, aspen_layers::document::DocumentError);
 #[cfg(feature = "time-series")]
 from_errors!(aspen_layers::time_series::TimeSeriesError);
+
+impl From<FeedError> for Error {
+    fn from(error: FeedError) -> Self {
+        match error {
+            FeedError::Watch(cause) => cause.into(),
+            #[cfg(feature = "documents")]
+            FeedError::Document(cause) => cause.into(),
+            other => Self::new(other.kind(), other),
+        }
+    }
+}
 
 impl From<PackError> for Error {
     fn from(error: PackError) -> Self {

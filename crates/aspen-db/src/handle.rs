@@ -3,13 +3,15 @@
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use aspen_client::Client;
+use aspen_client::{Client, ClientOptions, ConnectError, Ticket};
 use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
-use aspen_txn::Database;
+use aspen_txn::{Database, RunOptions};
 
+use crate::keys::to_millis;
 use crate::{Error, Result};
 
 /// A handle to a database: embedded, remote or in memory.
@@ -24,12 +26,15 @@ pub struct Aspen {
 
 pub(crate) struct Layers {
     pub(crate) namespace: Namespace,
+    database: Database,
+    /// Shared, so that the collections opened from it group their concurrent writes.
+    #[cfg(feature = "time-series")]
+    pub(crate) time_series: aspen_layers::time_series::TimeSeriesLayer,
     pub(crate) coordinator: Coordinator,
 }
 
 pub(crate) struct Shared {
     pub(crate) client: Client,
-    pub(crate) database: Database,
     pub(crate) coordinator: Coordinator,
     pub(crate) is_closed: AtomicBool,
     #[cfg(feature = "node")]
@@ -41,7 +46,6 @@ impl Shared {
         let store = Arc::new(client.clone());
         Self {
             client,
-            database: Database::new(store.clone()),
             coordinator: Coordinator::new(store),
             is_closed: AtomicBool::new(false),
             #[cfg(feature = "node")]
@@ -58,6 +62,18 @@ impl Aspen {
     /// If the ticket is invalid, or no node answers within 10 seconds.
     pub async fn connect(ticket: impl AsRef<str>) -> Result<Self> {
         let client = Client::connect(ticket.as_ref()).await?;
+        Self::connected(client).await
+    }
+
+    /// Like [`Aspen::connect`], but a request may take `timeout` with its retries, not 10 seconds.
+    pub async fn connect_with_timeout(ticket: impl AsRef<str>, timeout: Duration) -> Result<Self> {
+        let ticket = ticket.as_ref().trim().parse::<Ticket>();
+        let ticket = ticket.map_err(|error| ConnectError::Ticket(error.to_string()))?;
+        let client = Client::connect_with(ticket, client_options(timeout)).await?;
+        Self::connected(client).await
+    }
+
+    async fn connected(client: Client) -> Result<Self> {
         if let Err(error) = client.learn_shards().await {
             client.close().await;
             return Err(error.into());
@@ -101,12 +117,42 @@ impl Aspen {
     /// # Errors
     /// If the namespace exceeds 512 bytes.
     pub fn namespace(&self, prefix: impl AsRef<[u8]>) -> Result<Self> {
-        Ok(Self::new(self.shared.clone(), Namespace::new(self.layers.namespace.join(prefix))?))
+        let namespace = Namespace::new(self.layers.namespace.join(prefix))?;
+        Ok(Self::view(self.shared.clone(), namespace, self.database().clone()))
+    }
+
+    /// Returns a handle with other limits for transactions. An `attempt` may take 5 seconds by
+    /// default, and a `transaction` is retried for 30 seconds.
+    ///
+    /// # Errors
+    /// If `attempt` is zero, or exceeds 5 minutes or `transaction`.
+    pub fn with_timeouts(&self, attempt: Duration, transaction: Duration) -> Result<Self> {
+        if attempt.is_zero() || attempt > transaction {
+            return Err(Error::invalid("`attempt` must be positive, and at most `transaction`"));
+        }
+        let database = self.database().with_options(RunOptions {
+            age_ms_max: to_millis(attempt),
+            timeout_ms: to_millis(transaction),
+            ..self.database().options().clone()
+        })?;
+        Ok(Self::view(self.shared.clone(), self.layers.namespace.clone(), database))
     }
 
     pub(crate) fn new(shared: Arc<Shared>, namespace: Namespace) -> Self {
+        let database = Database::new(Arc::new(shared.client.clone()));
+        Self::view(shared, namespace, database)
+    }
+
+    fn view(shared: Arc<Shared>, namespace: Namespace, database: Database) -> Self {
         let coordinator = shared.coordinator.clone().in_namespace(&namespace);
-        Self { shared, layers: Arc::new(Layers { namespace, coordinator }) }
+        let layers = Layers {
+            #[cfg(feature = "time-series")]
+            time_series: aspen_layers::time_series::TimeSeriesLayer::new(&database),
+            namespace,
+            database,
+            coordinator,
+        };
+        Self { shared, layers: Arc::new(layers) }
     }
 
     /// Closes the connection, and shuts an embedded node down gracefully. Clones of the handle
@@ -140,8 +186,12 @@ impl Aspen {
 
     /// Returns the underlying transaction API, which the layers in [`crate::raw::layers`] take.
     pub fn database(&self) -> &Database {
-        &self.shared.database
+        &self.layers.database
     }
+}
+
+pub(crate) fn client_options(request_timeout: Duration) -> ClientOptions {
+    ClientOptions { request_timeout_ms: to_millis(request_timeout), ..ClientOptions::default() }
 }
 
 /// Wraps a client that has options of its own.

@@ -26,7 +26,7 @@ impl Aspen {
     }
 
     /// Sets a key that is deleted after `ttl`, which is at least one second. It never expires
-    /// early, but a failover, restart or resize begins the TTL again, and adds up to 3 seconds.
+    /// early. Time during which the store is stopped does not count; see [`crate::Expiry::At`].
     pub async fn put_with_ttl(
         &self,
         key: impl AsRef<[u8]>,
@@ -67,8 +67,14 @@ impl Aspen {
     }
 
     /// Deletes every key that starts with a prefix, atomically; at most 100,000 of each shard.
+    ///
+    /// # Errors
+    /// On a [namespace's handle](Aspen::namespace), if the prefix is empty or covers another
+    /// namespace's tables or collections.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        self.write(WriteCommand::DeleteRange { range: prefix_range(prefix) }).await.map(drop)
+        let range = prefix_range(prefix);
+        self.check_deletion(range.clone()).await?;
+        self.write(WriteCommand::DeleteRange { range }).await.map(drop)
     }
 
     /// Reads the keys in a range, such as `"a".."m"`, with their values.
@@ -82,7 +88,7 @@ impl Aspen {
         Scan::bytes(Source::Latest(self.clone()), prefix_range(prefix))
     }
 
-    async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome> {
+    pub(crate) async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome> {
         Ok(self.if_open()?.client().write(command).await?)
     }
 }

@@ -34,7 +34,7 @@
 //! | coordinate processes | [`Aspen::lock`], [`Aspen::election`], [`Aspen::queue`] |
 //! | query by field | `Aspen::collection` |
 //! | record metrics | `Aspen::time_series` |
-//! | run read-only SQL | [`Aspen::sql`] |
+//! | run read-only SQL | [`Aspen::sql`], [`Aspen::sql_with`], [`Aspen::sql_pages`] |
 //! | back up and restore | [`Aspen::backup`], [`Aspen::restore`], [`Aspen::restore_with`] |
 //! | grow into a cluster | `Aspen::builder` |
 //! | use the lower-level crates | [`raw`], and the examples in [`guide`] |
@@ -77,13 +77,18 @@ mod backup;
 mod bounds;
 #[cfg(feature = "node")]
 mod builder;
+mod conflict;
+mod counter;
+mod deletion;
 #[cfg(feature = "node")]
 mod embedded;
 mod error;
+mod expiry;
 mod files;
 mod handle;
 mod json;
 mod keys;
+mod multi_get;
 mod scan;
 #[cfg(feature = "node")]
 mod sharing;
@@ -95,7 +100,9 @@ mod transaction;
 mod watch;
 
 pub use aspen_backup::{BackupReport, RestoreReport};
-pub use aspen_core::{ClassifiedError, ErrorKind, Rights, SqlValue};
+pub use aspen_core::expiry::Expiry;
+pub use aspen_core::{ClassifiedError, ErrorKind, Rights, SqlParameters, SqlValue};
+pub use aspen_layers::feed::{FeedBatch, FeedPosition};
 pub use aspen_layers::tuple;
 pub use bytes::Bytes;
 
@@ -103,11 +110,12 @@ pub use backup::RestoreOptions;
 pub use bounds::KeyBounds;
 #[cfg(feature = "node")]
 pub use builder::Builder;
+pub use conflict::Conflict;
 pub use error::{Error, Result};
 pub use handle::Aspen;
 pub use scan::{Items, Scan};
 pub use snapshot::Snapshot;
-pub use sql::Rows;
+pub use sql::{Rows, SqlPages};
 pub use table::{SnapshotTable, Table, TransactionTable};
 pub use table_key::{AsKey, CompositeKey, TableKey};
 pub use transaction::Transaction;

@@ -50,7 +50,8 @@ pub(crate) async fn open(builder: Builder) -> Result<Aspen> {
     let mut participant =
         Participant { builder, file, channel: Arc::default(), host: None, node: None };
     let ticket = participant.find_host().await?;
-    let client = Client::over(participant.channel.clone(), ticket, ClientOptions::default());
+    let client =
+        Client::over(participant.channel.clone(), ticket, participant.builder.client.clone());
     let (stop, stopped) = oneshot::channel();
     let running = runtime::spawn(participant.run(stopped));
     let db = EmbeddedNode::handle(client.clone(), is_private, async move {

@@ -1,6 +1,7 @@
 //! Typed tables.
 
 mod codec;
+mod expiry;
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -8,12 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{KeyValueStore, Projection, ScanRequest};
+use aspen_layers::number;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::scan::Source;
+use crate::tuple::{PackElement, PackTuple};
 use crate::{
-    AsKey, Aspen, CompositeKey, KeyBounds, Result, Scan, Snapshot, TableKey, Transaction, Watch,
+    AsKey, Aspen, CompositeKey, FeedPosition, KeyBounds, Result, Scan, Snapshot, TableKey,
+    Transaction, Watch,
 };
 use codec::TableCodec;
 
@@ -45,7 +49,7 @@ impl Snapshot {
     }
 }
 
-/// Defines the scans that every kind of table has.
+/// Defines the reads of several entries that every kind of table has.
 macro_rules! scans {
     () => {
         /// Reads all entries.
@@ -64,7 +68,33 @@ macro_rules! scans {
         where
             K: CompositeKey,
         {
-            Scan::new(self.source(), self.codec.starting_with(first), self.codec.clone())
+            self.leading((first,))
+        }
+
+        /// Reads the entries whose tuple key has these leading elements, such as `("chess", 2)`.
+        pub fn leading(&self, elements: impl PackTuple + PackElement) -> Scan<K, V>
+        where
+            K: CompositeKey,
+        {
+            Scan::new(self.source(), self.codec.leading(elements), self.codec.clone())
+        }
+
+        /// Reads the entries whose string or byte key starts with a prefix, such as `"user:"`.
+        pub fn starts_with(&self, prefix: impl AsKey<K>) -> Scan<K, V> {
+            Scan::new(self.source(), self.codec.starts_with(prefix), self.codec.clone())
+        }
+
+        /// Returns the values of several keys, in the same order; see [`Aspen::get_many`].
+        pub async fn get_many(
+            &self,
+            keys: impl IntoIterator<Item: AsKey<K>>,
+        ) -> Result<Vec<Option<V>>> {
+            let keys = self.codec.encode_keys(keys)?;
+            let found = self.source().get_many(keys.clone()).await?;
+            let values = keys.iter().zip(found).map(|(key, json)| {
+                json.map(|json| self.codec.decode_value(key.as_bytes(), &json)).transpose()
+            });
+            values.collect()
         }
     };
 }
@@ -142,9 +172,21 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
         self.db.delete(self.codec.encode_key(key)?).await
     }
 
-    /// Deletes all entries, atomically; at most 100,000 of each shard.
+    /// Adds to the integer in an entry atomically, and returns the sum. A missing entry counts as
+    /// 0, and an existing one keeps its TTL.
+    ///
+    /// # Errors
+    /// If the value or the sum is not a 64-bit integer, or the sum does not fit `V`.
+    #[doc(alias = "incr", alias = "increment")]
+    pub async fn add(&self, key: impl AsKey<K>, delta: i64) -> Result<i64> {
+        let key = self.codec.encode_key(key)?;
+        self.db.transact(async |tx| tx.table(self).add_stored(&key, delta).await).await
+    }
+
+    /// Deletes all entries. This is atomic up to 100,000 entries in each shard. A larger table is
+    /// deleted in batches, so readers may see a part of it, and concurrent writes may survive.
     pub async fn clear(&self) -> Result<()> {
-        self.db.delete_prefix(self.codec.all().start).await
+        self.db.clear_range(self.codec.all()).await
     }
 
     /// Counts the entries, in one consistent state. This visits every key, but transfers none.
@@ -159,7 +201,12 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
 
     /// Watches the table. It delivers every change after this call returns.
     pub async fn watch(&self) -> Result<Watch<K, V>> {
-        Watch::start(&self.db, self.codec.all(), self.codec.clone()).await
+        Watch::start(&self.db, self.codec.all(), None, self.codec.clone()).await
+    }
+
+    /// Resumes a watch of this table; see [`Aspen::watch_after`].
+    pub async fn watch_after(&self, position: &FeedPosition) -> Result<Watch<K, V>> {
+        Watch::start(&self.db, self.codec.all(), Some(position), self.codec.clone()).await
     }
 
     /// Returns the current entries, and every change after that state; see
@@ -223,6 +270,23 @@ impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
     /// Deletes a key if it exists.
     pub fn delete(&self, key: impl AsKey<K>) -> Result<()> {
         self.tx.delete(self.codec.encode_key(key)?)
+    }
+
+    /// Adds to the integer in an entry, and returns the sum; see [`Table::add`].
+    pub async fn add(&self, key: impl AsKey<K>, delta: i64) -> Result<i64> {
+        let key = self.codec.encode_key(key)?;
+        self.add_stored(&key, delta).await
+    }
+
+    async fn add_stored(&self, key: &[u8], delta: i64) -> Result<i64> {
+        let key = crate::keys::to_key(key)?;
+        let _alone = self.tx.attempt.adding.lock().await;
+        let current = self.tx.raw().get(&key).await?;
+        let sum = number::sum(&key, current.as_ref(), delta)?;
+        let json = sum.to_string();
+        self.codec.decode_value(key.as_bytes(), json.as_bytes())?;
+        number::overwrite(self.tx.raw(), key, crate::keys::to_value(json)?)?;
+        Ok(sum)
     }
 
     /// Deletes all entries. One transaction can delete at most 100,000 keys of a shard.

@@ -7,7 +7,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Aspen, Iter, Snapshot, Transaction, blocking, wait};
-use crate::{AsKey, CompositeKey, KeyBounds, Result, Scan, TableKey, Watch};
+use crate::tuple::{PackElement, PackTuple};
+use crate::{AsKey, CompositeKey, Expiry, FeedPosition, KeyBounds, Result, Scan, TableKey, Watch};
 
 impl Aspen {
     /// Returns the table with this name.
@@ -50,6 +51,19 @@ macro_rules! scans {
         {
             Iter(self.0.prefix(first))
         }
+
+        /// Reads the entries whose tuple key has these leading elements.
+        pub fn leading(&self, elements: impl PackTuple + PackElement) -> Iter<Scan<K, V>>
+        where
+            K: CompositeKey,
+        {
+            Iter(self.0.leading(elements))
+        }
+
+        /// Reads the entries whose string or byte key starts with a prefix.
+        pub fn starts_with(&self, prefix: impl AsKey<K>) -> Iter<Scan<K, V>> {
+            Iter(self.0.starts_with(prefix))
+        }
     };
 }
 
@@ -60,9 +74,15 @@ pub struct Table<K, V>(crate::Table<K, V>);
 impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
     blocking! { "Table":
         fn get(key: impl AsKey<K>) -> Option<V>;
+        fn get_many(keys: impl IntoIterator<Item: AsKey<K>>) -> Vec<Option<V>>;
+        fn add(key: impl AsKey<K>, delta: i64) -> i64;
         fn put<W>(key: impl AsKey<K>, value: &W) -> ();
         fn put_with_ttl<W>(key: impl AsKey<K>, value: &W, ttl: Duration) -> ();
         fn put_if_absent<W>(key: impl AsKey<K>, value: &W) -> bool;
+        fn put_with<W>(key: impl AsKey<K>, value: &W, expiry: impl Into<Expiry>) -> ();
+        fn put_if_absent_with<W>(key: impl AsKey<K>, value: &W, expiry: impl Into<Expiry>) -> bool;
+        fn ttl(key: impl AsKey<K>) -> Option<Duration>;
+        fn expire(key: impl AsKey<K>, expiry: impl Into<Expiry>) -> bool;
         fn delete(key: impl AsKey<K>) -> bool;
         fn clear() -> ();
     }
@@ -72,6 +92,11 @@ impl<K: TableKey, V: DeserializeOwned + 'static> Table<K, V> {
     /// Watches the table. The iterator blocks until the next change.
     pub fn watch(&self) -> Result<Iter<Watch<K, V>>> {
         wait(self.0.watch()).map(Iter)
+    }
+
+    /// See [`crate::Table::watch_after`].
+    pub fn watch_after(&self, position: &FeedPosition) -> Result<Iter<Watch<K, V>>> {
+        wait(self.0.watch_after(position)).map(Iter)
     }
 
     /// Returns the async table, for its other operations.
@@ -87,6 +112,8 @@ pub struct TransactionTable<K, V>(crate::TransactionTable<K, V>);
 impl<K: TableKey, V: DeserializeOwned + 'static> TransactionTable<K, V> {
     blocking! { "TransactionTable":
         fn get(key: impl AsKey<K>) -> Option<V>;
+        fn get_many(keys: impl IntoIterator<Item: AsKey<K>>) -> Vec<Option<V>>;
+        fn add(key: impl AsKey<K>, delta: i64) -> i64;
     }
 
     scans!();
@@ -117,6 +144,7 @@ pub struct SnapshotTable<K, V>(crate::SnapshotTable<K, V>);
 impl<K: TableKey, V: DeserializeOwned + 'static> SnapshotTable<K, V> {
     blocking! { "SnapshotTable":
         fn get(key: impl AsKey<K>) -> Option<V>;
+        fn get_many(keys: impl IntoIterator<Item: AsKey<K>>) -> Vec<Option<V>>;
         fn count() -> u64;
     }
 

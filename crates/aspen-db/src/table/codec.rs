@@ -36,6 +36,13 @@ impl<K, V> TableCodec<K, V> {
         Ok([&self.prefix[..], &tuple::pack(&(key,))?].concat())
     }
 
+    pub(super) fn encode_keys(
+        &self,
+        keys: impl IntoIterator<Item: PackElement>,
+    ) -> Result<Vec<Key>> {
+        keys.into_iter().map(|key| crate::keys::to_key(self.encode_key(key)?)).collect()
+    }
+
     pub(super) fn all(&self) -> KeyRange {
         KeyRange::prefix(self.prefix.clone())
     }
@@ -50,13 +57,25 @@ impl<K, V> TableCodec<K, V> {
         Ok(narrow(self.all(), encode(start)?, encode(end)?))
     }
 
-    /// Returns the range of the tuple keys that have this first element.
-    pub(super) fn starting_with(&self, first: impl PackElement) -> Result<KeyRange> {
-        let mut start = self.encode_key((first,))?;
+    /// Returns the range of the tuple keys that have these leading elements.
+    pub(super) fn leading(&self, elements: impl PackElement) -> Result<KeyRange> {
+        let mut start = self.encode_key(elements)?;
         // Leaves the tuple open. After a string, 0xff would continue that string.
         start.pop();
         let end = [&start[..], &[0xff]].concat();
         Ok(KeyRange::half_open(start, end))
+    }
+
+    /// Returns the range of the string or byte keys that start with a prefix.
+    pub(super) fn starts_with(&self, prefix: impl PackElement) -> Result<KeyRange> {
+        let mut start = self.encode_key(prefix)?;
+        let element = tuple::unpack(&start[self.prefix.len()..]);
+        if !matches!(element, Ok((tuple::Element::String(_) | tuple::Element::Bytes(_),))) {
+            return Err(self.error(format_args!("`starts_with` needs a string or bytes")));
+        }
+        // Removes the terminator.
+        start.pop();
+        Ok(KeyRange::prefix(start))
     }
 
     fn error(&self, problem: std::fmt::Arguments<'_>) -> Error {

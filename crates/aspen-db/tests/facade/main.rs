@@ -4,7 +4,13 @@
 mod access;
 mod blocking;
 mod cluster;
+mod counters;
+mod deletion;
+mod documents;
 mod embedded;
+mod expiry;
+mod feeds;
+mod jobs;
 mod keys;
 mod layers;
 mod sharing;
@@ -14,7 +20,7 @@ mod tables;
 
 use std::time::Duration;
 
-use aspen_db::raw::core::runtime;
+use aspen_db::raw::core::{ControlRequest, ControlResponse, ResizePhase, ResizeRequest, runtime};
 use aspen_db::testing::TestCluster;
 use aspen_db::{Aspen, Result};
 
@@ -34,8 +40,24 @@ async fn suite(db: Aspen) {
     run!(tables::order, tables::isolation, tables::type_errors, tables::counters, tables::cache);
     run!(layers::locks, layers::elections, layers::queues, layers::documents, layers::new_indexes);
     run!(layers::unreadable_documents, layers::time_series, keys::backup);
+    run!(counters::in_tables, counters::in_keys, tables::prefixes, documents::batches_and_pages);
+    run!(jobs::commit_with_their_orders);
     run!(snapshots::ignore_later_writes, snapshots::beside_writers);
     db.close().await;
+}
+
+async fn resize(db: &Aspen, shards: u16) -> Result<()> {
+    let control = async |request| db.client().control(ControlRequest::Resize(request)).await;
+    control(ResizeRequest::Start { shards, mb_per_s: None }).await?;
+    let moved = async {
+        while !matches!(control(ResizeRequest::Status).await?,
+            ControlResponse::Resize(Some(status)) if status.phase == ResizePhase::Done)
+        {
+            runtime::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    };
+    runtime::timeout(TIMEOUT, moved).await.unwrap()
 }
 
 async fn embedded(shards: u16) {

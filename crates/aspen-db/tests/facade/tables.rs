@@ -99,3 +99,23 @@ pub(crate) async fn cache(db: Aspen) -> Result<()> {
     assert_eq!(Vec::from_iter(cache), table.scan().all().await?);
     Ok(())
 }
+
+pub(crate) async fn prefixes(db: Aspen) -> Result<()> {
+    let words = db.table::<String, u8>("words");
+    for (word, number) in [("a", 0), ("a\0", 1), ("ab", 2), ("b", 3)] {
+        words.put(word, &number).await?;
+    }
+    assert_eq!(values(words.starts_with("a")).await?, [0, 1, 2]);
+    assert_eq!(values(words.starts_with("a\0")).await?, [1]);
+    assert_eq!(words.get_many(["b", "c", "a", "b"]).await?, [Some(3), None, Some(0), Some(3)]);
+    let both = db.transact(async |tx| tx.table(&words).get_many(["b", "a"]).await).await?;
+    assert_eq!(both, [Some(3), Some(0)]);
+    assert_eq!(db.get_many(["no such key"]).await?, [None]);
+
+    let triples = db.table::<(u8, String, u8), u8>("triples");
+    triples.put((1, "a", 1), &1).await?;
+    triples.put((1, "a\0", 1), &2).await?;
+    assert_eq!(values(triples.leading((1, "a"))).await?, [1]);
+    assert!(triples.starts_with((1, "a", 1)).all().await.is_err());
+    Ok(())
+}

@@ -94,6 +94,28 @@ pub(crate) enum Kind {
     Flag,
 }
 
+impl NodeBuilder {
+    /// Changes any of the [`settings()`] by name, with a value written as for its flag.
+    ///
+    /// # Errors
+    /// If there is no such setting, or the value has the wrong type.
+    pub fn setting(mut self, name: &str, text: &str) -> Result<Self, super::ConfigError> {
+        let (origin, name) = ("the node".to_owned(), name.to_owned());
+        let value = match SETTINGS.iter().find(|setting| setting.name == name) {
+            None => return Err(super::ConfigError::Unknown { origin, name }),
+            Some(Setting { kind: Kind::Text | Kind::List, .. }) => text.into(),
+            Some(_) => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+        };
+        let result = self.options.set(&name, value);
+        let unusable = |error| super::ConfigError::Value {
+            origin,
+            name,
+            detail: format!("cannot be used: {error}"),
+        };
+        result.map(|()| self).map_err(unusable)
+    }
+}
+
 /// The libraries log every step at the level that Aspen uses for events.
 const LOG_FILTER_DEFAULT: &str =
     "info,openraft=warn,iroh=warn,noq=warn,swarm_discovery=error,n0_mainline=warn";
@@ -153,6 +175,17 @@ macro_rules! settings {
                 self.options.open.$open = value;
                 self
             })+
+        }
+
+        impl NodeOptions {
+            fn set(&mut self, name: &str, value: serde_json::Value) -> serde_json::Result<()> {
+                match name {
+                    $(stringify!($name) => self.config.$name = serde_json::from_value(value)?,)+
+                    $(stringify!($open) => self.open.$open = serde_json::from_value(value)?,)+
+                    _ => return Err(serde::de::Error::custom("there is no such setting")),
+                }
+                Ok(())
+            }
         }
 
         #[cfg(feature = "program")]
