@@ -69,7 +69,7 @@ impl<T> Object<T> {
         if Arc::ptr_eq(&self.connection, &other.connection) {
             return Ok(());
         }
-        Err(Failure::invalid("the table or collection belongs to another database handle"))
+        Err(Failure::invalid("the queue, table or collection belongs to another database handle"))
     }
 }
 

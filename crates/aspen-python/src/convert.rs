@@ -1,11 +1,11 @@
-//! Conversions of bytes, JSON, durations and SQL values.
+//! Conversions of bytes, JSON and durations.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aspen_db::Bytes;
 use aspen_db::raw::core::runtime;
-use aspen_db::{Bytes, SqlValue};
-use pyo3::IntoPyObjectExt;
+use aspen_db::raw::layers::document;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
@@ -28,6 +28,12 @@ pub(crate) fn wrong_type(expected: &str, found: &Bound<'_, PyAny>) -> PyErr {
 /// Bytes. An argument may also be a string, which is encoded as UTF-8.
 #[derive(Clone)]
 pub(crate) struct Data(pub(crate) Bytes);
+
+impl Data {
+    pub(crate) fn each(values: Vec<Option<Bytes>>) -> Vec<Option<Self>> {
+        values.into_iter().map(|value| value.map(Self)).collect()
+    }
+}
 
 impl AsRef<[u8]> for Data {
     fn as_ref(&self) -> &[u8] {
@@ -88,6 +94,21 @@ impl FromPyObject<'_, '_> for JsonText {
         })?;
         let text = RawValue::from_string(text.extract()?);
         text.map(Self).map_err(|error| InvalidError::new_err(error.to_string()))
+    }
+}
+
+/// A document, or a value that is compared with a document's field.
+pub(crate) struct DocumentJson(pub(crate) serde_json::Value);
+
+impl FromPyObject<'_, '_> for DocumentJson {
+    type Error = PyErr;
+
+    fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
+        static ENCODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let text = call_python(|| {
+            ENCODE.import(object.py(), "aspen_db._json", "encode_document")?.call1((object,))
+        })?;
+        Ok(Self(document::parse(text.extract::<String>()?.as_bytes()).map_err(Failure::from)?))
     }
 }
 
@@ -154,13 +175,3 @@ pub(crate) fn to_count<T: TryFrom<i64>>(name: &str, count: i64) -> Result<T> {
     let invalid = |_| Failure::invalid(format!("{name}={count} is out of range"));
     T::try_from(count).map_err(invalid)
 }
-
-pub(crate) struct SqlCell(pub(crate) SqlValue);
-
-into_python!(SqlCell, |cell, py| match cell.0 {
-    SqlValue::Null => Ok(py.None().into_bound(py)),
-    SqlValue::Integer(integer) => integer.into_bound_py_any(py),
-    SqlValue::Real(real) => real.into_bound_py_any(py),
-    SqlValue::Text(text) => text.into_bound_py_any(py),
-    SqlValue::Blob(bytes) => Data(bytes).into_bound_py_any(py),
-});

@@ -6,26 +6,31 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use aspen_db::raw::core::runtime;
 use aspen_db::{Aspen, RestoreOptions, Rights};
+use futures_util::TryStreamExt;
 use pyo3::prelude::*;
 
 use crate::call::Call;
 use crate::connection::{Connection, Handle};
-use crate::convert::{Data, Seconds, SqlCell, to_count};
+use crate::convert::{Data, Seconds, to_count};
 use crate::cursor::{Cursor, ScanOptions, half_open};
+use crate::expiry::{ExpiryArguments, to_expiry};
 use crate::failure::{Failure, Result};
+use crate::feed;
 use crate::process::Process;
+use crate::sql::{SqlArguments, from_rows, to_parameters};
 
 /// Opens a directory. `listen` is an address and a cookie, and `join` a node id and a ticket.
 #[pyfunction]
 pub(crate) fn open(
     py: Python<'_>,
     path: PathBuf,
-    shared: bool,
-    may_host: bool,
+    sharing: (bool, bool),
     shards: Option<i64>,
     listen: Option<(String, String)>,
     join: Option<(i64, String)>,
+    tuning: (Option<Seconds>, Vec<(String, String)>),
 ) -> PyResult<Call> {
+    let ((shared, may_host), (request_timeout, settings)) = (sharing, tuning);
     start(py, async move {
         let mut builder = Aspen::builder(path);
         if shared {
@@ -40,13 +45,28 @@ pub(crate) fn open(
         if let Some((node_id, ticket)) = join {
             builder = builder.join(to_count("node_id", node_id)?, ticket);
         }
+        if let Some(timeout) = request_timeout {
+            builder = builder.request_timeout(timeout.0);
+        }
+        for (name, value) in settings {
+            builder = builder.setting(&name, value)?;
+        }
         Ok(builder.open().await?)
     })
 }
 
 #[pyfunction]
-pub(crate) fn connect(py: Python<'_>, ticket: String) -> PyResult<Call> {
-    start(py, async { Ok(Aspen::connect(ticket).await?) })
+pub(crate) fn connect(
+    py: Python<'_>,
+    ticket: String,
+    request_timeout: Option<Seconds>,
+) -> PyResult<Call> {
+    start(py, async move {
+        match request_timeout {
+            Some(timeout) => Ok(Aspen::connect_with_timeout(ticket, timeout.0).await?),
+            None => Ok(Aspen::connect(ticket).await?),
+        }
+    })
 }
 
 #[pyfunction]
@@ -96,17 +116,35 @@ impl Database {
         self.0.call(|db| async move { Ok(db.get(key).await?.map(Data)) })
     }
 
-    fn put(&self, key: Data, value: Data, ttl: Option<Seconds>) -> Result<Call> {
-        self.0.call(|db| async move {
-            match ttl {
-                Some(ttl) => Ok(db.put_with_ttl(key, value, ttl.0).await?),
-                None => Ok(db.put(key, value).await?),
-            }
-        })
+    fn get_many(&self, keys: Vec<Data>) -> Result<Call> {
+        self.0.call(|db| async move { Ok(Data::each(db.get_many(keys).await?)) })
     }
 
-    fn put_if_absent(&self, key: Data, value: Data) -> Result<Call> {
-        self.0.call(|db| async move { Ok(db.put_if_absent(key, value).await?) })
+    fn get_number(&self, key: Data) -> Result<Call> {
+        self.0.call(|db| async move { Ok(db.get_number(key).await?) })
+    }
+
+    fn add(&self, key: Data, delta: i64) -> Result<Call> {
+        self.0.call(|db| async move { Ok(db.add(key, delta).await?) })
+    }
+
+    fn put(&self, key: Data, value: Data, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(|db| async move { Ok(db.put_with(key, value, expiry).await?) })
+    }
+
+    fn put_if_absent(&self, key: Data, value: Data, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(|db| async move { Ok(db.put_if_absent_with(key, value, expiry).await?) })
+    }
+
+    fn ttl(&self, key: Data) -> Result<Call> {
+        self.0.call(|db| async move { Ok(db.ttl(key).await?.map(|ttl| ttl.as_secs_f64())) })
+    }
+
+    fn expire(&self, key: Data, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(|db| async move { Ok(db.expire(key, expiry).await?) })
     }
 
     fn compare_and_swap(&self, key: Data, expected: Data, value: Data) -> Result<Call> {
@@ -134,34 +172,58 @@ impl Database {
         self.0.with(|db| Cursor::scan::<Data, Data>(db, db.prefix(prefix), options))
     }
 
-    fn watch(&self, prefix: Data) -> Result<Call> {
-        self.0
-            .call(|db| async move { Ok(Cursor::watch::<Data, Data>(&db, db.watch(prefix).await?)) })
+    fn watch(&self, prefix: Data, after: Option<&str>) -> Result<Call> {
+        let after = feed::parse_position(after)?;
+        self.0.call(|db| async move {
+            let watch = match &after {
+                Some(position) => db.watch_after(prefix, position).await?,
+                None => db.watch(prefix).await?,
+            };
+            Ok(feed::of_keys::<Data, Data>(&db, watch))
+        })
     }
 
-    fn watch_key(&self, key: Data) -> Result<Call> {
-        self.0.call(
-            |db| async move { Ok(Cursor::watch::<Data, Data>(&db, db.watch_key(key).await?)) },
-        )
+    fn watch_key(&self, key: Data, after: Option<&str>) -> Result<Call> {
+        let after = feed::parse_position(after)?;
+        self.0.call(|db| async move {
+            let watch = match &after {
+                Some(position) => db.watch_key_after(key, position).await?,
+                None => db.watch_key(key).await?,
+            };
+            Ok(feed::of_keys::<Data, Data>(&db, watch))
+        })
     }
 
     fn snapshot_and_watch(&self, prefix: Data) -> Result<Call> {
         self.0.call(|db| async move {
             let (scan, watch) = db.snapshot_and_watch(prefix).await?;
             let scan = Cursor::scan::<Data, Data>(&db, scan, ScanOptions::default())?;
-            Ok((scan, Cursor::watch::<Data, Data>(&db, watch)))
+            Ok((scan, feed::of_keys::<Data, Data>(&db, watch)))
         })
+    }
+
+    fn collection_names(&self) -> Result<Call> {
+        self.0.call(|db| async move { Ok(db.collection_names().await?) })?.spawned()
+    }
+
+    fn drop_collection(&self, name: String) -> Result<Call> {
+        self.0.call(|db| async move { Ok(db.drop_collection(&name).await?) })?.spawned()
     }
 
     fn table_names(&self) -> Result<Call> {
         self.0.call(|db| async move { Ok(db.table_names().await?) })?.spawned()
     }
 
-    fn sql(&self, query: String) -> Result<Call> {
+    fn sql_pages(&self, query: String, params: SqlArguments) -> Result<Cursor> {
+        self.0.with(|db| {
+            let pages = db.sql_pages(query, to_parameters(params));
+            Ok(Cursor::endless(db, pages.map_ok(from_rows)).spawning())
+        })
+    }
+
+    fn sql(&self, query: String, params: SqlArguments) -> Result<Call> {
         let call = self.0.call(|db| async move {
-            let result = db.sql(query).await?;
-            let rows = result.rows().iter().map(|row| row.iter().cloned().map(SqlCell).collect());
-            Ok((rows.collect::<Vec<Vec<_>>>(), result.columns().to_vec()))
+            Ok(from_rows(db.sql_with(query, to_parameters(params)).await?))
         });
         call?.spawned()
     }
@@ -210,6 +272,10 @@ impl Database {
             _ => return Err(Failure::invalid("rights must be \"read\", \"write\" or \"admin\"")),
         };
         self.0.call(|db| async move { Ok(db.ticket(rights).await?) })
+    }
+
+    fn with_timeouts(&self, attempt: Seconds, transaction: Seconds) -> Result<Self> {
+        self.0.with(|db| Ok(Self(db.attach(db.with_timeouts(attempt.0, transaction.0)?))))
     }
 
     fn namespace(&self, prefix: Data) -> Result<Self> {

@@ -1,8 +1,8 @@
 //! Collections of JSON documents.
 
 use aspen_db::Error;
-use aspen_db::document::{DocumentId, DocumentIndex, Json};
-use aspen_db::raw::layers::document::{self as layer, CollectionOptions, DocumentError, parse};
+use aspen_db::document::{self, DocumentId, DocumentIndex, Patch, Placement};
+use aspen_db::raw::layers::document::{self as layer, CollectionOptions, DocumentError};
 use aspen_db::raw::layers::index::Reader;
 use aspen_db::raw::txn;
 use futures_util::{TryFutureExt, TryStreamExt};
@@ -11,11 +11,12 @@ use pyo3::sync::PyOnceLock;
 
 use crate::call::Call;
 use crate::connection::Handle;
-use crate::convert::{JsonText, decode_json, into_python};
+use crate::convert::{Data, DocumentJson, JsonText, decode_json, into_python, to_count};
 use crate::cursor::Cursor;
 use crate::database::Database;
 use crate::exit::call_python;
 use crate::failure::{Failure, Result};
+use crate::feed;
 use crate::query::QueryArgument;
 use crate::snapshot::Snapshot;
 use crate::transaction::Transaction;
@@ -37,7 +38,7 @@ impl From<Index> for DocumentIndex {
 }
 
 #[derive(Clone)]
-struct Document(layer::Document);
+pub(crate) struct Document(pub(crate) layer::Document);
 
 into_python!(Document, |document, py| {
     static CLASS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
@@ -47,10 +48,10 @@ into_python!(Document, |document, py| {
 
 /// A collection, alone or within a transaction or snapshot.
 #[pyclass(frozen, module = "aspen_db._native")]
-pub(crate) struct Collection(Handle<View>);
+pub(crate) struct Collection(pub(crate) Handle<View>);
 
-struct View {
-    documents: layer::Collection,
+pub(crate) struct View {
+    pub(crate) documents: layer::Collection,
     reader: Option<Reader>,
 }
 
@@ -82,17 +83,31 @@ impl Collection {
         db: &Database,
         name: String,
         indexes: Vec<Index>,
-        schema: Option<JsonText>,
+        schema: Option<DocumentJson>,
+        placement: Option<&str>,
     ) -> Result<Call> {
-        let schema = schema.as_ref().map(to_json).transpose()?;
+        let placement = placement.map(str::parse::<Placement>).transpose();
+        let placement =
+            placement.map_err(|error| Failure::invalid(format!("placement: {error}")))?;
+        let schema = schema.map(|schema| schema.0);
         let indexes = indexes.into_iter().map(Into::into).collect();
-        let options = CollectionOptions { schema: schema.clone(), indexes, ..Default::default() };
+        let options = CollectionOptions {
+            schema: schema.clone(),
+            indexes,
+            placement: placement.unwrap_or_default(),
+        };
         let call = db.0.call(|db| async move {
             let documents = db.raw_collection(&name, options).await?;
             if schema.is_some() && documents.options().schema != schema {
                 return Err(Failure::invalid(format!(
-                    "collection {name:?} already exists with a different schema; change it with \
-                     `aspen doc schema`"
+                    "collection {name:?} already exists with a different schema; open it \
+                     without `schema`, and call `set_schema`"
+                )));
+            }
+            let found = documents.options().placement;
+            if placement.is_some_and(|wanted| wanted != found) {
+                return Err(Failure::invalid(format!(
+                    "collection {name:?} already exists with a different placement ({found})"
                 )));
             }
             Ok(Self(db.attach(View { documents, reader: None })))
@@ -114,28 +129,48 @@ impl Collection {
         Ok(Self(snapshot.attach(View { documents: view.documents.clone(), reader })))
     }
 
-    fn get(&self, id: String) -> Result<Call> {
-        let id = DocumentId::new(id)?;
+    fn using_index(&self, name: String) -> Result<Self> {
+        let view = self.0.get()?;
+        let documents = view.documents.using_index(name);
+        Ok(Self(view.attach(View { documents, reader: view.reader.clone() })))
+    }
+
+    fn generate_id(&self) -> Result<String> {
+        self.0.with(|_| Ok(DocumentId::generate().to_string()))
+    }
+
+    /// Returns a patched copy of a document.
+    #[staticmethod]
+    fn patched(document: DocumentJson, patch: DocumentJson) -> Result<JsonText> {
+        let (document, patch) = (document.0, patch.0);
+        let patched = Patch::of(patch).and_then(|patch| patch.apply(document));
+        let text = serde_json::value::to_raw_value(&patched.map_err(DocumentError::from)?);
+        Ok(JsonText(text.map_err(Error::custom)?))
+    }
+
+    fn get_many(&self, ids: Vec<String>) -> Result<Call> {
+        let ids = ids.into_iter().map(|id| Ok(DocumentId::new(id)?)).collect::<Result<Vec<_>>>()?;
         self.0.call(|view| async move {
             let found = match &view.reader {
-                Some(reader) => view.documents.get(reader, &id).await?,
-                None => view.transact(async |tx| view.documents.get(&tx, &id).await).await?,
+                Some(reader) => view.documents.get_many(reader, &ids).await?,
+                None => view.transact(async |tx| view.documents.get_many(&tx, &ids).await).await?,
             };
-            Ok(found.map(Document))
+            Ok(found.into_iter().map(|found| found.map(Document)).collect::<Vec<_>>())
         })
     }
 
-    fn insert(&self, id: Option<String>, document: JsonText) -> Result<Call> {
-        let (id, document) = (id.map(DocumentId::new).transpose()?, to_json(&document)?);
+    fn insert_many(&self, documents: Vec<(String, DocumentJson)>) -> Result<Call> {
+        let batch =
+            documents.into_iter().map(|(id, document)| Ok((DocumentId::new(id)?, document.0)));
+        let batch = batch.collect::<Result<Vec<_>>>()?;
         self.0.call(|view| async move {
-            let id = id.unwrap_or_else(DocumentId::generate);
-            view.transact(async |tx| view.documents.insert(&tx, &id, &document).await).await?;
-            Ok(id.to_string())
+            view.transact(async |tx| view.documents.insert_many(&tx, &batch).await).await?;
+            Ok(batch.iter().map(|(id, _)| id.to_string()).collect::<Vec<_>>())
         })
     }
 
-    fn put(&self, id: String, document: JsonText) -> Result<Call> {
-        let (id, document) = (DocumentId::new(id)?, to_json(&document)?);
+    fn put(&self, id: String, document: DocumentJson) -> Result<Call> {
+        let (id, document) = (DocumentId::new(id)?, document.0);
         self.0.call(|view| async move {
             view.transact(async |tx| view.documents.upsert(&tx, &id, &document).await).await
         })
@@ -148,12 +183,43 @@ impl Collection {
         })
     }
 
+    fn watch(&self, after: Option<&str>) -> Result<Call> {
+        let after = feed::parse_position(after)?;
+        self.0.call(|view| async move {
+            let feed = view.documents.watch(view.connection.db.client(), after.as_ref()).await?;
+            Ok(feed::of_documents(&view, feed))
+        })
+    }
+
+    /// The result is the collection within a snapshot, and its later changes.
+    fn snapshot_and_watch(&self) -> Result<Call> {
+        self.0.call(|view| async move {
+            let documents = view.documents.clone();
+            let (snapshot, feed) =
+                documents.snapshot_and_watch(view.connection.db.client()).await?;
+            let current = View { documents, reader: Some(Reader::Snapshot(snapshot)) };
+            Ok((Self(view.attach(current)), feed::of_documents(&view, feed)))
+        })
+    }
+
     fn find(&self, query: QueryArgument) -> Result<Cursor> {
         let owner = self.0.get()?;
         let view = owner.clone();
         let found = async move { view.documents.find(view.reader().await?, query.0).await };
         let found = found.try_flatten_stream().map_ok(Document).map_err(Error::from);
         Ok(Cursor::new(owner, found, |document| document.0.text().len()).spawning())
+    }
+
+    fn find_page(&self, query: QueryArgument, size: i64, cursor: Option<Data>) -> Result<Call> {
+        let size = to_count("size", size)?;
+        let cursor =
+            cursor.as_ref().map(Data::as_ref).map(document::Cursor::from_bytes).transpose()?;
+        let call = self.0.call(|view| async move {
+            let page = view.documents.find_page(query.0, size, cursor.as_ref()).await?;
+            let next = page.cursor.as_ref().map(document::Cursor::to_bytes).transpose()?;
+            Ok((page.documents.into_iter().map(Document).collect::<Vec<_>>(), next.map(Data)))
+        });
+        call?.spawned()
     }
 
     fn count(&self, query: QueryArgument) -> Result<Call> {
@@ -170,6 +236,11 @@ impl Collection {
         call?.spawned()
     }
 
+    fn set_schema(&self, schema: Option<DocumentJson>) -> Result<Call> {
+        let schema = schema.map(|schema| schema.0);
+        self.0.call(|view| async move { Ok(view.documents.set_schema(schema).await?) })?.spawned()
+    }
+
     fn rebuild_columns(&self) -> Result<Call> {
         self.0
             .call(|view| async move { Ok(view.documents.rebuild_columns(|| {}).await?) })?
@@ -179,8 +250,4 @@ impl Collection {
     fn drop_index(&self, name: String) -> Result<Call> {
         self.0.call(|view| async move { Ok(view.documents.drop_index(&name).await?) })?.spawned()
     }
-}
-
-fn to_json(text: &JsonText) -> Result<Json> {
-    Ok(parse(text.0.get().as_bytes())?)
 }

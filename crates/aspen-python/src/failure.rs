@@ -1,7 +1,8 @@
 //! Errors, and their Python exceptions.
 
-use aspen_db::{Error, ErrorKind};
-use pyo3::{PyErr, Python, import_exception};
+use aspen_db::{Conflict, Error, ErrorKind};
+use pyo3::import_exception;
+use pyo3::prelude::*;
 
 macro_rules! exceptions {
     ($($name:ident),+) => {
@@ -17,12 +18,17 @@ macro_rules! exceptions {
 exceptions!(
     ClosedError,
     ConflictError,
+    ContentionError,
     CorruptError,
     DeniedError,
+    DuplicateError,
     ForkError,
+    HistoryExpiredError,
     InternalError,
     InvalidError,
+    LeaseLostError,
     OutcomeUnknownError,
+    TransactionExpiredError,
     UnavailableError
 );
 
@@ -71,10 +77,33 @@ pub(crate) fn exception(error: &Error) -> PyErr {
         ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable => {
             UnavailableError::new_err(message)
         }
-        ErrorKind::Conflict => ConflictError::new_err(message),
+        ErrorKind::Conflict => conflict(error, message),
         ErrorKind::Invalid => InvalidError::new_err(message),
         ErrorKind::Denied => DeniedError::new_err(message),
         ErrorKind::Corrupt => CorruptError::new_err(message),
         ErrorKind::Bug => InternalError::new_err(message),
     }
+}
+
+fn conflict(error: &Error, message: String) -> PyErr {
+    match error.conflict() {
+        Some(Conflict::Duplicate { id, index, .. }) => {
+            with_field(with_field(DuplicateError::new_err(message), "id", id), "index", index)
+        }
+        Some(Conflict::Contention { key, attempts, .. }) => {
+            let exception = with_field(ContentionError::new_err(message), "key", &key[..]);
+            with_field(exception, "attempts", attempts)
+        }
+        Some(Conflict::TransactionExpired { limit, .. }) => {
+            with_field(TransactionExpiredError::new_err(message), "limit", limit.as_secs_f64())
+        }
+        Some(Conflict::HistoryExpired) => HistoryExpiredError::new_err(message),
+        Some(Conflict::LeaseLost) => LeaseLostError::new_err(message),
+        _ => ConflictError::new_err(message),
+    }
+}
+
+fn with_field(exception: PyErr, name: &str, value: impl for<'py> IntoPyObject<'py>) -> PyErr {
+    // Exceptions are created only on threads that are already attached.
+    Python::attach(|py| exception.value(py).setattr(name, value)).err().unwrap_or(exception)
 }

@@ -1,12 +1,12 @@
 //! Conversions of document queries.
 
 use aspen_db::document::{Predicate, Query, field, filter};
-use aspen_db::raw::layers::document::{element, parse};
+use aspen_db::raw::layers::document::element;
 use aspen_db::tuple::Element;
 use pyo3::prelude::*;
 use pyo3::types::PyString;
 
-use crate::convert::{JsonText, to_count, wrong_type};
+use crate::convert::{DocumentJson, to_count, wrong_type};
 use crate::failure::{Failure, InvalidError};
 
 /// Bounds the recursion here and in the planner.
@@ -26,10 +26,7 @@ impl FromPyObject<'_, '_> for QueryArgument {
             None => Query::all(),
         };
         for path in order {
-            query = match path.strip_prefix('-') {
-                Some(path) => query.descending(path),
-                None => query.ascending(path),
-            };
+            query = query.order_by(&path);
         }
         query.limit = limit.map(|limit| to_count("limit", limit)).transpose()?;
         Ok(Self(query))
@@ -72,7 +69,7 @@ fn to_test(operator: &str, path: String, values: &[Bound<'_, PyAny>]) -> PyResul
 }
 
 fn to_scalar(value: &Bound<'_, PyAny>) -> PyResult<Element> {
-    let json = parse(value.extract::<JsonText>()?.0.get().as_bytes()).map_err(Failure::from)?;
+    let json = value.extract::<DocumentJson>()?.0;
     if json.is_array() || json.is_object() {
         return Err(wrong_type("a str, number, bool or None to compare with", value));
     }

@@ -23,6 +23,14 @@ impl Snapshot {
         self.0.call(|snapshot| async move { Ok(snapshot.get(key).await?.map(Data)) })
     }
 
+    fn get_many(&self, keys: Vec<Data>) -> Result<Call> {
+        self.0.call(|snapshot| async move { Ok(Data::each(snapshot.get_many(keys).await?)) })
+    }
+
+    fn get_number(&self, key: Data) -> Result<Call> {
+        self.0.call(|snapshot| async move { Ok(snapshot.get_number(key).await?) })
+    }
+
     fn range(
         &self,
         start: Option<Data>,

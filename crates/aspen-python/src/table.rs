@@ -1,16 +1,18 @@
 //! Tables with keys of any type and JSON values.
 
-use aspen_db::tuple::Element;
+use aspen_db::tuple::{Element, Tuple};
 use futures_util::{TryStreamExt, future};
 use pyo3::prelude::*;
 use serde_json::value::RawValue;
 
 use crate::call::Call;
 use crate::connection::Handle;
-use crate::convert::{JsonText, Seconds};
+use crate::convert::JsonText;
 use crate::cursor::{Cursor, ScanOptions, half_open};
 use crate::database::Database;
+use crate::expiry::{ExpiryArguments, to_expiry};
 use crate::failure::Result;
+use crate::feed;
 use crate::snapshot::Snapshot;
 use crate::table_key::Key;
 use crate::transaction::Transaction;
@@ -20,8 +22,16 @@ fn found(value: Box<RawValue>) -> (JsonText,) {
     (JsonText(value),)
 }
 
+fn each_found(values: Vec<Option<Box<RawValue>>>) -> Vec<Option<(JsonText,)>> {
+    values.into_iter().map(|value| value.map(found)).collect()
+}
+
+fn elements<C: FromIterator<Element>>(keys: Vec<Key>) -> C {
+    keys.into_iter().map(|key| key.0).collect()
+}
+
 #[pyclass(frozen, module = "aspen_db._native")]
-pub(crate) struct Table(Handle<aspen_db::Table<Element, Box<RawValue>>>);
+pub(crate) struct Table(pub(crate) Handle<aspen_db::Table<Element, Box<RawValue>>>);
 
 #[pymethods]
 impl Table {
@@ -34,17 +44,29 @@ impl Table {
         self.0.call(|table| async move { Ok(table.get(key.0).await?.map(found)) })
     }
 
-    fn put(&self, key: Key, value: JsonText, ttl: Option<Seconds>) -> Result<Call> {
-        self.0.call(|table| async move {
-            match ttl {
-                Some(ttl) => Ok(table.put_with_ttl(key.0, &value.0, ttl.0).await?),
-                None => Ok(table.put(key.0, &value.0).await?),
-            }
-        })
+    fn put(&self, key: Key, value: JsonText, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(|table| async move { Ok(table.put_with(key.0, &value.0, expiry).await?) })
     }
 
-    fn put_if_absent(&self, key: Key, value: JsonText) -> Result<Call> {
-        self.0.call(|table| async move { Ok(table.put_if_absent(key.0, &value.0).await?) })
+    fn put_if_absent(&self, key: Key, value: JsonText, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(
+            |table| async move { Ok(table.put_if_absent_with(key.0, &value.0, expiry).await?) },
+        )
+    }
+
+    fn ttl(&self, key: Key) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.ttl(key.0).await?.map(|ttl| ttl.as_secs_f64())) })
+    }
+
+    fn expire(&self, key: Key, expiry: ExpiryArguments) -> Result<Call> {
+        let expiry = to_expiry(expiry)?;
+        self.0.call(|table| async move { Ok(table.expire(key.0, expiry).await?) })
+    }
+
+    fn add(&self, key: Key, delta: i64) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.add(key.0, delta).await?) })
     }
 
     fn delete(&self, key: Key) -> Result<Call> {
@@ -64,13 +86,30 @@ impl Table {
         self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
     }
 
-    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
-        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    fn prefix(&self, leading: Vec<Key>, options: ScanOptions) -> Result<Cursor> {
+        let leading: Tuple = elements(leading);
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.leading(leading), options))
     }
 
-    fn watch(&self) -> Result<Call> {
+    fn starts_with(&self, prefix: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| {
+            Cursor::scan::<Key, JsonText>(table, table.starts_with(prefix.0), options)
+        })
+    }
+
+    fn get_many(&self, keys: Vec<Key>) -> Result<Call> {
+        let keys: Vec<_> = elements(keys);
+        self.0.call(|table| async move { Ok(each_found(table.get_many(keys).await?)) })
+    }
+
+    fn watch(&self, after: Option<&str>) -> Result<Call> {
+        let after = feed::parse_position(after)?;
         self.0.call(|table| async move {
-            Ok(Cursor::watch::<Key, JsonText>(&table, table.watch().await?))
+            let watch = match &after {
+                Some(position) => table.watch_after(position).await?,
+                None => table.watch().await?,
+            };
+            Ok(feed::of_keys::<Key, JsonText>(&table, watch))
         })
     }
 
@@ -78,7 +117,7 @@ impl Table {
         self.0.call(|table| async move {
             let (scan, watch) = table.snapshot_and_watch().await?;
             let scan = Cursor::scan::<Key, JsonText>(&table, scan, ScanOptions::default())?;
-            Ok((scan, Cursor::watch::<Key, JsonText>(&table, watch)))
+            Ok((scan, feed::of_keys::<Key, JsonText>(&table, watch)))
         })
     }
 }
@@ -99,11 +138,12 @@ impl TransactionTable {
         self.0.call(|table| async move { Ok(table.get(key.0).await?.map(found)) })
     }
 
-    fn put(&self, key: Key, value: JsonText, ttl: Option<Seconds>) -> Result<()> {
-        self.0.with(|table| match ttl {
-            Some(ttl) => Ok(table.put_with_ttl(key.0, &value.0, ttl.0)?),
-            None => Ok(table.put(key.0, &value.0)?),
-        })
+    fn put(&self, key: Key, value: JsonText, expiry: ExpiryArguments) -> Result<()> {
+        self.0.with(|table| Ok(table.put_with(key.0, &value.0, to_expiry(expiry)?)?))
+    }
+
+    fn add(&self, key: Key, delta: i64) -> Result<Call> {
+        self.0.call(|table| async move { Ok(table.add(key.0, delta).await?) })
     }
 
     fn delete(&self, key: Key) -> Result<()> {
@@ -126,8 +166,20 @@ impl TransactionTable {
         self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
     }
 
-    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
-        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    fn prefix(&self, leading: Vec<Key>, options: ScanOptions) -> Result<Cursor> {
+        let leading: Tuple = elements(leading);
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.leading(leading), options))
+    }
+
+    fn starts_with(&self, prefix: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| {
+            Cursor::scan::<Key, JsonText>(table, table.starts_with(prefix.0), options)
+        })
+    }
+
+    fn get_many(&self, keys: Vec<Key>) -> Result<Call> {
+        let keys: Vec<_> = elements(keys);
+        self.0.call(|table| async move { Ok(each_found(table.get_many(keys).await?)) })
     }
 }
 
@@ -156,7 +208,19 @@ impl SnapshotTable {
         self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.range(range), options))
     }
 
-    fn prefix(&self, first: Key, options: ScanOptions) -> Result<Cursor> {
-        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.prefix(first.0), options))
+    fn prefix(&self, leading: Vec<Key>, options: ScanOptions) -> Result<Cursor> {
+        let leading: Tuple = elements(leading);
+        self.0.with(|table| Cursor::scan::<Key, JsonText>(table, table.leading(leading), options))
+    }
+
+    fn starts_with(&self, prefix: Key, options: ScanOptions) -> Result<Cursor> {
+        self.0.with(|table| {
+            Cursor::scan::<Key, JsonText>(table, table.starts_with(prefix.0), options)
+        })
+    }
+
+    fn get_many(&self, keys: Vec<Key>) -> Result<Call> {
+        let keys: Vec<_> = elements(keys);
+        self.0.call(|table| async move { Ok(each_found(table.get_many(keys).await?)) })
     }
 }

@@ -10,9 +10,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::call::Call;
 use crate::connection::Handle;
-use crate::convert::{Data, Seconds};
+use crate::convert::Data;
 use crate::cursor::{Cursor, ScanOptions, half_open};
 use crate::database::Database;
+use crate::expiry::{ExpiryArguments, to_expiry};
 use crate::failure::{Failure, Result};
 
 /// Stands for the body's exception, which Python keeps.
@@ -99,11 +100,20 @@ impl Transaction {
         self.0.call(|tx| async move { Ok(tx.get(key).await?.map(Data)) })
     }
 
-    fn put(&self, key: Data, value: Data, ttl: Option<Seconds>) -> Result<()> {
-        self.0.with(|tx| match ttl {
-            Some(ttl) => Ok(tx.put_with_ttl(key, value, ttl.0)?),
-            None => Ok(tx.put(key, value)?),
-        })
+    fn get_many(&self, keys: Vec<Data>) -> Result<Call> {
+        self.0.call(|tx| async move { Ok(Data::each(tx.get_many(keys).await?)) })
+    }
+
+    fn get_number(&self, key: Data) -> Result<Call> {
+        self.0.call(|tx| async move { Ok(tx.get_number(key).await?) })
+    }
+
+    fn add(&self, key: Data, delta: i64) -> Result<Call> {
+        self.0.call(|tx| async move { Ok(tx.add(key, delta).await?) })
+    }
+
+    fn put(&self, key: Data, value: Data, expiry: ExpiryArguments) -> Result<()> {
+        self.0.with(|tx| Ok(tx.put_with(key, value, to_expiry(expiry)?)?))
     }
 
     fn delete(&self, key: Data) -> Result<()> {

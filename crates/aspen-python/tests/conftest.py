@@ -4,7 +4,7 @@ import textwrap
 from contextlib import ExitStack
 
 import pytest
-from support import Child
+from support import Child, done
 
 import aspen_db
 
@@ -13,6 +13,19 @@ import aspen_db
 def db():
     with aspen_db.memory() as db:
         yield db
+
+
+@pytest.fixture(params=[aspen_db, aspen_db.aio], ids=["blocking", "aio"])
+def api(request):
+    return request.param
+
+
+@pytest.fixture
+def either(api):
+    """A database of each API in turn."""
+    db = asyncio.run(done(api.memory(shards=2)))
+    yield db
+    asyncio.run(done(db.close()))
 
 
 @pytest.fixture

@@ -1,5 +1,7 @@
-"""Waiting for events, and child processes."""
+"""Waiting for events, calls of either API, and child processes."""
 
+import inspect
+import json
 import os
 import pathlib
 import signal
@@ -7,6 +9,10 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+
+import pytest
+
+from aspen_db import aio
 
 PACKAGE = pathlib.Path(__file__).parent.parent
 CLI = os.environ.get("ASPEN_CLI", "aspen")
@@ -21,6 +27,23 @@ def until(find):
         assert time.monotonic() < deadline
         time.sleep(0.05)
     return found
+
+
+async def done(result):
+    return await result if inspect.isawaitable(result) else result
+
+
+async def listed(items):
+    return [item async for item in items] if hasattr(items, "__aiter__") else list(items)
+
+
+async def transact(db, body):
+    def run_without_loop(tx):
+        with pytest.raises(StopIteration) as end:
+            body(tx).send(None)
+        return end.value.value
+
+    return await done(db.transact(body if isinstance(db, aio.Database) else run_without_loop))
 
 
 def host_of(directory):
@@ -54,3 +77,28 @@ class Child(subprocess.Popen):
 def cli(ticket, *arguments):
     command = [CLI, "--ticket", ticket, *arguments]
     return subprocess.check_output(command, text=True)
+
+
+class Cluster:
+    """Three nodes. The directory of node 1 must exist, with four shards."""
+
+    def __init__(self, script):
+        def voters():
+            groups = json.loads(cli(self.ticket, "--json", "cluster", "status"))["groups"]
+            return [len(group["voters"]) for group in groups]
+
+        self.script, self.nodes = script, {}
+        self.ticket = self.start(1)
+        for node in (2, 3):
+            self.ticket = self.start(node, join=self.ticket, node_id=node)
+        until(lambda: voters() == [3] * 5)
+
+    def start(self, node, **options):
+        child = self.script(f"""
+            db = aspen_db.open("{node}", listen="127.0.0.1:0", cookie="a long secret", **{options})
+            print(db.ticket("admin"))
+            sys.stdin.read()
+        """)
+        self.nodes[node], ticket = child, child.line()
+        assert ticket.startswith("aspen"), child.stdout.read()
+        return ticket

@@ -1,6 +1,5 @@
 """One suite for both APIs. It is written for asyncio, and `done` and `listed` accept either."""
 
-import asyncio
 import inspect
 import pickle
 from contextlib import AsyncExitStack
@@ -8,39 +7,15 @@ from datetime import datetime, timedelta, timezone
 from uuid import UUID
 
 import pytest
-from support import TIMEOUT
+from support import TIMEOUT, done, listed, transact, until
 
 import aspen_db
 from aspen_db import Change, ConflictError, Index, InvalidError, Sample, aio, field
 
 
-async def done(result):
-    return await result if inspect.isawaitable(result) else result
-
-
-async def listed(items):
-    return [item async for item in items] if hasattr(items, "__aiter__") else list(items)
-
-
-async def transact(db, body):
-    def run_without_loop(tx):
-        with pytest.raises(StopIteration) as end:
-            body(tx).send(None)
-        return end.value.value
-
-    return await done(db.transact(body if isinstance(db, aio.Database) else run_without_loop))
-
-
-@pytest.fixture(params=[aspen_db, aio], ids=["blocking", "aio"])
-def api(request):
-    return request.param
-
-
 @pytest.fixture
-def db(api):
-    db = asyncio.run(done(api.memory(shards=2)))
-    yield db
-    asyncio.run(done(db.close()))
+def db(either):
+    return either
 
 
 @pytest.mark.parametrize("name", aio.__all__)
@@ -100,6 +75,7 @@ async def test_watches_and_ttls(db):
         assert await listed(watch) == []
 
 
+@pytest.mark.filterwarnings("ignore::aspen_db.TransactionWarning")
 async def test_a_transaction_runs_again_after_a_conflict(db):
     seen = []
 
@@ -195,6 +171,62 @@ async def test_queues(db):
     assert await done(queue.try_receive()) is None
 
 
+async def test_jobs_and_points_in_transactions(db):
+    jobs, metrics = db.queue("jobs"), await done(db.time_series("shop"))
+    start = datetime.now(timezone.utc)
+
+    async def order(tx):
+        tx.queue(jobs).send({"ship": 7})
+        tx.queue(jobs).send("review", delay=timedelta(days=1))
+        await done(tx.time_series(metrics).record_all([Sample("sale", 1)] * 50))
+
+    async def ship(tx):
+        await done(tx.ack(message))
+        await done(tx.time_series(metrics).record("sale", 1))
+
+    await transact(db, order)
+    message = await done(jobs.try_receive())
+    assert message.json() == {"ship": 7}
+    await transact(db, ship)
+    with pytest.raises(ConflictError):
+        await transact(db, ship)
+    assert await done(jobs.counts()) == (0, 1, 0, 0)
+    assert len(await done(metrics.points("sale", start))) == 51
+
+
+def test_a_block_does_not_acknowledge_for_a_failed_transaction():
+    with aspen_db.memory() as db:
+        jobs = db.queue("jobs", visibility=600)
+        jobs.send("job")
+        with jobs.receive() as message, pytest.raises(ZeroDivisionError):
+            db.transact(lambda tx: (tx.ack(message), 1 / 0))
+        assert jobs.status().in_flight == 1
+
+
+async def test_backoff_and_dead_letters(db):
+    jobs = db.queue("jobs", max_attempts=2, backoff=600)
+    await done(jobs.send([1], delay=0.01))
+    for delay in (0.01, None):
+        message = await done(jobs.receive(TIMEOUT))
+        await done(message.nack(delay=delay))
+    assert await done(jobs.try_receive()) is None
+    assert await done(jobs.dead_letters()) == [aspen_db.DeadLetter(message.id, b"[1]", 2)]
+    assert await done(jobs.retry(message.id))
+    assert not await done(jobs.discard(message.id))
+    await done((await done(jobs.try_receive())).nack())
+    assert await done(jobs.counts()) == (0, 1, 0, 0)
+    with pytest.raises(InvalidError, match="backoff"):
+        db.queue("jobs", backoff=10, max_backoff=1)
+
+
+async def test_retention(db):
+    metrics, old = await done(db.time_series("m")), datetime(2020, 1, 1, tzinfo=timezone.utc)
+    await done(metrics.record_all([Sample("cpu", 1, old), Sample("cpu", 2)]))
+    await done(metrics.set_retention(timedelta(days=7)))
+    assert await done(metrics.expire()) == 1
+    assert [point.value for point in await done(metrics.points("cpu", old))] == [2]
+
+
 async def test_documents(db):
     indexes, schema = [Index("by_name", "name", unique=True)], {"required": ["name"]}
     users = await done(db.collection("users", indexes=indexes, schema=schema))
@@ -216,6 +248,77 @@ async def test_documents(db):
     await done(users.drop_index("by_name"))
     await done(users.put("other", user))
     assert [await done(users.delete(id)) for _ in range(2)] == [True, False]
+
+
+async def test_counters_and_multi_gets(db):
+    table = db.table("totals")
+
+    async def read(view):
+        rows = table if view is db else view.table(table)
+        assert await done(view.get_number("n")) == -1
+        assert await done(view.get_many(["none", "n"])) == [None, b"\xff" * 8]
+        assert await done(rows.get_many([("a", 1, 2), 0], "default")) == [10, "default"]
+        assert await listed(rows.prefix("a", 1)) == [(("a", 1, 2), 10)]
+        assert await listed(rows.prefix("a", 2)) == await done(view.get_many([])) == []
+
+    async def add(tx):
+        assert await done(tx.add("n", -2)) == -1
+        assert await done(tx.table(table).add(("a", 1, 2), 9)) == 10
+        await read(tx)
+
+    assert await done(db.add("n")) == await done(table.add(("a", 1, 2))) == 1
+    await transact(db, add)
+    await read(db)
+    await read(await done(db.snapshot()))
+
+
+async def test_pages_and_named_indexes(db):
+    items = await done(db.collection("items", indexes=[Index("by_n", "n")], placement="global"))
+    ids = await done(items.insert_many({"n": n} for n in range(3)))
+    first = await done(items.find_page(order_by="-n", size=2, index="by_n"))
+    await done(items.delete(ids[0]))
+    last = await done(items.find_page(order_by="-n", size=2, after=first.cursor, index="by_n"))
+    assert ([item.id for item in first + last], last.cursor) == (ids[::-1], None)
+    for cursor in first.cursor, "é", "abc":
+        with pytest.raises(InvalidError, match="cursor"):
+            await done(items.find_page(after=cursor))
+    for query in items.find_one, items.count, items.explain, items.find_page:
+        with pytest.raises(InvalidError, match="`by_n` cannot serve"):
+            await done(query("other = 1", index="by_n"))
+
+
+async def test_changing_and_dropping_collections(db):
+    items = await done(db.collection("items", schema={"required": ["a"]}, placement="local:4"))
+    await done((await done(db.collection("items"))).set_schema({"required": ["b"]}))
+    await done(items.put(1, {"b": [], "c": 1}))
+    assert await done(items.patch(1, {"c": None})) == {"b": []}
+    assert await done(items.patch(1, [{"op": "add", "path": "/b/-", "value": 2}])) == {"b": [2]}
+    assert await done(items.patch(2, {})) is None
+    with pytest.raises(InvalidError, match='"b"'):
+        await done(items.insert_many([{"b": 1}, {"a": 1}]))
+    assert await done(items.count()) == 1
+    for placement in "global", "everywhere":
+        with pytest.raises(InvalidError, match="placement"):
+            await done(db.collection("items", placement=placement))
+    assert await done(db.collection_names()) == ["items"]
+    assert [await done(db.drop_collection("items")) for _ in range(2)] == [True, False]
+
+
+async def test_settings_reach_the_node(api, tmp_path):
+    for options, message in [
+        ({"settings": {"histroy_ms": 1}}, "no setting `histroy_ms`"),
+        ({"settings": {"history_ms": "long"}}, "`history_ms` cannot"),
+        ({"settings": {"heartbeat_ms": 0}}, "heartbeat_ms"),
+        ({"settings": {"dir": "other"}}, "follows from the path"),
+        ({"request_timeout": 0}, "request_timeout"),
+    ]:
+        with pytest.raises(InvalidError, match=message):
+            await done(api.open(tmp_path / "refused", **options))
+    settings = {"backup_to": tmp_path / "backups", "backup_continuous": False}
+    db = await done(api.open(tmp_path / "a", shared=False, settings=settings, request_timeout=60))
+    assert await done(db.add("n")) == 1
+    until((tmp_path / "backups").exists)
+    await done(db.close())
 
 
 async def test_rebuild_columns_removes_unused_fields(db):

@@ -1,9 +1,7 @@
 """Eight processes transfer money on four shards while nodes or hosts are killed."""
 
-import json
-
 import pytest
-from support import PACKAGE, cli, host_of, until
+from support import PACKAGE, Cluster, host_of, until
 
 import aspen_db
 
@@ -64,32 +62,15 @@ def test_on_a_shared_directory(python, tmp_path):
 
 
 def test_on_a_cluster(python, script, tmp_path):
-    def start(node, **options):
-        child = script(f"""
-            db = aspen_db.open("{node}", listen="127.0.0.1:0", cookie="a long secret", **{options})
-            print(db.ticket("admin"))
-            sys.stdin.read()
-        """)
-        nodes[node], ticket = child, child.line()
-        assert ticket.startswith("aspen"), child.stdout.read()
-        return ticket
-
-    def voters():
-        groups = json.loads(cli(ticket, "--json", "cluster", "status"))["groups"]
-        return [len(group["voters"]) for group in groups]
-
-    nodes = {}
     create(tmp_path / "1")
-    ticket = start(1)
-    for node in (2, 3):
-        ticket = start(node, join=ticket, node_id=node)
-    until(lambda: voters() == [3] * 5)
+    cluster = Cluster(script)
+    nodes, ticket = cluster.nodes, cluster.ticket
     bank = Bank(python, tmp_path, ticket)
     bank.wait_for_progress()
     for node in (1, 2, 3):
         nodes[node].kill()
         bank.wait_for_progress()
-        start(node)
+        cluster.start(node)
     bank.kill(bank.workers)
     with aspen_db.connect(ticket) as db:
         bank.check(db)

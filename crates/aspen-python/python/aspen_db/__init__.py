@@ -11,63 +11,86 @@ from aspen_db._blocking.coordination import Election, Guard, Message, Queue
 from aspen_db._blocking.database import Database, connect, memory, open
 from aspen_db._blocking.documents import Collection, SnapshotCollection, TransactionCollection
 from aspen_db._blocking.snapshot import Snapshot
-from aspen_db._blocking.streams import Watch
+from aspen_db._blocking.streams import Feed, Watch
 from aspen_db._blocking.table import SnapshotTable, Table, TransactionTable
-from aspen_db._blocking.time_series import TimeSeries
+from aspen_db._blocking.time_series import TimeSeries, TransactionTimeSeries
 from aspen_db._blocking.transaction import Transaction
+from aspen_db._feed import Batch
+from aspen_db._messages import DeadLetter, QueueCounts, TransactionQueue
 from aspen_db._native import VERSION as _VERSION
 from aspen_db._query import Condition, Field, Index, field
 from aspen_db._samples import Point, Sample
-from aspen_db._types import Change, Data, Document, Duration, QueueStatus, Rows
+from aspen_db._types import Change, Data, Document, Duration, Page, QueueStatus, Rows
 from aspen_db.errors import (
     ClosedError,
     ConflictError,
+    ContentionError,
     CorruptError,
     DeniedError,
+    DuplicateError,
     Error,
     ForkError,
+    HistoryExpiredError,
     InternalError,
     InvalidError,
+    LeaseLostError,
     OutcomeUnknownError,
+    SqlWarning,
+    TransactionExpiredError,
+    TransactionWarning,
     UnavailableError,
 )
 
 __all__ = [
     "BackupReport",
+    "Batch",
     "Change",
     "ClosedError",
     "Collection",
     "Condition",
     "ConflictError",
+    "ContentionError",
     "CorruptError",
     "Data",
     "Database",
+    "DeadLetter",
     "DeniedError",
     "Document",
+    "DuplicateError",
     "Duration",
     "Election",
     "Error",
+    "Feed",
     "Field",
     "ForkError",
     "Guard",
+    "HistoryExpiredError",
     "Index",
     "InternalError",
     "InvalidError",
+    "LeaseLostError",
     "Message",
     "OutcomeUnknownError",
+    "Page",
     "Point",
     "Queue",
+    "QueueCounts",
     "QueueStatus",
     "Rows",
     "Sample",
     "Snapshot",
     "SnapshotCollection",
     "SnapshotTable",
+    "SqlWarning",
     "Table",
     "TimeSeries",
     "Transaction",
     "TransactionCollection",
+    "TransactionExpiredError",
+    "TransactionQueue",
     "TransactionTable",
+    "TransactionTimeSeries",
+    "TransactionWarning",
     "UnavailableError",
     "Watch",
     "connect",

@@ -6,10 +6,13 @@ import functools
 import inspect
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
+from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from aspen_db import _native
-from aspen_db._types import MISSING, Data, Document, Duration, K, T, V
+from aspen_db._codec import TableCodec
+from aspen_db._expiry import expiry
+from aspen_db._types import MISSING, Data, Duration, K, T, V
 from aspen_db.errors import Error
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -19,9 +22,17 @@ class TransactionBase:
     def __init__(self, native: _native.Transaction) -> None:
         self._handle = native
 
-    def put(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
         """Set the value of a key; see `Database.put`."""
-        self._handle.put(key, value, ttl)
+        self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl))
 
     def delete(self, key: Data) -> None:
         """Delete a key if it exists."""
@@ -33,12 +44,21 @@ class TransactionBase:
 
 
 class TransactionTableBase(Generic[K, V]):
-    def __init__(self, native: _native.TransactionTable) -> None:
+    def __init__(self, native: _native.TransactionTable, codec: TableCodec[V]) -> None:
         self._handle = native
+        self._codec = codec
 
-    def put(self, key: K, value: V, *, ttl: Duration | None = None) -> None:
+    def put(
+        self,
+        key: K,
+        value: V,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
         """Set the value of a key; see `Database.put`."""
-        self._handle.put(key, value, ttl)
+        self._handle.put(key, self._codec.encode(value), expiry(ttl, expires_at, keep_ttl))
 
     def delete(self, key: K) -> None:
         """Delete a key if it exists."""
@@ -54,19 +74,19 @@ class TransactionTableBase(Generic[K, V]):
             self.put(key, value)
 
     def __setitem__(self, key: K, value: V) -> None:
-        self._handle.put(key, value, None)
+        self._handle.put(key, self._codec.encode(value), None)
 
     def _pop(self, key: K, found: tuple[V] | None, default: Any) -> Any:
         if found:
             self.delete(key)
-            return found[0]
+            return self._codec.decode(found[0])
         if default is MISSING:
             raise KeyError(key)
         return default
 
     def _setdefault(self, key: K, found: tuple[V] | None, default: V) -> V:
         if found:
-            return found[0]
+            return self._codec.decode(found[0])
         self.put(key, default)
         return default
 
@@ -84,21 +104,6 @@ class GuardBase:
     def held(self) -> bool:
         """Whether it is certainly still held."""
         return self._handle.is_held()
-
-
-class MessageBase:
-    def __init__(self, native: _native.Message) -> None:
-        self._handle = native
-
-    @property
-    def body(self) -> bytes:
-        """The bytes that were sent."""
-        return self._handle.body
-
-    @property
-    def attempt(self) -> int:
-        """How often the message has been delivered, starting at 1."""
-        return self._handle.attempt
 
 
 class WatchBase(Generic[T]):
@@ -132,15 +137,10 @@ def entries_of(other: Any, values: Mapping[str, Any]) -> list[tuple[Any, Any]]:
     return [*pairs, *values.items()]
 
 
-def changed(document: Document, change: Callable[[Document], object]) -> Document:
-    if change(document) is not None:
-        raise TypeError("`change` must modify the document in place, and return None")
-    return document
-
-
 def expect(kind: type, value: T) -> T:
     if not isinstance(value, kind):
-        raise TypeError(f"expected the result of db.{kind.__name__.lower()}(name), not {value!r}")
+        method = kind.__name__.lower().replace("timeseries", "time_series")
+        raise TypeError(f"expected the result of db.{method}(name), not {value!r}")
     return value
 
 

@@ -8,10 +8,11 @@ import pathlib
 import socket
 import stat
 import threading
+from collections.abc import Mapping
 from contextlib import suppress
 
 from aspen_db import _logging, _native
-from aspen_db._types import Path
+from aspen_db._types import Duration, Path
 from aspen_db.errors import Error, ForkError, InvalidError
 
 # The files that a running node locks, and those that show that it runs; see docs/format.md.
@@ -34,6 +35,8 @@ def open_directory(
     cookie: str | None,
     node_id: int | None,
     join: str | None,
+    request_timeout: Duration | None,
+    settings: Mapping[str, object] | None,
 ) -> _native.Call[_native.Database]:
     if not os.fspath(path):
         raise InvalidError("the directory path is empty")
@@ -41,6 +44,11 @@ def open_directory(
         raise InvalidError("`listen` and `cookie` must be given together")
     if (node_id is None) != (join is None):
         raise InvalidError("`join` and `node_id` must be given together")
+    if path == ":memory:" and not os.path.exists(path):
+        if listen or join or settings or request_timeout is not None:
+            raise InvalidError("`:memory:` takes no other option than `shards`")
+        _logging.start()
+        return _native.memory(1 if shards is None else shards)
     directory = pathlib.Path(os.path.realpath(path))
     may_host = not _inherited
     if not may_host and not (shared and (directory / "host.lock").exists()):
@@ -52,7 +60,18 @@ def open_directory(
     network = None if listen is None or cookie is None else (listen, cookie)
     cluster = None if node_id is None or join is None else (node_id, join)
     _logging.start()
-    return _native.open(str(directory), shared, may_host, shards, network, cluster)
+    given = (settings or {}).items()
+    tuning = (
+        request_timeout,
+        [(name, _as_flag(value)) for name, value in given if value is not None],
+    )
+    return _native.open(str(directory), (shared, may_host), shards, network, cluster, tuning)
+
+
+def _as_flag(value: object) -> str:
+    if isinstance(value, list | tuple):
+        return ",".join(map(str, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
 
 def _release_inherited() -> None:

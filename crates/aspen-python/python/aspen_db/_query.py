@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
 from typing import NoReturn, TypeAlias
+from uuid import UUID
 
 from aspen_db._types import as_list
 
-Scalar: TypeAlias = str | float | bool | None
+Scalar: TypeAlias = str | float | bool | Decimal | date | time | timedelta | UUID | Enum | None
 
 
 @dataclass(frozen=True)

@@ -1,17 +1,27 @@
 """The arguments and results that both APIs share."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from os import PathLike
-from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
+from uuid import UUID
 
 K = TypeVar("K")
 V = TypeVar("V")
 T = TypeVar("T")
 
+if TYPE_CHECKING:
+    import typing_extensions
+
+    # The default keeps a bare `Collection` valid. Python has defaults only from 3.13.
+    D = typing_extensions.TypeVar("D", default="Document")
+else:
+    D = TypeVar("D")
+
 Data: TypeAlias = str | bytes | bytearray | memoryview
 Duration: TypeAlias = timedelta | float
+Id: TypeAlias = str | int | UUID
 Path: TypeAlias = str | PathLike[str]
 Rights: TypeAlias = Literal["read", "write", "admin"]
 
@@ -21,11 +31,16 @@ MISSING: Any = object()
 
 @dataclass(frozen=True, slots=True)
 class Change(Generic[K, V]):
-    """A change of one key. If the key was deleted or has expired, `value` is None."""
+    """A change of one key. If the key was deleted or has expired, `value` is None.
+
+    A watch that resumes after `position` misses nothing. Unless this is the last change of its
+    transaction, that watch starts with the whole transaction again.
+    """
 
     key: K
     value: V | None
     deleted: bool
+    position: str = field(default="", compare=False, repr=False)
 
 
 class QueueStatus(NamedTuple):
@@ -37,7 +52,7 @@ class QueueStatus(NamedTuple):
 
 
 class Document(dict[str, Any]):
-    """A stored document: a dict with an `id` attribute."""
+    """A stored document: a dict with an `id` attribute. `id_field` puts the id in the dict too."""
 
     def __init__(self, fields: Mapping[str, Any], id: str = "") -> None:
         super().__init__(fields)
@@ -45,11 +60,32 @@ class Document(dict[str, Any]):
 
 
 class Rows(list[tuple[Any, ...]]):
-    """The result of a SQL query: a list of tuples, with the names of the `columns`."""
+    """The result of a SQL query: a list of tuples, with its `columns` and `warnings`."""
 
-    def __init__(self, rows: Iterable[Sequence[Any]], columns: Iterable[str] = ()) -> None:
+    def __init__(
+        self,
+        rows: Iterable[Sequence[Any]],
+        columns: Iterable[str] = (),
+        warnings: Iterable[str] = (),
+    ) -> None:
         super().__init__(map(tuple, rows))
         self.columns = list(columns)
+        self.warnings = list(warnings)
+
+
+class Page(list[T]):
+    """A list of documents, with the `cursor` of the next page, or None after the last one."""
+
+    def __init__(self, documents: Iterable[T], cursor: str | None = None) -> None:
+        super().__init__(documents)
+        self.cursor = cursor
+
+
+def several(items: Iterable[T]) -> list[T]:
+    """Return a list, but not of the characters of one key."""
+    if isinstance(items, str | bytes):
+        raise TypeError(f"expected a list, not {type(items).__name__}")
+    return list(items)
 
 
 def as_list(names: str | Iterable[str]) -> list[str]:

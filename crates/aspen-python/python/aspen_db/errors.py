@@ -28,8 +28,43 @@ class UnavailableError(Error):
 class ConflictError(Error):
     """An id or unique value is taken, a lock was lost, or a transaction kept conflicting.
 
-    Reads from an expired snapshot raise it too.
+    Its subclasses tell the common causes apart.
     """
+
+
+class DuplicateError(ConflictError):
+    """A document's id or unique value is taken."""
+
+    id: str
+    """The id of the existing document."""
+
+    index: str | None
+    """The unique index, or None if the id itself is taken."""
+
+
+class ContentionError(ConflictError):
+    """Other transactions kept changing the data that this one read. Nothing was written."""
+
+    key: bytes
+    """The stored key that the last attempt lost on."""
+
+    attempts: int
+    """The number of attempts."""
+
+
+class TransactionExpiredError(ConflictError):
+    """A transaction's function took too long; see `Database.with_timeouts`."""
+
+    limit: float
+    """The seconds that an attempt may take."""
+
+
+class HistoryExpiredError(ConflictError):
+    """A snapshot, cursor or watch needs history that is no longer kept."""
+
+
+class LeaseLostError(ConflictError):
+    """A lock, a leadership or a received message was lost."""
 
 
 class InvalidError(Error, ValueError):
@@ -56,3 +91,11 @@ class InternalError(Error):
     """A bug in Aspen. Please report it."""
 
     may_have_applied = True
+
+
+class TransactionWarning(UserWarning):
+    """A transaction's function wrote through another handle than its `tx`."""
+
+
+class SqlWarning(UserWarning):
+    """A query is valid, but its result is probably not what you meant."""

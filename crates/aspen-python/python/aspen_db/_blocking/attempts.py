@@ -5,15 +5,20 @@ from collections.abc import Callable
 from contextlib import closing
 
 from aspen_db import _native
+from aspen_db._scope import NESTED, Attempt, warn_if_in_transaction
 from aspen_db._types import T
 
 
-def transact(db: _native.Database, body: Callable[[_native.Transaction], T]) -> T:
+def transact(
+    db: _native.Database, body: Callable[[_native.Transaction], T], instead: str = NESTED
+) -> T:
+    warn_if_in_transaction(instead)
     with closing(_native.Attempts(db)) as attempts:
         tx = attempts.next(commit=False).wait()
         while tx:
             try:
-                result = _finished(body(tx))
+                with Attempt():
+                    result = _finished(body(tx))
             except Exception:
                 # The exception may come from an outdated read, and then there is another attempt.
                 if not (tx := attempts.next(commit=False).wait()):

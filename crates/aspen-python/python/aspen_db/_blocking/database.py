@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from os import fspath
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate, ParamSpec, overload
 
 from aspen_db import _logging, _native
 from aspen_db._backups import BackupReport, encode_moment
@@ -14,13 +14,17 @@ from aspen_db._blocking.attempts import transact
 from aspen_db._blocking.coordination import Election, Guard, Queue
 from aspen_db._blocking.documents import Collection
 from aspen_db._blocking.snapshot import Snapshot
-from aspen_db._blocking.streams import Watch, changes, scan
+from aspen_db._blocking.streams import Feed, scan
 from aspen_db._blocking.table import Table
 from aspen_db._blocking.time_series import TimeSeries
 from aspen_db._blocking.transaction import Transaction
+from aspen_db._codec import DocumentCodec
+from aspen_db._expiry import expiry, new_expiry
 from aspen_db._process import open_directory
 from aspen_db._query import Index
-from aspen_db._types import Change, Data, Duration, Path, Rights, Rows, T
+from aspen_db._scope import warn_if_in_transaction
+from aspen_db._sql import PageReader, Params, arguments
+from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, several
 
 P = ParamSpec("P")
 
@@ -34,8 +38,10 @@ def open(
     cookie: str | None = None,
     join: str | None = None,
     node_id: int | None = None,
+    request_timeout: Duration | None = None,
+    settings: Mapping[str, object] | None = None,
 ) -> Database:
-    """Open the database in a directory, creating both if needed.
+    """Open the database in a directory, creating both if needed. ":memory:" means `memory`.
 
     Args:
         shared: Let other processes of this user open it too. One of them hosts it, and another
@@ -45,14 +51,18 @@ def open(
         cookie: With `listen`, the secret that all nodes of the cluster share.
         join: With `listen`, a ticket of the cluster that a new directory joins.
         node_id: With `join`, an id that the cluster has never used. The first node has id 1.
+        request_timeout: How long a request may take with its retries, 10 seconds by default.
+        settings: Settings of `aspen-node` by name, such as {"history_ms": 3_600_000}.
     """
-    return Database(open_directory(path, shared, shards, listen, cookie, node_id, join).wait())
+    network = listen, cookie, node_id, join
+    call = open_directory(path, shared, shards, *network, request_timeout, settings)
+    return Database(call.wait())
 
 
-def connect(ticket: str) -> Database:
+def connect(ticket: str, *, request_timeout: Duration | None = None) -> Database:
     """Connect to a cluster, with a ticket from `aspen ticket` or `Database.ticket`."""
     _logging.start()
-    return Database(_native.connect(ticket).wait())
+    return Database(_native.connect(ticket, request_timeout).wait())
 
 
 def memory(*, shards: int = 1) -> Database:
@@ -68,34 +78,92 @@ class Database:
     are timedeltas or seconds.
     """
 
-    def __init__(self, native: _native.Database) -> None:
+    def __init__(self, native: _native.Database, *, is_derived: bool = False) -> None:
         self._handle = native
+        self._is_derived = is_derived
 
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
         return self._handle.get(key).wait()
 
-    def put(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
+    def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Return the values of several keys, in the same order, with one request for each shard."""
+        return self._handle.get_many(several(keys)).wait()
+
+    def get_number(self, key: Data) -> int | None:
+        """Return the integer in a key, or None if it does not exist; see `Database.add`."""
+        return self._handle.get_number(key).wait()
+
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
         """Set the value of a key, and set or remove its TTL.
 
-        A TTL is at least one second. A failover, takeover or restart begins it again.
+        `ttl` is at least one second, and counts only while the store runs. `expires_at` follows
+        the wall clock, so use it for logins. `keep_ttl` leaves the key's expiry as it is.
         """
-        self._handle.put(key, value, ttl).wait()
+        warn_if_in_transaction("tx.put")
+        self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)).wait()
 
-    def put_if_absent(self, key: Data, value: Data) -> bool:
+    def put_if_absent(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+    ) -> bool:
         """Set a key only if it does not exist. Return whether it was set."""
-        return self._handle.put_if_absent(key, value).wait()
+        warn_if_in_transaction("tx.get and tx.put")
+        return self._handle.put_if_absent(key, value, expiry(ttl, expires_at)).wait()
+
+    def ttl(self, key: Data) -> float | None:
+        """Return the seconds until a key expires, or None if it is permanent or missing."""
+        return self._handle.ttl(key).wait()
+
+    def expire(
+        self, key: Data, ttl: Duration | None = None, *, expires_at: datetime | None = None
+    ) -> bool:
+        """Give a key a new expiry. Return whether it exists."""
+        warn_if_in_transaction("tx.put")
+        return self._handle.expire(key, new_expiry(ttl, expires_at)).wait()
+
+    def persist(self, key: Data) -> bool:
+        """Remove a key's expiry. Return whether it exists."""
+        warn_if_in_transaction("tx.put")
+        return self._handle.expire(key, None).wait()
 
     def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
         """Set a key only if its value is `expected`. Return whether it was set."""
+        warn_if_in_transaction("tx.get and tx.put")
         return self._handle.compare_and_swap(key, expected, value).wait()
+
+    def add(self, key: Data, delta: int = 1) -> int:
+        """Add to the integer in a key atomically, and return the sum. The key keeps its TTL.
+
+        Decimal text stays text. A missing key counts as 0 and gets 64 little-endian bits.
+        `get_number` reads both forms.
+        """
+        warn_if_in_transaction("tx.add")
+        return self._handle.add(key, delta).wait()
 
     def delete(self, key: Data) -> bool:
         """Delete a key. Return whether it existed."""
+        warn_if_in_transaction("tx.delete")
         return self._handle.delete(key).wait()
 
     def delete_prefix(self, prefix: Data) -> None:
-        """Delete every key that starts with a prefix, atomically; at most 100,000 of each shard."""
+        """Delete every key that starts with a prefix, atomically; at most 100,000 of each shard.
+
+        A namespace's handle refuses a prefix that covers other namespaces' tables or collections.
+        """
+        warn_if_in_transaction("tx.delete_prefix")
         self._handle.delete_prefix(prefix).wait()
 
     def range(
@@ -145,28 +213,35 @@ class Database:
         """
         return Snapshot(_native.Snapshot.take(self._handle).wait())
 
-    def table(self, name: str) -> Table[Any, Any]:
-        """Return the table with this name. Tables need not be created."""
-        return Table(self._handle, name)
+    @overload
+    def table(self, name: str, *, model: type[T]) -> Table[Any, T]: ...
+    @overload
+    def table(self, name: str, *, model: None = None) -> Table[Any, Any]: ...
+    def table(self, name: str, *, model: Any = None) -> Table[Any, Any]:
+        """Return the table with this name. Tables need not be created.
+
+        `model` is the type of the values, such as a dataclass, a pydantic model or `list[date]`.
+        """
+        return Table(self._handle, name, model)
 
     def table_names(self) -> list[str]:
         """Return the names of the tables that have entries, in order. This is not a snapshot."""
         return self._handle.table_names().wait()
 
-    def watch(self, prefix: Data) -> Watch[Change[bytes, bytes]]:
-        """Watch the keys that start with a prefix. Every change after this call is delivered."""
-        return changes(self._handle.watch(prefix).wait())
+    def watch(self, prefix: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
+        """Watch the keys that start with a prefix, from now on or after a saved position."""
+        return Feed(self._handle.watch(prefix, after).wait())
 
-    def watch_key(self, key: Data) -> Watch[Change[bytes, bytes]]:
+    def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
         """Watch exactly one key."""
-        return changes(self._handle.watch_key(key).wait())
+        return Feed(self._handle.watch_key(key, after).wait())
 
     def snapshot_and_watch(
         self, prefix: Data
-    ) -> tuple[Iterator[tuple[bytes, bytes]], Watch[Change[bytes, bytes]]]:
+    ) -> tuple[Iterator[tuple[bytes, bytes]], Feed[bytes, bytes]]:
         """Return the keys under a prefix, and every later change, with no gap or overlap."""
         current, later = self._handle.snapshot_and_watch(prefix).wait()
-        return scan(current), changes(later)
+        return scan(current), Feed(later)
 
     def lock(self, name: Data, timeout: Duration | None = None) -> Guard:
         """Wait for a lock, or raise TimeoutError. Locks are fair, and not reentrant."""
@@ -182,38 +257,110 @@ class Database:
         """Return the election with this name."""
         return Election(_native.Election(self._handle, name))
 
-    def queue(self, name: Data, *, visibility: Duration = 30, max_attempts: int = 5) -> Queue:
+    def queue(
+        self,
+        name: Data,
+        *,
+        visibility: Duration = 30,
+        max_attempts: int = 5,
+        backoff: Duration | None = None,
+        max_backoff: Duration = 3600,
+    ) -> Queue:
         """Return the queue with this name.
 
         A received message is delivered again unless it is acknowledged within `visibility`. After
-        `max_attempts` deliveries it becomes a dead letter.
+        `max_attempts` deliveries it becomes a dead letter. `backoff` is the delay after the first
+        `nack`. It doubles with each attempt, up to `max_backoff`.
         """
-        return Queue(_native.Queue(self._handle, name, visibility, max_attempts))
+        native = _native.Queue(self._handle, name, visibility, max_attempts, backoff, max_backoff)
+        return Queue(native)
 
+    @overload
     def collection(
-        self, name: str, *, indexes: Iterable[Index] = (), schema: dict[str, Any] | None = None
-    ) -> Collection:
-        """Open a collection of documents, creating it with an optional JSON Schema if needed.
+        self,
+        name: str,
+        *,
+        model: type[T],
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[T]: ...
+    @overload
+    def collection(
+        self,
+        name: str,
+        *,
+        model: None = None,
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[Document]: ...
+    def collection(
+        self,
+        name: str,
+        *,
+        model: Any = None,
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[Any]:
+        """Open a collection of documents, creating it if needed.
 
-        Missing indexes are built before this returns; other indexes are kept.
+        Args:
+            model: A dataclass or pydantic model to read and write in place of dicts.
+            id_field: The field that holds each document's id. By default, a model's field `id`.
+            indexes: Missing ones are built before this returns; other indexes are kept.
+            schema: A JSON Schema. `Collection.set_schema` changes it later.
+            placement: "local" keeps the collection in one shard, and is the default. "local:N"
+                spreads it over N partitions, and "global" over all shards. It cannot be changed.
         """
-        call = _native.Collection.open(self._handle, name, list(indexes), schema)
-        return Collection(self._handle, call.wait())
+        call = _native.Collection.open(self._handle, name, list(indexes), schema, placement)
+        return Collection(self._handle, call.wait(), DocumentCodec(model, id_field))
+
+    def collection_names(self) -> list[str]:
+        """Return the names of the collections, in order."""
+        return self._handle.collection_names().wait()
+
+    def drop_collection(self, name: str) -> bool:
+        """Drop a collection, and return whether it existed. If interrupted, call it again."""
+        warn_if_in_transaction("it before or after the transaction")
+        return self._handle.drop_collection(name).wait()
 
     def time_series(self, name: str) -> TimeSeries:
         """Open a collection of time series, creating it if needed."""
         return TimeSeries(_native.TimeSeries.open(self._handle, name).wait())
 
-    def sql(self, query: str) -> Rows:
+    def sql(self, query: str, params: Params = ()) -> Rows:
         """Run a read-only SQLite query over the view `kv`, the tables and the collections.
 
-        Queries take no parameters, so do not build one from untrusted input.
+        `params` is a sequence of values for `?`, or a mapping for `:name`. The result may have up
+        to 10,000 rows; `sql_pages` reads more.
         """
-        return Rows(*self._handle.sql(query).wait())
+        return PageReader().read(self._handle.sql(query, arguments(params)).wait())
+
+    def sql_pages(self, query: str, params: Params = ()) -> Iterator[Rows]:
+        """Stream a result of any length, in one or more pages of up to 10,000 rows.
+
+        All pages show one state, which expires with the history, by default after five minutes.
+        """
+        return map(PageReader().read, scan(self._handle.sql_pages(query, arguments(params))))
 
     def namespace(self, prefix: Data) -> Database:
-        """Return a handle that keeps everything but plain keys under a prefix."""
-        return Database(self._handle.namespace(prefix))
+        """Return a handle that keeps everything but plain keys under a prefix.
+
+        It shares this handle's connection: leaving its `with` block closes nothing.
+        """
+        return Database(self._handle.namespace(prefix), is_derived=True)
+
+    def with_timeouts(self, *, attempt: Duration = 5, transaction: Duration = 30) -> Database:
+        """Return a handle with other limits for transactions.
+
+        One `attempt` may take up to 5 minutes. `transaction` includes the retries.
+        """
+        return Database(self._handle.with_timeouts(attempt, transaction), is_derived=True)
 
     def backup(self, path: Path) -> BackupReport:
         """Write a consistent backup to a file or an s3:// URL. Return the number of keys."""
@@ -249,4 +396,5 @@ class Database:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        if not self._is_derived:
+            self.close()

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from aspen_db import _native
 from aspen_db._blocking.streams import scan
-from aspen_db._types import Data
+from aspen_db._types import Data, several
 
 
 class KeyReads:
@@ -15,6 +15,14 @@ class KeyReads:
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
         return self._handle.get(key).wait()
+
+    def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Return the values of several keys, in the same order, with one request for each shard."""
+        return self._handle.get_many(several(keys)).wait()
+
+    def get_number(self, key: Data) -> int | None:
+        """Return the integer in a key, or None if it does not exist; see `Database.add`."""
+        return self._handle.get_number(key).wait()
 
     def range(
         self,

@@ -7,7 +7,7 @@ from aspen_db._base import expect
 from aspen_db._blocking.documents import Collection, SnapshotCollection
 from aspen_db._blocking.key_reads import KeyReads
 from aspen_db._blocking.table import SnapshotTable, Table
-from aspen_db._types import K, V
+from aspen_db._types import D, K, V
 
 
 class Snapshot(KeyReads):
@@ -24,11 +24,13 @@ class Snapshot(KeyReads):
 
     def table(self, table: Table[K, V]) -> SnapshotTable[K, V]:
         """Return a view of a table in this snapshot."""
-        return SnapshotTable(_native.SnapshotTable(self._handle, expect(Table, table)._handle))
+        native = _native.SnapshotTable(self._handle, expect(Table, table)._handle)
+        return SnapshotTable(native, table._codec)
 
-    def collection(self, collection: Collection) -> SnapshotCollection:
+    def collection(self, collection: Collection[D]) -> SnapshotCollection[D]:
         """Return a view of a collection in this snapshot. Queries fail if it did not exist yet."""
-        return SnapshotCollection(expect(Collection, collection)._handle.at(self._handle))
+        native = expect(Collection, collection)._handle.at(self._handle)
+        return SnapshotCollection(native, collection._codec)
 
     def __enter__(self) -> Snapshot:
         return self

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from aspen_db import _native
 from aspen_db._base import TransactionBase, expect
+from aspen_db._blocking.coordination import Message, Queue
 from aspen_db._blocking.documents import Collection, TransactionCollection
 from aspen_db._blocking.key_reads import KeyReads
 from aspen_db._blocking.table import Table, TransactionTable
-from aspen_db._types import K, V
+from aspen_db._blocking.time_series import TimeSeries, TransactionTimeSeries
+from aspen_db._messages import TransactionQueue, native_message
+from aspen_db._types import D, Data, K, V
 
 
 class Transaction(TransactionBase, KeyReads):
@@ -22,10 +25,29 @@ class Transaction(TransactionBase, KeyReads):
 
     _handle: _native.Transaction
 
+    def add(self, key: Data, delta: int = 1) -> int:
+        """Add to the integer in a key, and return the sum; see `Database.add`."""
+        return self._handle.add(key, delta).wait()
+
     def table(self, table: Table[K, V]) -> TransactionTable[K, V]:
         """Return a view of a table whose reads and writes are part of this transaction."""
         return expect(Table, table)._within(self._handle)
 
-    def collection(self, collection: Collection) -> TransactionCollection:
+    def collection(self, collection: Collection[D]) -> TransactionCollection[D]:
         """Return a view of a collection whose reads and writes are part of this transaction."""
         return expect(Collection, collection)._within(self._handle)
+
+    def queue(self, queue: Queue) -> TransactionQueue:
+        """Return a view of a queue whose messages are sent when this transaction commits."""
+        return TransactionQueue(expect(Queue, queue)._handle, self._handle)
+
+    def ack(self, message: Message) -> None:
+        """Acknowledge a message when this transaction commits, so that its writes happen once.
+
+        Raises ConflictError if the message has been delivered again.
+        """
+        native_message(message).ack_in(self._handle).wait()
+
+    def time_series(self, collection: TimeSeries) -> TransactionTimeSeries:
+        """Return a view of time series whose points are stored when this transaction commits."""
+        return TransactionTimeSeries(expect(TimeSeries, collection)._handle, self._handle)

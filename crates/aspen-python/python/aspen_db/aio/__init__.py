@@ -7,19 +7,21 @@ write is applied either completely or not at all.
 import inspect
 
 import aspen_db
+from aspen_db._messages import TransactionQueue
 from aspen_db.aio._coordination import Election, Guard, Message, Queue
 from aspen_db.aio._database import Database, connect, memory, open
 from aspen_db.aio._documents import Collection, SnapshotCollection, TransactionCollection
 from aspen_db.aio._snapshot import Snapshot
-from aspen_db.aio._streams import Watch
+from aspen_db.aio._streams import Feed, Watch
 from aspen_db.aio._table import SnapshotTable, Table, TransactionTable
-from aspen_db.aio._time_series import TimeSeries
+from aspen_db.aio._time_series import TimeSeries, TransactionTimeSeries
 from aspen_db.aio._transaction import Transaction
 
 __all__ = [
     "Collection",
     "Database",
     "Election",
+    "Feed",
     "Guard",
     "Message",
     "Queue",
@@ -30,7 +32,9 @@ __all__ = [
     "TimeSeries",
     "Transaction",
     "TransactionCollection",
+    "TransactionQueue",
     "TransactionTable",
+    "TransactionTimeSeries",
     "Watch",
     "connect",
     "memory",

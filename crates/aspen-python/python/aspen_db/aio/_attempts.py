@@ -5,16 +5,21 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 
 from aspen_db import _native
+from aspen_db._scope import NESTED, Attempt, warn_if_in_transaction
 from aspen_db._types import T
 from aspen_db.aio._calls import wait
 
 
-async def transact(db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]]) -> T:
+async def transact(
+    db: _native.Database, body: Callable[[_native.Transaction], Awaitable[T]], instead: str = NESTED
+) -> T:
+    warn_if_in_transaction(instead)
     with closing(_native.Attempts(db)) as attempts:
         tx = await wait(attempts.next(commit=False))
         while tx:
             try:
-                result = await _awaitable(body(tx))
+                with Attempt():
+                    result = await _awaitable(body(tx))
             except Exception:
                 if not (tx := (await wait(attempts.next(commit=False)))):
                     raise

@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping
 from datetime import datetime
 from os import fspath
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate, ParamSpec, overload
 
 from aspen_db import _logging, _native
 from aspen_db._backups import BackupReport, encode_moment
 from aspen_db._base import in_time, wrap_body
+from aspen_db._codec import DocumentCodec
+from aspen_db._expiry import expiry, new_expiry
 from aspen_db._process import open_directory
 from aspen_db._query import Index
-from aspen_db._types import Change, Data, Duration, Path, Rights, Rows, T
+from aspen_db._scope import warn_if_in_transaction
+from aspen_db._sql import PageReader, Params, arguments
+from aspen_db._types import Data, Document, Duration, Path, Rights, Rows, T, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._coordination import Election, Guard, Queue
 from aspen_db.aio._documents import Collection
 from aspen_db.aio._snapshot import Snapshot
-from aspen_db.aio._streams import Scan, Watch, changes
+from aspen_db.aio._sql import SqlPages
+from aspen_db.aio._streams import Feed, Scan
 from aspen_db.aio._table import Table
 from aspen_db.aio._time_series import TimeSeries
 from aspen_db.aio._transaction import Transaction
@@ -36,14 +41,18 @@ async def open(
     cookie: str | None = None,
     join: str | None = None,
     node_id: int | None = None,
+    request_timeout: Duration | None = None,
+    settings: Mapping[str, object] | None = None,
 ) -> Database:
-    return Database(await wait(open_directory(path, shared, shards, listen, cookie, node_id, join)))
+    network = listen, cookie, node_id, join
+    call = open_directory(path, shared, shards, *network, request_timeout, settings)
+    return Database(await wait(call))
 
 
 @acquiring
-async def connect(ticket: str) -> Database:
+async def connect(ticket: str, *, request_timeout: Duration | None = None) -> Database:
     _logging.start()
-    return Database(await wait(_native.connect(ticket)))
+    return Database(await wait(_native.connect(ticket, request_timeout)))
 
 
 @acquiring
@@ -53,25 +62,69 @@ async def memory(*, shards: int = 1) -> Database:
 
 
 class Database:
-    def __init__(self, native: _native.Database) -> None:
+    def __init__(self, native: _native.Database, *, is_derived: bool = False) -> None:
         self._handle = native
+        self._is_derived = is_derived
 
     async def get(self, key: Data) -> bytes | None:
         return await wait(self._handle.get(key))
 
-    async def put(self, key: Data, value: Data, *, ttl: Duration | None = None) -> None:
-        await wait(self._handle.put(key, value, ttl))
+    async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        return await wait(self._handle.get_many(several(keys)))
 
-    async def put_if_absent(self, key: Data, value: Data) -> bool:
-        return await wait(self._handle.put_if_absent(key, value))
+    async def get_number(self, key: Data) -> int | None:
+        return await wait(self._handle.get_number(key))
+
+    async def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
+        warn_if_in_transaction("tx.put")
+        await wait(self._handle.put(key, value, expiry(ttl, expires_at, keep_ttl)))
+
+    async def put_if_absent(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+    ) -> bool:
+        warn_if_in_transaction("tx.get and tx.put")
+        return await wait(self._handle.put_if_absent(key, value, expiry(ttl, expires_at)))
+
+    async def ttl(self, key: Data) -> float | None:
+        return await wait(self._handle.ttl(key))
+
+    async def expire(
+        self, key: Data, ttl: Duration | None = None, *, expires_at: datetime | None = None
+    ) -> bool:
+        warn_if_in_transaction("tx.put")
+        return await wait(self._handle.expire(key, new_expiry(ttl, expires_at)))
+
+    async def persist(self, key: Data) -> bool:
+        warn_if_in_transaction("tx.put")
+        return await wait(self._handle.expire(key, None))
 
     async def compare_and_swap(self, key: Data, expected: Data, value: Data) -> bool:
+        warn_if_in_transaction("tx.get and tx.put")
         return await wait(self._handle.compare_and_swap(key, expected, value))
 
+    async def add(self, key: Data, delta: int = 1) -> int:
+        warn_if_in_transaction("tx.add")
+        return await wait(self._handle.add(key, delta))
+
     async def delete(self, key: Data) -> bool:
+        warn_if_in_transaction("tx.delete")
         return await wait(self._handle.delete(key))
 
     async def delete_prefix(self, prefix: Data) -> None:
+        warn_if_in_transaction("tx.delete_prefix")
         await wait(self._handle.delete_prefix(prefix))
 
     def range(
@@ -111,25 +164,29 @@ class Database:
     async def snapshot(self) -> Snapshot:
         return Snapshot(await wait(_native.Snapshot.take(self._handle)))
 
-    def table(self, name: str) -> Table[Any, Any]:
-        return Table(self._handle, name)
+    @overload
+    def table(self, name: str, *, model: type[T]) -> Table[Any, T]: ...
+    @overload
+    def table(self, name: str, *, model: None = None) -> Table[Any, Any]: ...
+    def table(self, name: str, *, model: Any = None) -> Table[Any, Any]:
+        return Table(self._handle, name, model)
 
     async def table_names(self) -> list[str]:
         return await wait(self._handle.table_names())
 
     @acquiring
-    async def watch(self, prefix: Data) -> Watch[Change[bytes, bytes]]:
-        return changes(await wait(self._handle.watch(prefix)))
+    async def watch(self, prefix: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
+        return Feed(await wait(self._handle.watch(prefix, after)))
 
     @acquiring
-    async def watch_key(self, key: Data) -> Watch[Change[bytes, bytes]]:
-        return changes(await wait(self._handle.watch_key(key)))
+    async def watch_key(self, key: Data, *, after: str | None = None) -> Feed[bytes, bytes]:
+        return Feed(await wait(self._handle.watch_key(key, after)))
 
     async def snapshot_and_watch(
         self, prefix: Data
-    ) -> tuple[AsyncIterator[tuple[bytes, bytes]], Watch[Change[bytes, bytes]]]:
+    ) -> tuple[AsyncIterator[tuple[bytes, bytes]], Feed[bytes, bytes]]:
         current, later = await wait(self._handle.snapshot_and_watch(prefix))
-        return (Scan(current), changes(later))
+        return (Scan(current), Feed(later))
 
     @acquiring
     async def lock(self, name: Data, timeout: Duration | None = None) -> Guard:
@@ -143,23 +200,74 @@ class Database:
     def election(self, name: Data) -> Election:
         return Election(_native.Election(self._handle, name))
 
-    def queue(self, name: Data, *, visibility: Duration = 30, max_attempts: int = 5) -> Queue:
-        return Queue(_native.Queue(self._handle, name, visibility, max_attempts))
+    def queue(
+        self,
+        name: Data,
+        *,
+        visibility: Duration = 30,
+        max_attempts: int = 5,
+        backoff: Duration | None = None,
+        max_backoff: Duration = 3600,
+    ) -> Queue:
+        native = _native.Queue(self._handle, name, visibility, max_attempts, backoff, max_backoff)
+        return Queue(native)
 
+    @overload
     async def collection(
-        self, name: str, *, indexes: Iterable[Index] = (), schema: dict[str, Any] | None = None
-    ) -> Collection:
-        call = _native.Collection.open(self._handle, name, list(indexes), schema)
-        return Collection(self._handle, await wait(call))
+        self,
+        name: str,
+        *,
+        model: type[T],
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[T]: ...
+    @overload
+    async def collection(
+        self,
+        name: str,
+        *,
+        model: None = None,
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[Document]: ...
+    async def collection(
+        self,
+        name: str,
+        *,
+        model: Any = None,
+        id_field: str | None = None,
+        indexes: Iterable[Index] = (),
+        schema: dict[str, Any] | None = None,
+        placement: str | None = None,
+    ) -> Collection[Any]:
+        call = _native.Collection.open(self._handle, name, list(indexes), schema, placement)
+        return Collection(self._handle, await wait(call), DocumentCodec(model, id_field))
+
+    async def collection_names(self) -> list[str]:
+        return await wait(self._handle.collection_names())
+
+    async def drop_collection(self, name: str) -> bool:
+        warn_if_in_transaction("it before or after the transaction")
+        return await wait(self._handle.drop_collection(name))
 
     async def time_series(self, name: str) -> TimeSeries:
         return TimeSeries(await wait(_native.TimeSeries.open(self._handle, name)))
 
-    async def sql(self, query: str) -> Rows:
-        return Rows(*await wait(self._handle.sql(query)))
+    async def sql(self, query: str, params: Params = ()) -> Rows:
+        return PageReader().read(await wait(self._handle.sql(query, arguments(params))))
+
+    def sql_pages(self, query: str, params: Params = ()) -> AsyncIterator[Rows]:
+        return SqlPages(Scan(self._handle.sql_pages(query, arguments(params))))
 
     def namespace(self, prefix: Data) -> Database:
-        return Database(self._handle.namespace(prefix))
+        return Database(self._handle.namespace(prefix), is_derived=True)
+
+    def with_timeouts(self, *, attempt: Duration = 5, transaction: Duration = 30) -> Database:
+        return Database(self._handle.with_timeouts(attempt, transaction), is_derived=True)
 
     async def backup(self, path: Path) -> BackupReport:
         return BackupReport(*await wait(self._handle.backup(fspath(path))))
@@ -187,4 +295,5 @@ class Database:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.close()
+        if not self._is_derived:
+            await self.close()

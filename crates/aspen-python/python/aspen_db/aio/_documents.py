@@ -3,68 +3,158 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic
 
 from aspen_db import _native
-from aspen_db._base import changed
+from aspen_db._codec import DocumentCodec, decode_cursor, id_text
 from aspen_db._query import Where
-from aspen_db._types import Document, as_list
+from aspen_db._scope import must_await, warn_if_in_transaction
+from aspen_db._types import D, Document, Id, Page, as_list, several
 from aspen_db.aio._attempts import transact
-from aspen_db.aio._calls import wait
-from aspen_db.aio._streams import Scan
+from aspen_db.aio._calls import acquiring, wait
+from aspen_db.aio._streams import Feed, Mapped, Scan
 
 
-class _DocumentReads:
-    def __init__(self, native: _native.Collection) -> None:
+class _DocumentReads(Generic[D]):
+    def __init__(self, native: _native.Collection, codec: DocumentCodec[D]) -> None:
         self._handle = native
+        self._codec = codec
 
-    async def get(self, id: str) -> Document | None:
-        return await wait(self._handle.get(id))
+    async def get(self, id: Id) -> D | None:
+        [document] = await self.get_many([id])
+        return document
+
+    async def get_many(self, ids: Iterable[Id]) -> list[D | None]:
+        call = self._handle.get_many([id_text(id) for id in several(ids)])
+        return self._codec.decode_each(await wait(call))
 
     def find(
-        self, where: Where = None, *, order_by: str | Iterable[str] = (), limit: int | None = None
-    ) -> AsyncIterator[Document]:
-        return Scan(self._handle.find((where, as_list(order_by), limit)))
+        self,
+        where: Where = None,
+        *,
+        order_by: str | Iterable[str] = (),
+        limit: int | None = None,
+        index: str | None = None,
+    ) -> AsyncIterator[D]:
+        cursor = self._using(index).find((where, as_list(order_by), limit))
+        return Mapped(self._codec.decode, Scan(cursor))
 
-    async def count(self, where: Where = None) -> int:
-        return await wait(self._handle.count((where, [], None)))
+    async def find_one(
+        self, where: Where = None, *, order_by: str | Iterable[str] = (), index: str | None = None
+    ) -> D | None:
+        return await anext(self.find(where, order_by=order_by, limit=1, index=index), None)
+
+    async def count(self, where: Where = None, *, index: str | None = None) -> int:
+        return await wait(self._using(index).count((where, [], None)))
 
     async def explain(
-        self, where: Where = None, *, order_by: str | Iterable[str] = (), limit: int | None = None
+        self,
+        where: Where = None,
+        *,
+        order_by: str | Iterable[str] = (),
+        limit: int | None = None,
+        index: str | None = None,
     ) -> str:
-        return await wait(self._handle.explain((where, as_list(order_by), limit)))
+        return await wait(self._using(index).explain((where, as_list(order_by), limit)))
+
+    def _using(self, index: str | None) -> _native.Collection:
+        return self._handle if index is None else self._handle.using_index(index)
 
 
-class SnapshotCollection(_DocumentReads):
+class SnapshotCollection(_DocumentReads[D]):
     pass
 
 
-class _Documents(_DocumentReads):
-    async def insert(self, document: Mapping[str, Any], *, id: str | None = None) -> str:
-        return await wait(self._handle.insert(id, document))
+class _Documents(_DocumentReads[D]):
+    async def insert(self, document: D | Mapping[str, Any], *, id: Id | None = None) -> str:
+        self._before("insert")
+        [inserted] = await wait(self._handle.insert_many([self._encode(document, id)]))
+        return inserted
 
-    async def put(self, id: str, document: Mapping[str, Any]) -> None:
-        await wait(self._handle.put(id, document))
+    async def insert_many(self, documents: Iterable[D | Mapping[str, Any]]) -> list[str]:
+        self._before("insert_many")
+        batch = [self._encode(document, None) for document in documents]
+        return await wait(self._handle.insert_many(batch))
 
-    async def delete(self, id: str) -> bool:
-        return await wait(self._handle.delete(id))
+    async def put(self, id: Id, document: D | Mapping[str, Any]) -> None:
+        self._before("put")
+        await wait(self._handle.put(id_text(id), self._encode(document, id)[1]))
+
+    async def delete(self, id: Id) -> bool:
+        self._before("delete")
+        return await wait(self._handle.delete(id_text(id)))
+
+    def _encode(self, document: object, id: Id | None) -> tuple[str, Any]:
+        return self._codec.encode(document, id, self._handle.generate_id)
+
+    def _before(self, write: str) -> None:
+        if isinstance(self, Collection):
+            warn_if_in_transaction(f"tx.collection(collection).{write}")
 
 
-class TransactionCollection(_Documents):
-    async def update(self, id: str, change: Callable[[Document], None]) -> Document | None:
-        document = await wait(self._handle.get(id))
-        if document is not None:
-            await wait(self._handle.put(id, changed(document, change)))
-        return document
+class TransactionCollection(_Documents[D]):
+    # Type checkers would lose `D` in these assignments.
+    if not TYPE_CHECKING:
+        insert = must_await(_Documents.insert)
+        insert_many = must_await(_Documents.insert_many)
+        put = must_await(_Documents.put)
+        delete = must_await(_Documents.delete)
+
+    @must_await
+    async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
+        return await self._revise(id, lambda stored: self._codec.changed(stored, change))
+
+    @must_await
+    async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
+        return await self._revise(id, lambda stored: self._codec.patched(stored, patch))
+
+    async def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
+        [stored] = await wait(self._handle.get_many([id_text(id)]))
+        if stored is None:
+            return None
+        revised = revise(stored)
+        await wait(self._handle.put(id_text(id), revised))
+        return self._codec.decode(revised)
 
 
-class Collection(_Documents):
-    def __init__(self, db: _native.Database, native: _native.Collection) -> None:
-        super().__init__(native)
+class Collection(_Documents[D]):
+    def __init__(
+        self, db: _native.Database, native: _native.Collection, codec: DocumentCodec[D]
+    ) -> None:
+        super().__init__(native, codec)
         self._db = db
 
-    async def update(self, id: str, change: Callable[[Document], None]) -> Document | None:
-        return await transact(self._db, lambda tx: self._within(tx).update(id, change))
+    @acquiring
+    async def watch(self, *, after: str | None = None) -> Feed[str, D]:
+        return Feed(await wait(self._handle.watch(after)), self._codec.decode)
+
+    async def snapshot_and_watch(self) -> tuple[AsyncIterator[D], Feed[str, D]]:
+        current, later = await wait(self._handle.snapshot_and_watch())
+        return SnapshotCollection(current, self._codec).find(), Feed(later, self._codec.decode)
+
+    async def find_page(
+        self,
+        where: Where = None,
+        *,
+        order_by: str | Iterable[str] = (),
+        size: int = 100,
+        after: str | None = None,
+        index: str | None = None,
+    ) -> Page[D]:
+        query = where, as_list(order_by), None
+        call = self._using(index).find_page(query, size, decode_cursor(after))
+        return self._codec.decode_page(*await wait(call))
+
+    async def update(self, id: Id, change: Callable[[D], D | None]) -> D | None:
+        instead = "tx.collection(collection).update"
+        return await transact(self._db, lambda tx: self._within(tx).update(id, change), instead)
+
+    async def patch(self, id: Id, patch: Mapping[str, Any] | list[Any]) -> D | None:
+        instead = "tx.collection(collection).patch"
+        return await transact(self._db, lambda tx: self._within(tx).patch(id, patch), instead)
+
+    async def set_schema(self, schema: dict[str, Any] | None) -> None:
+        await wait(self._handle.set_schema(schema))
 
     async def rebuild_columns(self) -> None:
         await wait(self._handle.rebuild_columns())
@@ -72,5 +162,5 @@ class Collection(_Documents):
     async def drop_index(self, name: str) -> None:
         await wait(self._handle.drop_index(name))
 
-    def _within(self, tx: _native.Transaction) -> TransactionCollection:
-        return TransactionCollection(self._handle.within(tx))
+    def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
+        return TransactionCollection(self._handle.within(tx), self._codec)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 
 from aspen_db import _native
-from aspen_db._types import Data
+from aspen_db._types import Data, several
 from aspen_db.aio._calls import wait
 from aspen_db.aio._streams import Scan
 
@@ -15,6 +15,12 @@ class KeyReads:
 
     async def get(self, key: Data) -> bytes | None:
         return await wait(self._handle.get(key))
+
+    async def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        return await wait(self._handle.get_many(several(keys)))
+
+    async def get_number(self, key: Data) -> int | None:
+        return await wait(self._handle.get_number(key))
 
     def range(
         self,

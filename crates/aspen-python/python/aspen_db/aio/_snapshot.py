@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aspen_db import _native
 from aspen_db._base import expect
-from aspen_db._types import K, V
+from aspen_db._types import D, K, V
 from aspen_db.aio._documents import Collection, SnapshotCollection
 from aspen_db.aio._key_reads import KeyReads
 from aspen_db.aio._table import SnapshotTable, Table
@@ -17,10 +17,12 @@ class Snapshot(KeyReads):
         self._handle = native
 
     def table(self, table: Table[K, V]) -> SnapshotTable[K, V]:
-        return SnapshotTable(_native.SnapshotTable(self._handle, expect(Table, table)._handle))
+        native = _native.SnapshotTable(self._handle, expect(Table, table)._handle)
+        return SnapshotTable(native, table._codec)
 
-    def collection(self, collection: Collection) -> SnapshotCollection:
-        return SnapshotCollection(expect(Collection, collection)._handle.at(self._handle))
+    def collection(self, collection: Collection[D]) -> SnapshotCollection[D]:
+        native = expect(Collection, collection)._handle.at(self._handle)
+        return SnapshotCollection(native, collection._codec)
 
     async def __aenter__(self) -> Snapshot:
         return self
