@@ -21,6 +21,12 @@ pub(crate) struct PythonArguments {
 
 pub(crate) const PYTHON: Check = Check { id: "python", name: "Python package", run: check };
 
+pub(crate) const SLOW_PYTHON: Check = Check {
+    id: "slow-python",
+    name: "Python tests under faults",
+    run: |_| lint_and_test(&PythonArguments { pytest: vec!["-m".into(), "full".into()] }),
+};
+
 fn check(scope: &Scope) -> Outcome<Verdict> {
     if !scope.includes("aspen-python") {
         return Ok(Verdict::Unaffected("the changes do not affect it"));

@@ -10,7 +10,7 @@ use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
 use crate::http::{CONSOLE, HTTP};
 use crate::lint::LINTS;
-use crate::python::PYTHON;
+use crate::python::{PYTHON, SLOW_PYTHON};
 use crate::releases::EARLIER_RELEASES;
 use crate::scope::Scope;
 use crate::sim::{self, SLOW_SIMULATION};
@@ -77,7 +77,7 @@ const EXTENDED_FILTER: &str = "(test(/(^|::)slow_/) or (package(aspen-tests) and
 pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 fn full_steps() -> Vec<Check> {
-    let last = [SLOW_SIMULATION, IGNORED_TESTS, CONSOLE, CLIENT_ONLY, FUZZ, DENY, API];
+    let last = [SLOW_SIMULATION, IGNORED_TESTS, SLOW_PYTHON, CONSOLE, CLIENT_ONLY, FUZZ, DENY, API];
     [&[TOOLS], LINTS, DEFAULT, &[EARLIER_RELEASES], EXTENDED, &last].concat()
 }
 
