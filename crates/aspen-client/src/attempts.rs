@@ -191,7 +191,7 @@ impl<'a> Attempts<'a> {
 
     /// Notes that the call itself failed: other peers are asked first from then on.
     pub(crate) fn call_failed(&mut self, peer: &PeerAddress, error: &CallError) {
-        self.shared.routes.call_failed(peer.endpoint, error);
+        self.shared.routes.call_failed(self.group, peer.endpoint, error);
         self.shared.refresh_soon();
         // An attempt that the deadline has cut short says less than the one before it.
         if self.last_failure.is_none() || !self.remaining().is_zero() {

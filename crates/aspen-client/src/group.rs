@@ -4,6 +4,7 @@ use aspen_core::{GroupId, TRANSACTION_BYTES_MAX};
 
 use crate::ClientOptions;
 use crate::admission::Admission;
+use crate::breaker::Breaker;
 use crate::session::GroupSession;
 use crate::succession::Succession;
 use crate::turns::GroupTurns;
@@ -30,6 +31,9 @@ pub(crate) struct ClientGroup {
     pub(crate) reads: Admission,
     /// Apart from the reads, because a lease expires if its keep-alive waits for too long.
     pub(crate) keep_alives: Admission,
+    pub(crate) write_breaker: Breaker,
+    /// By affinity, because a replica without a leader still answers some reads.
+    pub(crate) read_breakers: [Breaker; 2],
 }
 
 impl ClientGroup {
@@ -45,6 +49,8 @@ impl ClientGroup {
             write_bytes: admission(WRITE_WINDOW_BYTES),
             reads: admission(options.reads_permitted()),
             keep_alives: admission(options.reads_permitted()),
+            write_breaker: Breaker::default(),
+            read_breakers: Default::default(),
         }
     }
 }

@@ -66,6 +66,7 @@ pub mod version;
 mod admission;
 mod attempts;
 mod backoff;
+mod breaker;
 mod channel;
 mod client;
 mod cluster_access;

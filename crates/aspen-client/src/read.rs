@@ -128,6 +128,9 @@ impl<'a> ReadCall<'a> {
             }
             _ => (&group.reads, "reads"),
         };
+        let is_short = matches!(self.attempt, AttemptTimeout::Answer { .. });
+        let breaker = is_short.then_some(&group.read_breakers[self.affinity as usize]);
+        let pass = self.shard.pass(breaker).map_err(ReadError::Unavailable)?;
         let permit =
             admission.enter(1, Priority::Normal, self.deadline).await.ok_or_else(|| {
                 let limit = shared.options.reads_in_flight_max;
@@ -137,6 +140,7 @@ impl<'a> ReadCall<'a> {
             })?;
         let response = self.retry().await;
         permit.finish();
+        pass.end_read(response.as_ref().err());
         response
     }
 

@@ -110,7 +110,7 @@ impl Shared {
                 Ok(other) => tracing::debug!(?other, "a node gave no status"),
                 Err(error) => {
                     tracing::debug!(%error, peer = %peer.endpoint, "a node did not answer");
-                    self.routes.call_failed(peer.endpoint, &error);
+                    self.routes.call_failed(GroupId::META, peer.endpoint, &error);
                 }
             }
         }

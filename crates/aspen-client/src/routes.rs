@@ -115,6 +115,13 @@ impl Routes {
         found.or_else(|| table.next_in_turn(tried, |_| true))
     }
 
+    /// Returns a peer's address, unless it is unknown or was recently unreachable.
+    pub(crate) fn reachable(&self, peer: EndpointKey) -> Option<Arc<PeerAddress>> {
+        let table = self.table.lock();
+        let peer = table.peers.get(&peer).filter(|peer| !peer.is_avoided(runtime::now()))?;
+        Some(peer.address.clone())
+    }
+
     /// Notes that a peer answered as a leader, or as a node that forwards to it.
     pub(crate) fn answered(&self, group: GroupId, peer: EndpointKey) {
         let mut table = self.table.lock();
@@ -135,8 +142,13 @@ impl Routes {
 
     /// Notes that a peer could not be reached, or did not answer in time.
     pub(crate) fn suspect(&self, peer: EndpointKey) {
+        self.suspect_in(peer, |_| true);
+    }
+
+    /// The same, but the peer remains the presumed leader of the groups that are not affected.
+    fn suspect_in(&self, peer: EndpointKey, is_affected: impl Fn(GroupId) -> bool) {
         let mut table = self.table.lock();
-        table.leaders.retain(|_, leader| *leader != peer);
+        table.leaders.retain(|group, leader| *leader != peer || !is_affected(*group));
         if let Some(peer) = table.peers.get_mut(&peer) {
             peer.suspect = true;
         }
@@ -160,10 +172,14 @@ impl Routes {
         table.next_in_turn(tried, is_healthy).is_some()
     }
 
-    /// Notes that a call to a peer failed.
-    pub(crate) fn call_failed(&self, peer: EndpointKey, error: &CallError) {
+    /// Notes that a call to a peer failed. One shard's timeout says nothing about the other shards
+    /// that the peer leads, and their other replicas may be down.
+    pub(crate) fn call_failed(&self, group: GroupId, peer: EndpointKey, error: &CallError) {
         self.remember_failure(peer, error);
         match error {
+            _ if error.is_timeout() && group != GroupId::META => {
+                self.suspect_in(peer, |led| led == group || led == GroupId::META);
+            }
             CallError::Unreachable(_) => self.unreachable(peer),
             _ => self.suspect(peer),
         }

@@ -40,6 +40,9 @@ impl ShardClient {
         // Loads and the gateway have byte budgets of their own.
         let bytes = if let AnyCommand::Native(it) = &command { transaction_bytes(it) } else { 0 };
         let (priority, mut large) = (priority(&command), None);
+        let breaker = (priority == Priority::Normal).then_some(&self.group.write_breaker);
+        let pass = self.pass(breaker).map_err(WriteFailure::Unavailable);
+        let pass = pass.map_err(WriteError::not_applied)?;
         if let Some(share) = window_share(bytes) {
             let full = || overloaded("too many large writes are in flight (WRITE_WINDOW_BYTES)");
             let entering = self.group.write_bytes.enter(share, priority, deadline);
@@ -51,6 +54,7 @@ impl ShardClient {
         })?;
         let reply = self.propose_in_session(command, deadline).await;
         large.into_iter().chain([permit]).for_each(Permit::finish);
+        pass.end_write(reply.as_ref().err());
         reply
     }
 

@@ -99,6 +99,21 @@ pub enum ClientRequest {
 }
 
 impl ClientRequest {
+    /// Returns the group that serves the request, unless it concerns the whole cluster.
+    pub fn group(&self) -> Option<GroupId> {
+        match self {
+            Self::Read { group, .. }
+            | Self::Scan { group, .. }
+            | Self::Propose { group, .. }
+            | Self::Watch { group, .. }
+            | Self::Lease { group, .. }
+            | Self::Sql { group, .. }
+            | Self::Validate { group, .. }
+            | Self::Parts { group, .. } => Some(*group),
+            Self::Control(_) | Self::SqlAllShards { .. } => None,
+        }
+    }
+
     /// Returns the response that rejects this request, using whichever error matches its kind.
     pub fn refusal(
         &self,

@@ -3,5 +3,6 @@
 pub(crate) mod batch;
 pub(crate) mod encoded_size;
 pub(crate) mod exchange;
+mod group_queues;
 pub(crate) mod lane;
 pub(crate) mod net;

@@ -29,7 +29,19 @@ pub enum CallError {
     },
 }
 
+const QUEUE_TIMEOUT: &str = "the request was not sent before its deadline: others were ahead of it";
+
 impl CallError {
+    pub(crate) fn queue_timeout() -> Self {
+        Self::Unreachable(QUEUE_TIMEOUT.to_owned())
+    }
+
+    /// Returns whether the call ran out of time, in flight or behind other requests. Its group may
+    /// be the cause, rather than the node.
+    pub fn is_timeout(&self) -> bool {
+        *self == Self::Timeout || matches!(self, Self::Unreachable(text) if text == QUEUE_TIMEOUT)
+    }
+
     /// What the caller should do.
     pub fn kind(&self) -> ErrorKind {
         match self {

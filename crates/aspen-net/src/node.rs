@@ -3,6 +3,7 @@
 pub(crate) mod call_service;
 pub(crate) mod call_stream;
 mod client_connection;
+mod mixed_batch;
 pub(crate) mod net;
 mod peer_streams;
 pub(crate) mod peer_transport;

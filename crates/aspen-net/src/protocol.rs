@@ -26,6 +26,8 @@ pub(crate) enum Protocol {
     Bulk,
     /// Clients, and members that forward requests.
     Client,
+    /// The same for versions before 0.1.4, which answer every batch as a whole.
+    LegacyClient,
     /// Processes that ask to become nodes.
     Join,
     /// The same for versions before 0.1.2, which send no capabilities.
@@ -34,15 +36,22 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// Every protocol. A node accepts the first one that the caller offers.
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Consensus, Self::Bulk, Self::Client, Self::Join, Self::LegacyJoin];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Consensus,
+        Self::Bulk,
+        Self::Client,
+        Self::LegacyClient,
+        Self::Join,
+        Self::LegacyJoin,
+    ];
 
     /// The name in the TLS handshake.
     pub(crate) const fn alpn(self) -> &'static [u8] {
         match self {
             Self::Consensus => b"aspen/raft/5",
             Self::Bulk => b"aspen/bulk/1",
-            Self::Client => b"aspen/client/1",
+            Self::Client => b"aspen/client/2",
+            Self::LegacyClient => b"aspen/client/1",
             Self::Join => b"aspen/join/2",
             Self::LegacyJoin => b"aspen/join/1",
         }
@@ -50,7 +59,16 @@ impl Protocol {
 
     /// Returns the earlier version that a caller offers as well, for nodes that lack this one.
     pub(crate) fn fallback(self) -> Option<Self> {
-        (self == Self::Join).then_some(Self::LegacyJoin)
+        match self {
+            Self::Client => Some(Self::LegacyClient),
+            Self::Join => Some(Self::LegacyJoin),
+            _ => None,
+        }
+    }
+
+    /// Returns whether it is a version of the client protocol.
+    pub(crate) const fn is_client(self) -> bool {
+        matches!(self, Self::Client | Self::LegacyClient)
     }
 
     /// Returns whether it is a version of the join protocol.
@@ -144,7 +162,22 @@ pub(crate) enum ClientService {
     /// Independent requests of the open set, answered like a batch.
     #[rpc(tx = mpsc::Sender<Vec<EncodedResponse>>)]
     Encoded(EncodedCall),
+    /// Requests to several groups. Each response has the position of its request, and does not wait
+    /// for other groups. Needs [`Protocol::Client`].
+    #[rpc(tx = mpsc::Sender<Vec<Numbered<ClientResponse>>>)]
+    Mixed(MixedCall),
+    /// The same for the open set.
+    #[rpc(tx = mpsc::Sender<Vec<Numbered<EncodedResponse>>>)]
+    MixedEncoded(MixedEncodedCall),
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MixedCall(#[serde(with = "requests_bound")] pub(crate) Vec<ClientRequest>);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MixedEncodedCall(
+    #[serde(with = "requests_bound")] pub(crate) Vec<EncodedRequest>,
+);
 
 /// Requests of the open set, with the context of the trace that they are part of.
 #[derive(Debug, Serialize, Deserialize)]
@@ -188,6 +221,22 @@ mod tests {
         let bytes = codec::encode(&full).unwrap();
         assert_eq!(bytes, codec::encode(&full.0).unwrap());
         assert_eq!(codec::decode::<BatchCall>(&bytes).unwrap().0, full.0);
+    }
+
+    #[test]
+    fn mixed_batches_are_pinned() {
+        use aspen_core::request::upgrade::GetBuildInfo;
+        use irpc::util::WriteVarintExt;
+
+        let encoded = vec![EncodedRequest::new(&GetBuildInfo).unwrap()];
+        let content: EncodedResponse = Ok(Bytes::from_static(&[9]));
+        let mut bytes = Vec::new();
+        bytes.write_length_prefixed(ClientService::Mixed(MixedCall(batch(1).0))).unwrap();
+        bytes
+            .write_length_prefixed(ClientService::MixedEncoded(MixedEncodedCall(encoded)))
+            .unwrap();
+        bytes.write_length_prefixed(vec![Numbered { number: 7, content }]).unwrap();
+        assert_eq!(bytes, [&[4, 3, 1, 3, 0][..], &[4, 4, 1, 1, 0], &[5, 1, 7, 0, 1, 9]].concat());
     }
 
     #[test]

@@ -137,3 +137,15 @@ fn the_replicas_of_earlier_groups_stay_known() {
         assert_eq!(picked.endpoint, endpoint(node));
     }
 }
+
+#[test]
+fn a_timeout_in_one_shard_keeps_the_leader_of_another() {
+    let (routes, groups) = (routes(&[1, 2]), [GROUP, GroupId::shard(ShardId::new(1))]);
+    let still_leads = |error| {
+        groups.iter().for_each(|group| routes.answered(*group, endpoint(1)));
+        routes.call_failed(GROUP, endpoint(1), &error);
+        groups.map(|group| routes.is_leader(group, endpoint(1)))
+    };
+    assert_eq!(still_leads(CallError::Timeout), [false, true]);
+    assert_eq!(still_leads(CallError::Lost("closed".to_owned())), [false, false]);
+}

@@ -218,3 +218,31 @@ async fn an_outage_does_not_mean_that_latencies_are_unsupported() {
     let latencies = cluster.client(&[1]).latencies(aspen_core::pacing::Clients::All).await;
     assert!(latencies.unwrap().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_fails_fast_keeps_few_requests_waiting_and_recovers() {
+    let (client, cluster) =
+        refused(ClientOptions::default(), WriteError::not_applied(unavailable())).await;
+    client.fail_fast_in_outages();
+    let write = || {
+        let client = client.clone();
+        runtime::spawn(async move { client.set(key("k"), value("v")).await })
+    };
+    let mut writes = Vec::new();
+    for number in 1..=40 {
+        writes.push(write());
+        runtime::sleep(Duration::from_millis(500)).await;
+        writes.retain(|write| !write.is_finished());
+        assert!(number > 12 || writes.len() == number, "a failover refuses nothing");
+    }
+    assert_eq!(writes.len(), 4);
+    let error = write().await.unwrap().unwrap_err();
+    assert_eq!((error.kind(), error.applied), (ErrorKind::Unavailable, Applied::No));
+    assert!(error.to_string().contains("has not answered for 20 s"), "{error}");
+
+    cluster.script.lock().refuse_writes = None;
+    writes.pop().unwrap().await.unwrap().unwrap();
+    for write in [(); 20].map(|()| write()) {
+        write.await.unwrap().unwrap();
+    }
+}

@@ -289,7 +289,7 @@ impl<'a> WatchSession<'a> {
             Err(CallError::Denied(detail)) => return Err(WatchError::Denied(detail)),
             Err(error) => {
                 tracing::debug!(%error, "a watch poll got no answer");
-                self.shared.routes.call_failed(self.peer.endpoint, &error);
+                self.shared.routes.call_failed(self.group.id, self.peer.endpoint, &error);
                 self.shared.refresh_soon();
                 return Ok(false);
             }

@@ -32,10 +32,11 @@ pub const BATCH_REQUESTS_MAX: usize = 128;
 /// How many bytes a batch of more than one request holds.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// How many batches of one lane are in flight at a time.
+/// How many batches of one lane are in flight at a time. A group that has no request in any of
+/// them may send one more.
 pub const BATCHES_IN_FLIGHT_MAX: usize = 128;
 
-/// How many requests of one lane may be queued or in flight; further callers wait for room.
+/// How many requests to one group may be queued or in flight in a lane; further callers wait.
 pub const QUEUE_REQUESTS_MAX: usize = 4096;
 
 /// How many unbatched calls, such as polls of watches, may wait at one node; further ones wait for
@@ -45,8 +46,8 @@ const UNBATCHED_CALLS_MAX: usize = 768;
 const _: () = assert!(DEFERRABLE_BATCHES < BATCHES_IN_FLIGHT_MAX);
 const _: () = assert!(BATCH_BYTES_MAX < MESSAGE_BYTES_MAX);
 
-/// The lanes of a node. A batch is answered as a whole, so requests that wait for different things
-/// (a log write, a quorum, nothing) must not share one.
+/// The lanes of a node. A batch's requests to one group are answered together, so those that wait
+/// for different things (a log write, a quorum, nothing) must not share a batch.
 #[derive(Clone, Copy, Debug)]
 enum LaneKind {
     Write,
@@ -64,7 +65,7 @@ const LANES: usize = 6;
 /// How many deferrable requests have a batch each; further ones share a batch, and each of these
 /// waits for the last of them. More finishes transactions sooner under a medium load; fewer makes
 /// fuller batches.
-const DEFERRABLE_BATCHES: usize = 32;
+const DEFERRABLE_BATCHES: usize = 8;
 
 impl LaneKind {
     fn of(request: &ClientRequest) -> Self {
@@ -209,7 +210,7 @@ impl Batcher {
         let mut response = None;
         let (batch, progress) =
             ((vec![request], bytes), timeout.progress.clone().unwrap_or_default());
-        let deliver = |only| response = Some(only);
+        let deliver = |_, only| response = Some(only);
         let exchanged = exchange(&connection, &self.send_queue, batch, trace, &progress, deliver);
         timeout.limit(exchanged).await.unwrap_or(Err(CallError::Timeout))?;
         response.ok_or_else(too_few_responses)

@@ -5,7 +5,7 @@ use std::io;
 use aspen_core::progress::Progress;
 use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
 use aspen_core::trace::TraceContext;
-use aspen_core::{ClientRequest, ClientResponse};
+use aspen_core::{ClientRequest, ClientResponse, GroupId};
 use iroh::endpoint::{Connection, ReadError};
 use irpc::RpcMessage;
 use irpc::rpc::ERROR_CODE_INVALID_POSTCARD;
@@ -13,8 +13,11 @@ use irpc::rpc::ERROR_CODE_INVALID_POSTCARD;
 use crate::CallError;
 use crate::connection::dial::DialError;
 use crate::connection::send_queue::{SMALL_BYTES_MAX, SendQueue};
-use crate::connection::transfer::{self, SendError};
-use crate::protocol::{BatchCall, ClientService, EncodedCall, TracedCall};
+use crate::connection::transfer::{self, Responses, SendError};
+use crate::protocol::{
+    BatchCall, ClientService, EncodedCall, MixedCall, MixedEncodedCall, Numbered, Protocol,
+    TracedCall,
+};
 
 /// A kind of request that travels in batches.
 pub(crate) trait Batched: Sized + Send + 'static {
@@ -22,6 +25,12 @@ pub(crate) trait Batched: Sized + Send + 'static {
 
     /// Returns the message for a batch. A traced batch has one request.
     fn message(requests: Vec<Self>, trace: Option<TraceContext>) -> ClientService;
+
+    /// Returns the message for a batch with requests to several groups.
+    fn mixed_message(requests: Vec<Self>) -> ClientService;
+
+    /// Returns the group that the request waits for.
+    fn target(&self) -> Option<GroupId>;
 
     /// Returns the response that stands for a node that could not decode the batch, if any does.
     fn undecodable() -> Option<Self::Response>;
@@ -39,6 +48,14 @@ impl Batched for ClientRequest {
         ClientService::Batch(BatchCall(requests))
     }
 
+    fn mixed_message(requests: Vec<Self>) -> ClientService {
+        ClientService::Mixed(MixedCall(requests))
+    }
+
+    fn target(&self) -> Option<GroupId> {
+        self.group()
+    }
+
     fn undecodable() -> Option<ClientResponse> {
         None
     }
@@ -51,43 +68,76 @@ impl Batched for EncodedRequest {
         ClientService::Encoded(EncodedCall(trace, requests))
     }
 
+    fn mixed_message(requests: Vec<Self>) -> ClientService {
+        ClientService::MixedEncoded(MixedEncodedCall(requests))
+    }
+
+    fn target(&self) -> Option<GroupId> {
+        self.group()
+    }
+
     /// Versions before 0.1.2 do not know the message.
     fn undecodable() -> Option<EncodedResponse> {
         Some(Err(RequestError::unsupported()))
     }
 }
 
-/// Sends a batch of about `bytes` bytes, and passes its responses to `deliver` in order.
+/// Sends a batch of about `bytes` bytes, and passes each response with its position to `deliver`.
 pub(crate) async fn exchange<R: Batched>(
     connection: &Connection,
     queue: &SendQueue,
     (requests, bytes): (Vec<R>, usize),
     trace: Option<TraceContext>,
     progress: &Progress,
-    mut deliver: impl FnMut(R::Response),
+    mut deliver: impl FnMut(usize, R::Response),
 ) -> Result<(), CallError> {
-    let mut missing = requests.len();
+    let (count, mut received) = (requests.len(), 0);
+    let is_mixed = requests.windows(2).any(|pair| pair[0].target() != pair[1].target())
+        && connection.alpn() == Protocol::Client.alpn();
+    let message = if is_mixed { R::mixed_message(requests) } else { R::message(requests, trace) };
     let failed = |error| send_failed(connection, &error);
-    let message = transfer::encode(R::message(requests, trace), bytes).map_err(failed)?;
+    let message = transfer::encode(message, bytes).map_err(failed)?;
     let place = (message.len() > SMALL_BYTES_MAX).then(|| queue.enter(None, message.len()));
     let mut stream = transfer::send(connection, message, place, progress).await.map_err(failed)?;
-    while missing > 0 {
-        let responses: Vec<R::Response> = match stream.next().await {
-            Ok(responses) => responses,
+    while received < count {
+        let first = (!is_mixed).then_some(received);
+        match receive(&mut stream, first, &mut deliver).await {
+            Ok(responses) => received += responses,
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                 return Err(too_few_responses());
             }
             Err(error) => {
-                let refusals = (0..missing).map(|_| R::undecodable());
-                let refusals = is_undecodable(&error).then(|| refusals.collect()).flatten();
-                refusals.ok_or_else(|| lost_connection(connection, &error))?
+                for position in received..count {
+                    let refusal = R::undecodable().filter(|_| !is_mixed && is_undecodable(&error));
+                    deliver(position, refusal.ok_or_else(|| lost_connection(connection, &error))?);
+                }
+                break;
             }
-        };
-        missing = missing.saturating_sub(responses.len());
-        responses.into_iter().for_each(&mut deliver);
+        }
     }
     stream.finish();
     Ok(())
+}
+
+/// Delivers one message of responses and returns their number. They are in order from the position
+/// `first`, or else numbered.
+async fn receive<T: RpcMessage>(
+    stream: &mut Responses<'_>,
+    first: Option<usize>,
+    deliver: &mut impl FnMut(usize, T),
+) -> io::Result<usize> {
+    if let Some(first) = first {
+        let responses: Vec<T> = stream.next().await?;
+        let count = responses.len();
+        (first..).zip(responses).for_each(|(position, response)| deliver(position, response));
+        return Ok(count);
+    }
+    let responses: Vec<Numbered<T>> = stream.next().await?;
+    let count = responses.len();
+    for Numbered { number, content } in responses {
+        deliver(usize::try_from(number).unwrap_or(usize::MAX), content);
+    }
+    Ok(count)
 }
 
 /// Returns whether the node reset the stream without handling its requests.

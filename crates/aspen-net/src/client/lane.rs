@@ -1,20 +1,19 @@
 //! Lanes of requests that may share batches: a queue, and the tasks that send from it.
 
-use std::collections::VecDeque;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::GroupId;
 use aspen_core::progress::Progress;
 use aspen_core::runtime::{self, Instant};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::CallError;
-use crate::client::batch::{
-    BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX, QUEUE_REQUESTS_MAX,
-};
+use crate::client::batch::{BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX};
 use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
+use crate::client::group_queues::GroupQueues;
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
 use crate::connection::slot::ConnectionSlot;
@@ -47,11 +46,10 @@ pub(crate) struct BatchLane<R: Batched> {
     send_queue: Arc<SendQueue>,
     eager_batches: usize,
     queue: Mutex<Queue<R>>,
-    room: Arc<Semaphore>,
 }
 
 struct Queue<R: Batched> {
-    waiting: VecDeque<PendingRequest<R>>,
+    waiting: GroupQueues<PendingRequest<R>>,
     /// The tasks that send from the queue; 0 only when nothing waits.
     senders: usize,
     /// How many requests were in the last batch.
@@ -67,9 +65,12 @@ struct Queue<R: Batched> {
     next: u64,
 }
 
+/// The callers of a batch by position, until they are answered.
+type Waiters<R> = Vec<Option<Waiter<R>>>;
+
 struct Batch<R: Batched> {
     requests: Vec<R>,
-    waiters: VecDeque<Waiter<R>>,
+    waiters: Waiters<R>,
     bytes: usize,
 }
 
@@ -83,11 +84,16 @@ impl<R: Batched> Queue<R> {
         self.senders < eager_batches || is_worth_it
     }
 
-    /// Whether requests wait and the window has room for a paced batch.
+    fn is_window_full(&self, eager_batches: usize) -> bool {
+        self.paced + SENDERS_MAX.max(eager_batches) >= BATCHES_IN_FLIGHT_MAX
+            || self.paced_bytes >= PACED_WINDOW_BYTES
+    }
+
+    /// Whether requests wait that a paced batch may take. A stalled group can fill the window, so
+    /// it does not apply to groups that have nothing in flight.
     fn wants_paced(&self, eager_batches: usize) -> bool {
         !self.waiting.is_empty()
-            && self.paced + SENDERS_MAX.max(eager_batches) < BATCHES_IN_FLIGHT_MAX
-            && self.paced_bytes < PACED_WINDOW_BYTES
+            && (!self.is_window_full(eager_batches) || self.waiting.has_idle_group())
     }
 
     fn after_interval(&self) -> Instant {
@@ -96,22 +102,20 @@ impl<R: Batched> Queue<R> {
     }
 
     /// Takes the requests that wait, up to a full batch.
-    fn take_batch(&mut self) -> Option<Batch<R>> {
-        let mut batch = Batch { requests: Vec::new(), waiters: VecDeque::new(), bytes: 0 };
-        while let Some(pending) = self.waiting.pop_front() {
-            if pending.waiter.reply.is_closed() {
-                continue;
-            }
+    fn take_batch(&mut self, only_idle_groups: bool) -> Option<Batch<R>> {
+        let mut batch = Batch { requests: Vec::new(), waiters: Vec::new(), bytes: 0 };
+        let is_abandoned = |pending: &PendingRequest<R>| pending.waiter.reply.is_closed();
+        self.waiting.take(only_idle_groups, is_abandoned, |pending| {
             let is_full = batch.requests.len() == BATCH_REQUESTS_MAX
                 || batch.bytes + pending.bytes > BATCH_BYTES_MAX && !batch.requests.is_empty();
             if is_full {
-                self.waiting.push_front(pending);
-                break;
+                return Some(pending);
             }
             batch.bytes += pending.bytes;
             batch.requests.push(pending.request);
-            batch.waiters.push_back(pending.waiter);
-        }
+            batch.waiters.push(Some(pending.waiter));
+            None
+        });
         if batch.requests.is_empty() {
             return None;
         }
@@ -131,16 +135,10 @@ struct PendingRequest<R: Batched> {
 }
 
 struct Waiter<R: Batched> {
+    group: Option<GroupId>,
     timeout: CallTimeout,
     reply: oneshot::Sender<Result<R::Response, CallError>>,
     _room: OwnedSemaphorePermit,
-}
-
-impl<R: Batched> Waiter<R> {
-    fn answer(self, result: Result<R::Response, CallError>) {
-        // The caller may have given up.
-        let _ = self.reply.send(result);
-    }
 }
 
 impl<R: Batched> BatchLane<R> {
@@ -151,9 +149,8 @@ impl<R: Batched> BatchLane<R> {
         send_queue: Arc<SendQueue>,
         eager_batches: usize,
     ) -> Arc<Self> {
-        let room = Arc::new(Semaphore::new(QUEUE_REQUESTS_MAX));
         let queue = Queue {
-            waiting: VecDeque::new(),
+            waiting: GroupQueues::new(),
             senders: 0,
             last_batch: 0,
             paced_due: runtime::now(),
@@ -163,7 +160,7 @@ impl<R: Batched> BatchLane<R> {
             paced_bytes: 0,
             next: 0,
         };
-        Arc::new(Self { slot, send_queue, eager_batches, queue: Mutex::new(queue), room })
+        Arc::new(Self { slot, send_queue, eager_batches, queue: Mutex::new(queue) })
     }
 
     /// Whether no request is queued or in flight.
@@ -179,15 +176,17 @@ impl<R: Batched> BatchLane<R> {
         bytes: usize,
         timeout: CallTimeout,
     ) -> Result<R::Response, CallError> {
-        let room = within(timeout.deadline, Arc::clone(&self.room).acquire_owned()).await;
-        let Some(Ok(room)) = room else { return Err(not_sent()) };
+        let group = request.target();
+        let room = self.queue.lock().waiting.room(group);
+        let room = within(timeout.deadline, room.acquire_owned()).await;
+        let Some(Ok(room)) = room else { return Err(CallError::queue_timeout()) };
         let (reply, answer) = oneshot::channel();
-        let waiter = Waiter { timeout: timeout.clone(), reply, _room: room };
+        let waiter = Waiter { group, timeout: timeout.clone(), reply, _room: room };
         let id = self.enqueue(request, bytes, waiter);
         match timeout.limit(answer).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(CallError::Lost("the endpoint is closing".to_owned())),
-            None if self.cancel(id) => Err(not_sent()),
+            None if self.cancel(group, id) => Err(CallError::queue_timeout()),
             None => Err(CallError::Timeout),
         }
     }
@@ -196,7 +195,7 @@ impl<R: Batched> BatchLane<R> {
         let mut queue = self.queue.lock();
         let id = queue.next;
         queue.next += 1;
-        queue.waiting.push_back(PendingRequest { id, request, bytes, waiter });
+        queue.waiting.push(waiter.group, PendingRequest { id, request, bytes, waiter });
         if queue.wants_sender(self.eager_batches) {
             queue.senders += 1;
             queue.paced_due = queue.after_interval();
@@ -230,7 +229,8 @@ impl<R: Batched> BatchLane<R> {
             if runtime::now() < queue.paced_due {
                 return Some(queue.paced_due);
             }
-            let Some(batch) = queue.take_batch() else { break };
+            let is_window_full = queue.is_window_full(self.eager_batches);
+            let Some(batch) = queue.take_batch(is_window_full) else { break };
             queue.paced += 1;
             queue.paced_bytes += batch.bytes;
             runtime::spawn(Arc::clone(self).send_paced(batch));
@@ -248,12 +248,18 @@ impl<R: Batched> BatchLane<R> {
     }
 
     /// Removes a request from the queue; false when a batch has already taken it.
-    fn cancel(&self, id: u64) -> bool {
+    fn cancel(&self, group: Option<GroupId>, id: u64) -> bool {
+        self.queue.lock().waiting.remove(group, |pending| pending.id == id)
+    }
+
+    fn answer(self: &Arc<Self>, waiter: Waiter<R>, result: Result<R::Response, CallError>) {
         let mut queue = self.queue.lock();
-        match queue.waiting.iter().position(|pending| pending.id == id) {
-            Some(at) => queue.waiting.remove(at).is_some(),
-            None => false,
+        if queue.waiting.settle(waiter.group) && queue.is_window_full(self.eager_batches) {
+            self.start_pacing(&mut queue);
         }
+        drop(queue);
+        // The caller may have given up.
+        let _ = waiter.reply.send(result);
     }
 
     async fn run_sender(self: Arc<Self>) {
@@ -271,7 +277,7 @@ impl<R: Batched> BatchLane<R> {
     /// Takes a sender's next batch; `None` ends the calling sender.
     fn next_batch(self: &Arc<Self>) -> Option<Batch<R>> {
         let mut queue = self.queue.lock();
-        let batch = queue.take_batch();
+        let batch = queue.take_batch(false);
         match batch {
             Some(_) => self.start_pacing(&mut queue),
             None => queue.senders -= 1,
@@ -279,18 +285,18 @@ impl<R: Batched> BatchLane<R> {
         batch
     }
 
-    async fn exchange(&self, requests: (Vec<R>, usize), waiters: VecDeque<Waiter<R>>) {
+    async fn exchange(self: &Arc<Self>, requests: (Vec<R>, usize), waiters: Waiters<R>) {
         // The latest deadline: a waiter with an earlier one gives up on its own.
-        let deadlines = waiters.iter().map(|waiter| waiter.timeout.deadline);
-        let Some(deadline) = deadlines.max() else { return };
+        let latest = waiters.iter().flatten().map(|waiter| waiter.timeout.deadline).max();
+        let Some(deadline) = latest else { return };
         let (began, waiters, progress) = (runtime::now(), Mutex::new(waiters), Progress::default());
         let failure = match within(deadline, self.slot.connection()).await {
             None => Some(not_sent()),
             Some(Err(error)) => Some(error.into()),
             Some(Ok(connection)) => {
-                let deliver = |response| {
-                    if let Some(waiter) = waiters.lock().pop_front() {
-                        waiter.answer(Ok(response));
+                let deliver = |position: usize, response| {
+                    if let Some(waiter) = waiters.lock().get_mut(position).and_then(Option::take) {
+                        self.answer(waiter, Ok(response));
                     }
                 };
                 let answered =
@@ -302,7 +308,9 @@ impl<R: Batched> BatchLane<R> {
             self.queue.lock().near_until = began + NEAR_FOR;
         }
         let failure = failure.unwrap_or_else(too_few_responses);
-        waiters.into_inner().into_iter().for_each(|waiter| waiter.answer(Err(failure.clone())));
+        for waiter in waiters.into_inner().into_iter().flatten() {
+            self.answer(waiter, Err(failure.clone()));
+        }
     }
 
     /// Runs an exchange, and passes its progress on to its callers and those queued behind it. Once
@@ -310,7 +318,7 @@ impl<R: Batched> BatchLane<R> {
     async fn while_awaited(
         &self,
         mut exchange: Pin<&mut impl Future<Output = Result<(), CallError>>>,
-        waiters: &Mutex<VecDeque<Waiter<R>>>,
+        waiters: &Mutex<Waiters<R>>,
         progress: &Progress,
         deadline: Instant,
     ) -> Result<(), CallError> {
@@ -320,13 +328,16 @@ impl<R: Batched> BatchLane<R> {
                 return result;
             }
             let (waiters, last) = (waiters.lock(), progress.last());
-            let is_abandoned = waiters.iter().all(|waiter| waiter.reply.is_closed());
+            let is_abandoned = waiters.iter().flatten().all(|waiter| waiter.reply.is_closed());
             if is_abandoned && (last.is_some() || runtime::now() >= deadline) {
                 return Err(CallError::Timeout);
             }
             if std::mem::replace(&mut reported, last) != last {
                 let queue = self.queue.lock();
-                let all = waiters.iter().chain(queue.waiting.iter().map(|pending| &pending.waiter));
+                let all = waiters
+                    .iter()
+                    .flatten()
+                    .chain(queue.waiting.iter().map(|pending| &pending.waiter));
                 all.filter_map(|waiter| waiter.timeout.progress.as_ref())
                     .for_each(Progress::advance);
             }

@@ -131,8 +131,7 @@ impl Connections {
     pub(crate) fn metrics(&self, is_member: impl Fn(EndpointKey) -> bool) -> NetMetrics {
         let table = self.table.lock();
         let connections = table.open.values().map(|open| &open.connection);
-        let is_client =
-            |open: &&OpenConnection| open.protocol == Protocol::Client && !is_member(open.peer);
+        let is_client = |open: &&OpenConnection| open.protocol.is_client() && !is_member(open.peer);
         NetMetrics {
             connections: table.open.len(),
             client_connections: table.open.values().filter(is_client).count(),

@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
+use aspen_core::request::sql::SqlStatement;
+use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
 use aspen_core::{
     Caller, ClientRequest, ClientResponse, InvalidRequest, MESSAGE_BYTES_MAX, ReadError,
     RequestHandler, WriteError, WriteFailure, runtime,
 };
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, try_join};
+use futures_util::stream::FuturesUnordered;
 use iroh::endpoint::Connection;
 use irpc::channel::mpsc;
 use irpc::{RpcMessage, WithChannels};
@@ -16,9 +18,10 @@ use tracing::{Instrument, Span};
 use crate::client::encoded_size::{encoded_response_bytes_max, response_bytes_max};
 use crate::connection::close::{CloseCode, close};
 use crate::connection::registry::Connections;
+use crate::node::mixed_batch::{by_group, next_responses};
 use crate::node::rate_limit::TicketBudget;
 use crate::propagation;
-use crate::protocol::{ClientMessage, EncodedCall, TracedCall};
+use crate::protocol::{ClientMessage, EncodedCall, Numbered, TracedCall};
 
 /// A message of responses is sent once it has this many bytes: the client decodes one while the
 /// next is on its way, and each stays in the processor's cache while it is copied and encrypted.
@@ -55,6 +58,12 @@ impl ClientConnection {
                 let span = trace.map_or_else(Span::none, propagation::incoming);
                 self.answer_encoded(requests, tx).instrument(span).await;
             }
+            ClientMessage::Mixed(WithChannels { inner, tx, .. }) => {
+                Box::pin(self.answer_mixed(inner.0, tx)).await;
+            }
+            ClientMessage::MixedEncoded(WithChannels { inner, tx, .. }) => {
+                Box::pin(self.answer_mixed_encoded(inner.0, tx)).await;
+            }
         }
     }
 
@@ -77,8 +86,14 @@ impl ClientConnection {
         if !self.admit(requests.len()) {
             return;
         }
+        let only_queries = requests.iter().all(|request| request.id() == SqlStatement::SPEC.id);
         let handling = requests.into_iter().map(|request| self.handle_encoded(request));
-        send_responses(&tx, join_all(handling).await, encoded_within_limit).await;
+        let responses = tokio::select! {
+            biased;
+            responses = join_all(handling) => responses,
+            () = tx.closed(), if only_queries => return,
+        };
+        send_responses(&tx, responses, encoded_within_limit).await;
     }
 
     async fn handle_encoded(&self, request: EncodedRequest) -> EncodedResponse {
@@ -103,12 +118,7 @@ impl ClientConnection {
         if !self.admit(requests.len()) {
             return;
         }
-        // A query or scan whose caller has gone would only take time from others, and from its own
-        // retry. Reads of keys are too cheap to be worth the check.
-        let only_queries = requests.iter().all(|request| {
-            use ClientRequest::{Scan, Sql, SqlAllShards};
-            matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
-        });
+        let only_queries = requests.iter().all(is_query);
         let handling = self.handle(requests);
         let responses = tokio::select! {
             biased;
@@ -117,6 +127,85 @@ impl ClientConnection {
         };
         send_responses(&tx, responses, within_limit).await;
     }
+
+    async fn answer_mixed(
+        &self,
+        requests: Vec<ClientRequest>,
+        tx: mpsc::Sender<Vec<Numbered<ClientResponse>>>,
+    ) {
+        if !self.admit(requests.len()) {
+            return;
+        }
+        let only_queries = requests.iter().all(is_query);
+        let parts = FuturesUnordered::new();
+        for (positions, requests) in by_group(requests) {
+            parts.push(async move {
+                let responses = self.handle(requests).await;
+                let numbered = |(number, content)| Numbered { number, content };
+                positions.into_iter().zip(responses).map(numbered).collect::<Vec<_>>()
+            });
+        }
+        send_parts(&tx, parts, only_queries, within_limit).await;
+    }
+
+    async fn answer_mixed_encoded(
+        &self,
+        requests: Vec<EncodedRequest>,
+        tx: mpsc::Sender<Vec<Numbered<EncodedResponse>>>,
+    ) {
+        if !self.admit(requests.len()) {
+            return;
+        }
+        let parts = FuturesUnordered::new();
+        for (number, request) in (0..).zip(requests) {
+            parts.push(async move {
+                vec![Numbered { number, content: self.handle_encoded(request).await }]
+            });
+        }
+        send_parts(&tx, parts, false, encoded_within_limit).await;
+    }
+}
+
+/// A query or scan whose caller has gone would only take time from others, and from its own retry.
+/// Reads of keys are too cheap to be worth the check.
+fn is_query(request: &ClientRequest) -> bool {
+    use ClientRequest::{Scan, Sql, SqlAllShards};
+    matches!(request, Scan { .. } | Sql { .. } | SqlAllShards { .. })
+}
+
+/// Sends the responses of a mixed batch as its parts finish. The parts keep running while the
+/// client is slow to read, because they may hold what other requests wait for.
+async fn send_parts<R: RpcMessage>(
+    tx: &mpsc::Sender<Vec<Numbered<R>>>,
+    mut parts: FuturesUnordered<impl Future<Output = Vec<Numbered<R>>>>,
+    ends_with_caller: bool,
+    within_limit: fn(R) -> (R, usize),
+) {
+    let within_limit = move |Numbered { number, content }: Numbered<R>| {
+        let (content, len) = within_limit(content);
+        (Numbered { number, content }, len)
+    };
+    let (finished, mut unsent) = tokio::sync::mpsc::channel(parts.len().max(1));
+    let running = async move {
+        while let Some(responses) = next_responses(&mut parts).await {
+            // The channel has room for every part.
+            let _ = finished.try_send(responses);
+        }
+        Ok(())
+    };
+    let sending = async {
+        loop {
+            // `closed` locks the sender, so it must not run beside `send`.
+            let responses = tokio::select! {
+                biased;
+                responses = unsent.recv() => responses,
+                () = tx.closed(), if ends_with_caller => return Err(()),
+            };
+            let Some(responses) = responses else { return Ok(()) };
+            send_responses(tx, responses, within_limit).await;
+        }
+    };
+    let _ = try_join(running, sending).await;
 }
 
 /// Sends the responses, in as many messages as their sizes need.

@@ -201,6 +201,56 @@ async fn calls_wait_only_for_a_full_lane_and_lanes_not_for_each_other() {
     client.call(&peer, read("k"), PATIENCE).await.unwrap();
 }
 
+// On one thread, so that the first two calls share a batch.
+#[tokio::test]
+async fn a_stalled_group_holds_up_neither_its_batch_nor_its_lane() {
+    let node = start(options(1)).await;
+    let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
+    let call = |request| {
+        let (client, peer) = (Arc::clone(&client), peer.clone());
+        runtime::spawn(async move { client.call(&peer, request, 2 * PATIENCE).await })
+    };
+    let healthy = async || {
+        let (group, request) = (GroupId::from_raw(1), ReadRequest::one(key("healthy")));
+        let answer = runtime::timeout(PATIENCE, call(ClientRequest::Read { group, request })).await;
+        assert_eq!(key_of(&answer.unwrap().unwrap().unwrap()), "healthy");
+    };
+    let mut stalled = vec![call(read("block"))];
+    healthy().await;
+    assert_eq!(node.net.metrics().batches_in, 1);
+    node.handler.blocked.notified().await;
+
+    // Fills the lane's window, and then the group's queue.
+    while stalled.len() < aspen_net::BATCHES_IN_FLIGHT_MAX - 2 {
+        stalled.push(call(read("block")));
+        node.handler.blocked.notified().await;
+    }
+    stalled.extend((0..aspen_net::QUEUE_REQUESTS_MAX).map(|_| call(read("block"))));
+    for _ in 0..3 {
+        healthy().await;
+    }
+    node.handler.gate.0.add_permits(stalled.len());
+    for call in stalled {
+        assert_eq!(key_of(&call.await.unwrap().unwrap()), "block");
+    }
+}
+
+#[tokio::test]
+async fn scans_of_several_groups_are_answered_one_by_one_and_end_with_their_caller() {
+    let node = start(options(1)).await;
+    let (client, peer) = (client_of(&node, Rights::Read).await, address(&node));
+    client.call(&peer, read("k"), PATIENCE).await.unwrap();
+    let scan = |group, start| {
+        let request = ScanRequest::new(KeyRange::single(&key(start)));
+        let scan = ClientRequest::Scan { group: GroupId::from_raw(group), request };
+        client.call(&peer, scan, TIME_TO_ARRIVE)
+    };
+    let (stalled, healthy) = tokio::join!(scan(1, "block"), scan(2, "k"));
+    assert_eq!((stalled, healthy.map(drop)), (Err(CallError::Timeout), Ok(())));
+    assert_eq!(node.net.metrics().batches_in, 2);
+    until("the scan is dropped", || Arc::strong_count(&node.handler.waiting) == 1).await;
+}
+
 /// A node may answer the end of a transaction only when another command shares its log entry. In a
 /// batch with writes it would delay their answers as long.
 #[tokio::test(flavor = "multi_thread")]

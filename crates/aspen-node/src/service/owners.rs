@@ -24,7 +24,7 @@ pub(super) fn check(
     if let ClientRequest::Propose { group, command, .. } = &request {
         check_command(*group, command).map_err(|it| ClientResponse::Propose(Err(it.into())))?;
     }
-    let Some(group) = group_of(&request).filter(|group| *group != GroupId::ETCD) else {
+    let Some(group) = request.group().filter(|group| *group != GroupId::ETCD) else {
         return Ok(request);
     };
     // Not the client but this node is behind, and `Moved` would say that no attempt was applied.
@@ -81,21 +81,6 @@ pub(super) fn owns_keys(registry: &Registry, group: GroupId, keys: &[Key]) -> bo
 fn check_keys(topology: &Topology, group: GroupId, keys: &[Key]) -> Result<(), Moved> {
     let router = topology.router();
     topology.check_owners(group, keys.iter().map(|key| Some(router.shard_for_key(key.as_bytes()))))
-}
-
-/// The group that a request names.
-pub(super) fn group_of(request: &ClientRequest) -> Option<GroupId> {
-    match request {
-        ClientRequest::Read { group, .. }
-        | ClientRequest::Scan { group, .. }
-        | ClientRequest::Propose { group, .. }
-        | ClientRequest::Watch { group, .. }
-        | ClientRequest::Lease { group, .. }
-        | ClientRequest::Sql { group, .. }
-        | ClientRequest::Validate { group, .. }
-        | ClientRequest::Parts { group, .. } => Some(*group),
-        ClientRequest::Control(_) | ClientRequest::SqlAllShards { .. } => None,
-    }
 }
 
 /// Whether a group whose keys are elsewhere can answer: about its history, and about the writes

@@ -5,7 +5,6 @@ use aspen_core::{
     ResizeRequest, Rights,
 };
 
-use super::owners::group_of;
 use super::refusal::Refusal;
 use crate::audit::AuditLog;
 use crate::registry::Registry;
@@ -20,7 +19,7 @@ pub(super) fn check(
     request: ClientRequest,
 ) -> Result<ClientRequest, ClientResponse> {
     // The registry can then hold the password hashes of etcd's users.
-    let is_secret = registry.etcd.topology.is_some() && group_of(&request) == Some(GroupId::META);
+    let is_secret = registry.etcd.topology.is_some() && request.group() == Some(GroupId::META);
     let needed = if is_secret { Rights::Admin } else { needed(&request) };
     if let Err(detail) = require(rights, needed) {
         audit.denied(&who().unwrap_or_default(), &detail);

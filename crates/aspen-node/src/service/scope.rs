@@ -19,8 +19,8 @@ use aspen_core::{
     WatchPoll,
 };
 
+use super::Service;
 use super::refusal::Refusal;
-use super::{Service, owners};
 use crate::registry::Registry;
 pub(super) use quotas::{Quotas, Reservation};
 pub(super) use redact::Afterwards;
@@ -73,7 +73,7 @@ impl Scope {
         registry: &Registry,
         request: &mut ClientRequest,
     ) -> Result<Option<Afterwards>, Refusal> {
-        if let Some(group) = owners::group_of(request).filter(|it| it.shard_id().is_none()) {
+        if let Some(group) = request.group().filter(|it| it.shard_id().is_none()) {
             return Err(Refusal::Denied(self.excludes(&format!("the group {group}"))));
         }
         let verdict = match request {

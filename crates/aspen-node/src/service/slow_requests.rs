@@ -8,7 +8,6 @@ use aspen_core::{ClientRequest, GroupId};
 use parking_lot::Mutex;
 use tracing::Span;
 
-use super::owners::group_of;
 use crate::metrics::requests::RequestLabel;
 
 /// A request that takes longer is logged.
@@ -38,7 +37,7 @@ impl SlowLog {
             log: self,
             timeline: Timeline::begin(Span::current()),
             kind: first.and_then(|request| RequestLabel::from(request).data_name()),
-            group: first.and_then(group_of),
+            group: first.and_then(ClientRequest::group),
             requests: requests.len(),
         }
     }

@@ -18,7 +18,6 @@ use parking_lot::Mutex;
 use super::Scope;
 use super::lease_credit::{Credit, SharedCredit};
 use crate::core::Core;
-use crate::service::owners;
 use crate::service::refusal::Refusal;
 
 const SCOPED_PINS_MAX: usize = 16;
@@ -106,7 +105,7 @@ impl Reservation<'_> {
                 let added = self.add_waiting(Some(*group), Resource::KeepAlives);
                 return added.map_err(Refusal::Overloaded);
             }
-            _ => return self.add_read(owners::group_of(request)).map_err(Refusal::Overloaded),
+            _ => return self.add_read(request.group()).map_err(Refusal::Overloaded),
         };
         let limit = quota(self.core.host.options().operations_in_flight_max);
         if !self.take(Some(id), Resource::Writes, 1, || limit) {
