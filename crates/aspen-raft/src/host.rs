@@ -32,6 +32,8 @@ use crate::options::RaftOptions;
 use crate::peers::heartbeats;
 use crate::peers::shared_timer::SharedTimer;
 use crate::peers::snapshot_pacing::SnapshotPacing;
+use crate::writes::node_rounds::NodeRounds;
+use crate::writes::saturation;
 
 /// How often a host checks whether a group has failed.
 const LOOK_FOR_FAILURES: Duration = Duration::from_secs(1);
@@ -50,6 +52,7 @@ pub struct RaftHost {
     entry_memory: EntryMemory,
     counters: Arc<HostCounters>,
     pub(crate) vitals: Arc<Vitals>,
+    pub(crate) rounds: Arc<NodeRounds>,
     /// The open ones, by id.
     groups: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     /// Replicas that are closed because their state is damaged.
@@ -66,6 +69,7 @@ impl RaftHost {
             node,
             transport,
             vitals: Vitals::new(&options),
+            rounds: Arc::new(NodeRounds::new()),
             options: Arc::new(options),
             timer: SharedTimer::start(),
             lease_homes: SharedLeaseHomes::default(),
@@ -81,6 +85,7 @@ impl RaftHost {
         runtime::spawn(heartbeats::run(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(watchdog::time_wake_ups(Arc::downgrade(&host), host.timer, interval));
         runtime::spawn(watchdog::run(Arc::downgrade(&host), host.timer, interval));
+        runtime::spawn(saturation::measure(Arc::downgrade(&host), host.timer, interval));
         host
     }
 
@@ -123,6 +128,7 @@ impl RaftHost {
             entry_memory: self.entry_memory.clone(),
             counters: self.counters.clone(),
             vitals: self.vitals.clone(),
+            rounds: self.rounds.clone(),
             log: Arc::new(TimedLog { log, group, vitals: self.vitals.clone() }),
             state,
         };
@@ -201,6 +207,12 @@ impl RaftHost {
     /// Returns how long this node's syncs take or its timers are late, if it has been slow a while.
     pub fn slowness(&self) -> Option<std::time::Duration> {
         self.vitals.slowness()
+    }
+
+    /// Returns how long a write may wait for those of other groups. It is zero unless the node is
+    /// short of CPU time.
+    pub fn write_pacing(&self) -> Duration {
+        self.rounds.round_time().unwrap_or_default()
     }
 
     /// Says whether the disk is too full for puts. If so, nodes with room get the leadership.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::runtime::Instant;
-use aspen_core::{NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
+use aspen_core::{GroupId, NotLeader, Rejection, Reply, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -37,6 +37,13 @@ const EAGER_ENTRIES: usize = 4;
 /// No further entry is proposed while the eager ones and this many bytes are in flight.
 const ENTRY_WINDOW_BYTES: usize = 32 * 1024 * 1024;
 
+/// An entry of this size gains little from waiting for the node's next round.
+const FILLED_PROPOSALS: usize = 64;
+const FILLED_BYTES: usize = 64 * 1024;
+
+/// A group whose entries make no progress for this long stays out of the node's rounds.
+const STALL_TIME: Duration = Duration::from_secs(1);
+
 /// A caller that waits for a batch, and the number of replies for it.
 struct BatchCaller {
     count: usize,
@@ -62,36 +69,64 @@ impl Batcher {
     }
 
     pub(crate) async fn run(mut self) {
+        let replica = self.replica.clone();
         let mut under_way = FuturesUnordered::new();
         let mut under_way_bytes = 0;
         let mut pacer = Pacer::new(EAGER_ENTRIES, self.replica.options.batches_in_flight_max);
-        let mut next = None;
-        let replica = self.replica.clone();
+        let mut next = None::<WaitingProposals>;
+        let mut progressed_at = runtime::now();
         loop {
             let has_room = under_way.len() < EAGER_ENTRIES || under_way_bytes < ENTRY_WINDOW_BYTES;
             let in_flight = under_way.len();
+            let paced = next.as_ref().filter(|first| {
+                let is_stalled = in_flight > 0 && first.queued_at > progressed_at + STALL_TIME;
+                !is_stalled && self.gains_from_waiting(first)
+            });
+            let queued_at = paced.map(|first| first.queued_at);
             let start = async {
                 replica.throttle.ready(in_flight).await;
+                let place = match queued_at {
+                    Some(queued_at) => replica.rounds.join(queued_at).await,
+                    None => None,
+                };
                 pacer.start(in_flight).await;
+                place
             };
             tokio::select! {
                 biased;
-                Some(len_bytes) = under_way.next() => under_way_bytes -= len_bytes,
+                Some(len_bytes) = under_way.next() => {
+                    under_way_bytes -= len_bytes;
+                    progressed_at = runtime::now();
+                }
                 first = self.first(), if next.is_none() => match first {
                     Some(first) => next = Some(first),
                     None => break,
                 },
-                () = start, if next.is_some() && has_room => {
+                place = start, if next.is_some() && has_room => {
                     let Some(first) = next.take() else { continue };
                     let Some(first) = self.refuse_if_overdue(first) else { continue };
                     let batch = self.gather(first);
                     let len_bytes: usize = batch.iter().map(|waiting| waiting.len_bytes).sum();
                     under_way_bytes += len_bytes;
-                    under_way.push(carry_out(self.replica.clone(), batch).map(move |()| len_bytes));
+                    if in_flight == 0 {
+                        progressed_at = self.gathered_at;
+                    }
+                    under_way.push(carry_out(self.replica.clone(), batch).map(move |()| {
+                        drop(place);
+                        len_bytes
+                    }));
                 }
             }
         }
         while under_way.next().await.is_some() {}
+    }
+
+    /// Returns whether the entry that begins with `first` is small, and not for the meta group.
+    fn gains_from_waiting(&self, first: &WaitingProposals) -> bool {
+        let filled = FILLED_PROPOSALS.min(self.replica.options.batch_proposals_max);
+        self.replica.group != GroupId::META
+            && first.len_bytes < FILLED_BYTES
+            && first.count() + self.queue.len() < filled
     }
 
     /// The first of the next batch. Nothing is lost when the future is dropped.
@@ -239,11 +274,22 @@ async fn replicate(replica: &Replica, batch: EncodedBatch) -> Result<Replies, Wr
         let unconfirmed = error
             .forward_to_leader()
             .is_some_and(|forward| forward.reason == ForwardReason::LeaseExpired);
-        if !unconfirmed || replica.is_stopping() || runtime::now() >= give_up {
+        if !unconfirmed
+            || replica.is_stopping()
+            || has_lost_quorum(replica)
+            || runtime::now() >= give_up
+        {
             return Err(write_error(replica, error));
         }
         runtime::sleep(LEASE_RETRY).await;
     }
+}
+
+/// Returns whether the leader's lease ran out more than [`LEASE_WAIT`] ago. Waiting would then only
+/// hold up the rest of an older client's batch.
+fn has_lost_quorum(replica: &Replica) -> bool {
+    replica.with_metrics(|metrics| metrics.last_quorum_acked.is_some())
+        && !replica.hears_majority(replica.options.lease() + LEASE_WAIT)
 }
 
 fn write_error(

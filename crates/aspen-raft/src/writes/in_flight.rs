@@ -23,6 +23,10 @@ impl InFlight {
         self.max
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
+    }
+
     /// Counts `amount` more until the permit is dropped; `None` when that would pass the bound.
     pub(crate) fn enter(self: &Arc<Self>, amount: usize) -> Option<InFlightPermit> {
         let fits = |count: usize| count.checked_add(amount).filter(|sum| *sum <= self.max);

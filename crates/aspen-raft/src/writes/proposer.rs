@@ -95,6 +95,10 @@ impl Proposer {
         join_all(parts).await.into_iter().flatten().collect()
     }
 
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight.count()
+    }
+
     /// Waits until every proposal in flight has its answer.
     pub(crate) async fn idle(&self) {
         self.in_flight.idle().await;
