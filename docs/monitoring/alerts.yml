@@ -291,6 +291,18 @@ groups:
         annotations:
           summary: "The continuous backup on {{ $labels.instance }} has missed changes."
 
+      - alert: AspenResizeStuck
+        expr: |
+          max by (job) (aspen_resize_running) == 1 and (
+            max by (job) (avg_over_time(aspen_resize_blocked[10m])) > 0.5
+              or sum by (job) (changes(aspen_resize_copied_bytes[10m])) == 0
+          )
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The resize of {{ $labels.job }} is blocked or copies nothing."
+
       # Compares with Prometheus' own clock.
       - alert: AspenClockOffset
         expr: abs(aspen_time_seconds - timestamp(aspen_time_seconds)) > 5

@@ -15,6 +15,7 @@ mod new_node;
 mod process_metrics;
 mod prometheus;
 mod report;
+mod resize_metrics;
 mod sample;
 
 pub(crate) use http::serve;

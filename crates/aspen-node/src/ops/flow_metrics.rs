@@ -4,7 +4,7 @@ use aspen_raft::RaftHost;
 
 use super::Family;
 
-pub(super) fn families(host: &RaftHost) -> [Family; 3] {
+pub(super) fn families(host: &RaftHost) -> [Family; 4] {
     let groups = host.groups();
     let delays = host.host_metrics().write_delays.into_iter();
     let lag = groups.iter().map(|group| group.apply_lag()).max();
@@ -14,6 +14,11 @@ pub(super) fn families(host: &RaftHost) -> [Family; 3] {
             "aspen_write_throttle_seconds",
             "How long writes were delayed so that storage or a follower could keep up.",
             delays.map(|(cause, total)| (vec![("cause", cause.to_owned())], total)),
+        ),
+        Family::gauge(
+            "aspen_write_pacing_seconds",
+            "How long a write may wait for those of other shards, while CPU time is short.",
+            host.write_pacing().as_secs_f64(),
         ),
         Family::gauge(
             "aspen_raft_apply_lag_seconds",

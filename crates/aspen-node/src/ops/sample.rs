@@ -157,6 +157,7 @@ impl Monitor {
             ),
         ];
         families.extend(super::backup_metrics::families(core));
+        families.extend(super::resize_metrics::families(core));
         families.extend(integrity_metrics::families(core));
         families.extend(self.request_metrics());
         families.extend(contention_metrics::families(&core.contention));

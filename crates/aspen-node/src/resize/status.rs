@@ -35,7 +35,7 @@ impl ResizeProgress {
     }
 
     /// The status of a resize.
-    pub(super) fn status(&self, resize: &ResizeRecord) -> ResizeStatus {
+    pub(crate) fn status(&self, resize: &ResizeRecord) -> ResizeStatus {
         let seen = self.0.lock();
         let problem = seen.problem.clone().or_else(|| seen.copied.problem());
         ResizeStatus {

@@ -10,7 +10,8 @@ use aspen_core::request::contention::{EndClaim, ProtectReads, TakeTurn};
 use aspen_core::turn::{Claim, Footprint, HOLD_MS_MAX};
 use aspen_core::{
     ControlRequest, GroupId, KeyRange, KeyValueStore, Leases, NodeId, Operation, ReadConflict,
-    Revision, Rights, Transaction, TransactionId, Watch, WatchRequest, WriteCommand, runtime,
+    ResizeRequest, Revision, Rights, Transaction, TransactionId, Watch, WatchRequest, WriteCommand,
+    runtime,
 };
 use aspen_node::Node;
 use futures_util::future::{join, join_all};
@@ -30,7 +31,7 @@ const DASHBOARD: &str = include_str!("../../../../docs/monitoring/dashboard.json
 
 /// The metrics of groups in a state that cannot be brought about here, or not for long enough. The
 /// tests in `src/ops/`, those of flow control and the process tests of damage have them.
-const OF_RARE_STATES: [&str; 10] = [
+const OF_RARE_STATES: [&str; 14] = [
     "aspen_ailing",
     "aspen_groups_disputed",
     "aspen_replica_repairs_total",
@@ -39,6 +40,10 @@ const OF_RARE_STATES: [&str; 10] = [
     "aspen_raft_groups_stopped",
     "aspen_raft_groups_without_leader",
     "aspen_raft_unapplied_entries",
+    "aspen_raft_apply_lag_seconds",
+    "aspen_state_wal_bytes",
+    "aspen_resize_blocked",
+    "aspen_resize_lag_revisions",
     "aspen_transaction_lock_rejections_total",
     "aspen_write_throttle_seconds_total",
 ];
@@ -193,7 +198,26 @@ async fn process_metrics_move_when_what_they_measure_happens() {
 
     let mut still = named_metrics();
     still.retain(|name| !moved.names.contains(name) && !OF_RARE_STATES.contains(&name.as_str()));
+    still.retain(|name| !OF_RESIZES.contains(&name.as_str()));
     assert_eq!(still, BTreeSet::new());
+}
+
+const OF_RESIZES: [&str; 3] =
+    ["aspen_resize_running", "aspen_resize_copied_bytes", "aspen_resize_copied_ratio"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_metrics_show_the_progress_of_a_resize() {
+    let (dirs, address) = (Dirs::new(), free_address());
+    let node =
+        serving(dirs.builder(1).bootstrap().ops_listen(address).start().await.unwrap()).await;
+    for number in 0..40 {
+        set(&node, &format!("k/{number}"), &"v".repeat(100_000)).await;
+    }
+    assert!(ask(address, "/metrics").await.contains("aspen_resize_running 0"));
+    let start = ResizeRequest::Start { shards: 2, mb_per_s: Some(1) };
+    node.client().control(ControlRequest::Resize(start)).await.unwrap();
+    Moved { addresses: vec![address], names: BTreeSet::new() }.until(&OF_RESIZES).await;
+    node.shutdown().await;
 }
 
 /// Reads, writes, a watch, a lease, a request without the right, and more writes than may be in
