@@ -54,7 +54,7 @@ pub use convergence::{Blocked, UnderWay};
 #[allow(deprecated, reason = "deprecated names stay exported")]
 pub use deprecated::{MoveWish, NodeSituation, Situation, WishProblem, balance_leaders, founding};
 pub use desired_members::{DesiredMembers, is_exempt, placed_members};
-pub use growth::{GrowthAdvice, needed_shards};
+pub use growth::{GrowthAdvice, dominant_shard, needed_shards};
 pub use leaders::{optimal_leaders, preferred_leaders};
 pub use membership::{MembershipStep, MembershipView};
 pub use move_request::{MoveProblem, MoveRequest};

@@ -8,6 +8,7 @@ mod directory;
 mod finding;
 mod growth;
 mod network;
+mod partitions;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,7 @@ use aspen_core::request::Request;
 use aspen_core::request::access::GetCookies;
 use aspen_core::request::contention::GetContendedKeys;
 use aspen_core::request::etcd::GetEtcdAlarms;
-use aspen_core::{ClusterStatus, ControlError, ErrorKind, KeyRange, runtime};
+use aspen_core::{ControlError, ErrorKind, KeyRange, runtime};
 use serde_json::{Value as Json, json};
 
 use self::finding::{Finding, Severity};
@@ -61,8 +62,9 @@ async fn examine_cluster(
     output: &mut Output,
 ) -> Result<(), CliError> {
     match observe(client, probe).await {
-        Ok((findings, status)) => {
-            report_with_routes(findings, &network::routes(probe, &status).await?, output)
+        Ok((mut findings, sample)) => {
+            findings.extend(partitions::examine_keys(client, &sample).await);
+            report_with_routes(findings, &network::routes(probe, &sample.status).await?, output)
         }
         Err(error @ ControlError::Unavailable(_)) => {
             let tried = probe.run().await.join("\n    ");
@@ -82,11 +84,11 @@ async fn examine_cluster(
     }
 }
 
-/// Returns the findings and the latest status.
+/// Returns the findings and the latest sample.
 async fn observe(
     client: &Client,
     probe: &OutageProbe,
-) -> Result<(Vec<Finding>, ClusterStatus), ControlError> {
+) -> Result<(Vec<Finding>, ClusterSample), ControlError> {
     let earlier = ClusterSample::take(client, probe).await?;
     let (cookies, alarms) = (ask(client, &GetCookies), ask(client, &GetEtcdAlarms));
     let all_keys = GetContendedKeys { range: KeyRange::all() };
@@ -98,14 +100,17 @@ async fn observe(
     findings.extend(cookies::examine(&cookies?));
     findings.extend(alarms?.into_iter().map(cluster::etcd_alarm));
     findings.extend(contention::examine(&contended.unwrap_or_default()));
-    Ok((findings, later.status))
+    Ok((findings, later))
 }
 
 pub(super) async fn cluster_json(
     client: &Client,
     probe: &OutageProbe,
 ) -> Result<Json, ControlError> {
-    Ok(summarize(&mut observe(client, probe).await?.0).0)
+    let (mut findings, sample) = observe(client, probe).await?;
+    // The console asks every few seconds, which is too often to read keys.
+    findings.extend(partitions::examine_sizes(&sample));
+    Ok(summarize(&mut findings).0)
 }
 
 /// Older and unreachable nodes report nothing, which other checks notice.

@@ -19,6 +19,9 @@ const BUSY_WRITES_PER_S: u64 = 5_000;
 /// to few of them.
 const SKEW: u64 = 3;
 
+/// The sizes of smaller shards say little about how a store will spread.
+const DOMINANT_BYTES_MIN: u64 = 16 << 20;
+
 /// What more shards would bring. Its text is a sentence for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrowthAdvice {
@@ -61,8 +64,7 @@ impl GrowthAdvice {
     fn by(measure: Measure, amounts: &[u64], limit: u64, wanted: u64) -> Option<Self> {
         let (shard, amount) = (0..).zip(amounts.iter().copied()).max_by_key(|it| it.1)?;
         let (count, total) = (amounts.len() as u64, total(amounts));
-        let is_skewed =
-            (total - amount).checked_div(count - 1).is_some_and(|it| amount / SKEW > it);
+        let is_skewed = is_skewed(amount, amounts);
         let wanted = wanted.clamp(1, SHARD_COUNT_MAX.into());
         let resized = (!is_skewed).then_some((wanted as u16, total / wanted));
         let advice = Self { shard: ShardId::new(shard), measure, amount, resized };
@@ -81,7 +83,7 @@ pub fn needed_shards(
 ) -> Option<(ShardCount, String)> {
     let (count, nodes, limit) = (sizes.len() as u64, nodes.max(1) as u64, policy.shard_bytes_max);
     let for_size = total(sizes).div_ceil((limit / 2).max(1)).max(2 * count);
-    let for_nodes = if nodes > count { 2 * nodes } else { 0 };
+    let for_nodes = if nodes > count && dominant_shard(sizes).is_none() { 2 * nodes } else { 0 };
     let (wanted, reason) = match GrowthAdvice::by(Measure::Size, sizes, limit, for_size) {
         Some(GrowthAdvice { shard, amount, resized: Some((shards, _)), .. }) => {
             let (mib, limit) = (amount.div_ceil(1 << 20), limit >> 20);
@@ -93,6 +95,19 @@ pub fn needed_shards(
     let wanted = u16::try_from(wanted).unwrap_or(u16::MAX).min(policy.shards_max);
     let wanted = ShardCount::new(wanted).ok().filter(|_| count > 0 && u64::from(wanted) > count)?;
     Some((wanted, reason))
+}
+
+/// Returns the shard that holds most of a store, and far more than its share. A large partition is
+/// the cause, so more shards would not help.
+pub fn dominant_shard(sizes: &[u64]) -> Option<ShardId> {
+    let (shard, size) = (0..).zip(sizes.iter().copied()).max_by_key(|(_, size)| *size)?;
+    (size >= DOMINANT_BYTES_MIN && size > total(sizes) / 2 && is_skewed(size, sizes))
+        .then(|| ShardId::new(shard))
+}
+
+fn is_skewed(largest: u64, amounts: &[u64]) -> bool {
+    let mean_of_others = (total(amounts) - largest).checked_div(amounts.len() as u64 - 1);
+    mean_of_others.is_some_and(|mean| largest / SKEW > mean)
 }
 
 fn total(amounts: &[u64]) -> u64 {
@@ -147,6 +162,9 @@ mod tests {
         assert_eq!(needed(3, &[17, 9, 9]), Some(6));
         assert_eq!(needed(3, &[40, 1, 1]), None, "one partition cannot be split");
         assert_eq!(needed(6, &[1; 3]), Some(12));
+        assert_eq!(needed(6, &[1, 8, 1]), None, "nor spread over more nodes");
+        assert_eq!(needed(6, &[8]), Some(12));
+        assert_eq!(dominant_shard(&[1 << 20, 0, 0]), None, "a nearly empty store still grows");
         assert_eq!(needed(30, &[1; 3]), Some(20));
         assert_eq!(needed(30, &[99; 20]), None);
     }
