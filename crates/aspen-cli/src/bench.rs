@@ -1,6 +1,7 @@
 //! The benchmarks of `aspen bench`.
 
 mod index_vs_scan;
+mod indexed;
 mod keys;
 mod load;
 mod measure;

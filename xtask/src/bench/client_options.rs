@@ -34,7 +34,12 @@ impl ClientOptions {
 
     /// Makes no warm-up the default.
     pub(super) fn without_warm_up(self) -> Self {
-        Self { warm_up: self.warm_up.or(Some(0)), ..self }
+        self.with_warm_up(0)
+    }
+
+    /// Sets the default warm-up.
+    pub(super) fn with_warm_up(self, seconds: u64) -> Self {
+        Self { warm_up: self.warm_up.or(Some(seconds)), ..self }
     }
 
     /// Returns the time that `--warm-up` adds to a driver's time limit.

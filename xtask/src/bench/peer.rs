@@ -39,12 +39,21 @@ impl Peer {
     /// Returns whether its driver has the same workload, under the same name.
     pub(super) fn has(self, workload: Workload) -> bool {
         use Workload::{
-            Churn, GetLinearizable, IndexVsScan, Put, Put2, Queue, TsIngest, TsRollup, TxnLong,
+            Churn, GetLinearizable, IndexVsScan, IndexedPut, Put, Put2, Queue, TsIngest, TsRollup,
+            TxnLong, TxnTransfer,
         };
         match self {
             Self::Etcd => !matches!(
                 workload,
-                Churn | Put2 | TxnLong | Queue | IndexVsScan | TsIngest | TsRollup
+                Churn
+                    | Put2
+                    | TxnLong
+                    | TxnTransfer
+                    | IndexedPut
+                    | Queue
+                    | IndexVsScan
+                    | TsIngest
+                    | TsRollup
             ),
             Self::Hiqlite => matches!(workload, Put | GetLinearizable),
         }

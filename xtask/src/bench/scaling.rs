@@ -1,107 +1,229 @@
-//! Write capacity for different numbers of nodes and shards.
+//! Scaling from 3 to 12 nodes, each with the same CPU quota.
 //!
-//! On one machine, more nodes cannot raise the throughput. With a machine per node, the busiest
-//! node's CPU time per put would bound it, so the capacity is projected from that time.
+//! The control is four independent clusters of three nodes, which scale linearly by construction.
+//! If they do not serve about four times as much as one of them, the machine was the limit.
 
-use super::aspen::MeasuredAspen;
+use super::aspen::LOADERS;
+use super::cpu_quota::CpuQuota;
 use super::processor::wait_until_quiet;
 use super::row::{Row, median};
+use super::subject::{Subject, System};
 use super::workload::Workload;
 use super::{BenchRun, Load, table};
 use crate::cluster::Hosts;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
+use serde::Serialize;
+use std::ops::RangeInclusive;
 
-/// Nodes and shards. Each set-up alternates with the baseline, whose cluster keeps running.
-const BASELINE: (u64, u16) = (3, 1);
-const SETUPS: [(u64, u16); 6] = [(3, 3), (3, 8), (3, 64), (6, 6), (9, 9), (12, 12)];
+const WORKLOADS: [Workload; 3] = [Workload::Put, Workload::TxnTransfer, Workload::IndexedPut];
 
-/// The load grows with the cluster.
-const CLIENTS_PER_NODE: u64 = 128;
+const SMALL_NODES: u64 = 3;
+const LARGE_NODES: u64 = 12;
 
-const HEAD: [&str; 8] = [
-    "nodes",
-    "shards",
-    "clients",
-    "op/s",
-    "relative op/s",
-    "RSS MiB",
-    "busiest node CPU",
-    "projected capacity",
+/// There is one driver for every three nodes.
+const CLIENTS_PER_DRIVER: u64 = 192;
+const WARM_UP_SECONDS: u64 = 5;
+
+/// The share of the machine that 12 nodes get. The rest is for the drivers.
+const NODES_SHARE: f64 = 0.6;
+const NODE_MEMORY_BYTES: usize = 512 << 20;
+
+/// The control's throughput relative to one of its clusters, in a valid run.
+const LINEAR: RangeInclusive<f64> = 3.6..=4.4;
+
+const COUNTERS: [&str; 4] = [
+    "aspen_raft_leader_changes_total",
+    "aspen_log_entries_total",
+    "aspen_log_sync_duration_seconds_count",
+    "aspen_net_datagrams_out_total",
 ];
 
-/// A set-up's number of shards, and its runs, each after one of the baseline.
-type Pairs = (u16, Vec<[Row; 2]>);
+const HEAD: [&str; 8] = [
+    "workload",
+    "nodes",
+    "valid runs",
+    "op/s",
+    "of control",
+    "entries/op",
+    "syncs/op",
+    "datagrams/op",
+];
 
-/// Measures puts on a new cluster for each set-up, and prints the table.
-pub(super) fn measure(run: &BenchRun, load: Load, runs: u16) -> Outcome {
-    let start = |(nodes, shards), name| {
-        let (load, scratch) =
-            (Load { nodes, shards: Some(shards), ..load }, run.scratch.join(name));
-        MeasuredAspen::start(&run.binaries, &scratch, load, &Hosts::default(), &run.interrupt)
-    };
-    let put = |aspen: &MeasuredAspen, (nodes, shards): (u64, u16)| {
-        run.interrupt.check()?;
-        let mut row = aspen.row(Workload::Put, nodes * CLIENTS_PER_NODE)?;
-        row.other.insert("shards".to_owned(), shards.into());
-        run.report.write(&row).map(|()| row)
-    };
-    let (baseline, mut setups) = (start(BASELINE, "baseline")?, Vec::<Pairs>::new());
-    for setup in SETUPS {
-        let aspen = start(setup, "scaled")?;
-        wait_until_quiet(aspen.pids(), &run.interrupt)?;
-        let pairs = (0..runs).map(|_| Ok([put(&baseline, BASELINE)?, put(&aspen, setup)?]));
-        setups.push((setup.1, pairs.collect::<Outcome<_>>()?));
-        aspen.stop(&run.interrupt)?;
-    }
-    let pairs = setups.iter().flat_map(|(_, pairs)| pairs);
-    setups.insert(0, (BASELINE.1, pairs.map(|[base, _]| [base.clone(), base.clone()]).collect()));
-    println!("{}", table::render(HEAD, &cells(&setups)));
-    println!("Capacity is a projection to one machine per node, relative to the best of 3 nodes.");
-    baseline.stop(&run.interrupt)
+/// One workload on one set-up.
+#[derive(Clone, Default, Serialize)]
+struct Throughput {
+    workload: String,
+    clusters: usize,
+    nodes: usize,
+    cores_per_node: f64,
+    ops_per_s: f64,
+    errors: u64,
+    leader_changes: u64,
+    /// These three are summed over all nodes.
+    entries_per_op: f64,
+    syncs_per_op: f64,
+    datagrams_per_op: f64,
 }
 
-fn cells(setups: &[Pairs]) -> Vec<[String; HEAD.len()]> {
-    let capacity =
-        |[base, row]: &[Row; 2]| Some(base.busiest_cpu_us_per_op? / row.busiest_cpu_us_per_op?);
-    let smallest = setups.iter().filter_map(|(_, pairs)| {
-        median(pairs.iter().filter(|[base, row]| row.nodes == base.nodes).map(capacity))
-    });
-    let best = smallest.fold(1.0, f64::max);
-    let dash = || "-".to_owned();
-    let line = |(shards, pairs): &Pairs| {
-        let row = Row::median_of(&pairs.iter().map(|[_, row]| row).collect::<Vec<_>>())?;
-        Some([
-            row.nodes.to_string(),
-            shards.to_string(),
-            row.clients.to_string(),
-            table::rate(&row),
-            table::ratios(pairs.iter().map(|[base, row]| Some(row.ops_per_s / base.ops_per_s))),
-            row.rss_mib_max.map_or_else(dash, |mib| mib.to_string()),
-            table::cpu_us(row.busiest_cpu_us_per_op),
-            table::ratios(pairs.iter().map(|pair| Some(capacity(pair)? / best))),
-        ])
+/// One small cluster, the control, and the large cluster.
+type Setups = [Throughput; 3];
+
+struct Scaling<'a> {
+    run: &'a BenchRun,
+    load: Load,
+    hosts: Hosts,
+    quotas: Vec<CpuQuota>,
+    cores_per_node: f64,
+}
+
+/// Measures every workload on new clusters in each run, and prints the table.
+pub(super) fn measure(run: &BenchRun, load: Load, runs: u16) -> Outcome {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let scaling = Scaling {
+        run,
+        load: Load { client_options: load.client_options.with_warm_up(WARM_UP_SECONDS), ..load },
+        hosts: Hosts { memory_bytes: Some(NODE_MEMORY_BYTES), ..Hosts::default() },
+        quotas: (0..LARGE_NODES).map(CpuQuota::create).collect::<Outcome<_>>()?,
+        cores_per_node: cores as f64 * NODES_SHARE / LARGE_NODES as f64,
     };
-    setups.iter().filter_map(line).collect()
+    let mut results = WORKLOADS.map(|_| Vec::<Setups>::new());
+    for _ in 0..runs {
+        let (small, mut controls) = (scaling.start(SMALL_NODES)?, Vec::new());
+        for workload in WORKLOADS {
+            controls
+                .push((scaling.drive(&small[..1], workload)?, scaling.drive(&small, workload)?));
+        }
+        drop(small);
+        let large = scaling.start(LARGE_NODES)?;
+        for (index, (one, control)) in controls.into_iter().enumerate() {
+            results[index].push([one, control, scaling.drive(&large, WORKLOADS[index])?]);
+        }
+    }
+    let lines: Vec<_> = results.iter().flat_map(|runs| cells(runs)).collect();
+    println!("{}", table::render(HEAD, &lines));
+    println!("Each node had {:.2} cores.", scaling.cores_per_node);
+    println!("A valid run has no error, no election, and a control of {LINEAR:?} times 3 nodes.");
+    Ok(())
+}
+
+impl Scaling<'_> {
+    /// Starts 12 nodes as clusters of this size, each with its share of the keys.
+    fn start(&self, nodes: u64) -> Outcome<Vec<Subject<'_>>> {
+        let keys = (self.load.keys * nodes).div_ceil(LARGE_NODES);
+        let load = Load { nodes, shards: Some(nodes as u16), keys, ..self.load };
+        let mut clusters = Vec::new();
+        for number in 0..LARGE_NODES / nodes {
+            let name = format!("scaling-{number}");
+            let cluster = Subject::start_named(self.run, System::Aspen, &name, load, &self.hosts)?;
+            cluster.drive("load", LOADERS)?;
+            clusters.push(cluster);
+        }
+        let pids = clusters.iter().flat_map(Subject::pids);
+        self.quotas.iter().zip(pids).try_for_each(|(quota, pid)| quota.add(pid))?;
+        Ok(clusters)
+    }
+
+    fn limit(&self, cores: Option<f64>) -> Outcome {
+        self.quotas.iter().try_for_each(|quota| quota.limit(cores))
+    }
+
+    /// Waits for earlier flushes, and for placement to spread the leaders. Returns the counters.
+    fn settle(&self, clusters: &[Subject<'_>], pids: &[u32]) -> Outcome<[u64; COUNTERS.len()]> {
+        let mut last = counters(clusters)?;
+        for _ in 0..LARGE_NODES {
+            wait_until_quiet(pids, &self.run.interrupt)?;
+            let [elections, ..] = std::mem::replace(&mut last, counters(clusters)?);
+            if last[0] == elections {
+                return Ok(last);
+            }
+        }
+        Err(Failure::new("the leaders of an idle cluster keep changing"))
+    }
+
+    /// Runs a workload on all of these clusters at once, under the quotas.
+    fn drive(&self, clusters: &[Subject<'_>], workload: Workload) -> Outcome<Throughput> {
+        let pids: Vec<u32> = clusters.iter().flat_map(Subject::pids).collect();
+        let (before, workload) = (self.settle(clusters, &pids)?, workload.to_string());
+        let drive =
+            |cluster: &Subject<'_>| Row::parse(&cluster.drive(&workload, CLIENTS_PER_DRIVER)?);
+        self.limit(Some(self.cores_per_node))?;
+        let rows: Outcome<Vec<Row>> = std::thread::scope(|scope| {
+            let targets = clusters.iter().cycle().take(pids.len() / SMALL_NODES as usize);
+            let drivers: Vec<_> =
+                targets.map(|cluster| scope.spawn(move || drive(cluster))).collect();
+            let panicked = |_| Err(Failure::new("a driver's thread panicked"));
+            drivers.into_iter().map(|driver| driver.join().unwrap_or_else(panicked)).collect()
+        });
+        self.limit(None)?;
+        let (rows, after) = (rows?, counters(clusters)?);
+        let [leader_changes, entries, syncs, datagrams] =
+            std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        let ops_per_s: f64 = rows.iter().map(|row| row.ops_per_s).sum();
+        // The counters include the warm-up.
+        let per_op = |count: u64| count as f64 / (ops_per_s * self.load.duration().as_secs_f64());
+        let measured = Throughput {
+            workload,
+            clusters: clusters.len(),
+            nodes: pids.len(),
+            cores_per_node: self.cores_per_node,
+            ops_per_s,
+            errors: rows.iter().map(|row| row.errors).sum(),
+            leader_changes,
+            entries_per_op: per_op(entries),
+            syncs_per_op: per_op(syncs),
+            datagrams_per_op: per_op(datagrams),
+        };
+        self.run.report.write(&measured).map(|()| measured)
+    }
+}
+
+fn counters(clusters: &[Subject<'_>]) -> Outcome<[u64; COUNTERS.len()]> {
+    clusters.iter().try_fold([0; COUNTERS.len()], |sums, cluster| {
+        let totals = cluster.totals(COUNTERS)?;
+        Ok(std::array::from_fn(|index| sums[index] + totals[index]))
+    })
+}
+
+fn is_valid(setups: &Setups) -> bool {
+    let [one, control, _] = setups;
+    LINEAR.contains(&(control.ops_per_s / one.ops_per_s))
+        && setups.iter().all(|setup| setup.errors == 0 && setup.leader_changes == 0)
+}
+
+/// Formats the medians of one workload's valid runs, with a line for each set-up.
+fn cells(runs: &[Setups]) -> [[String; HEAD.len()]; 3] {
+    let valid = runs.iter().filter(|setups| is_valid(setups));
+    std::array::from_fn(|index| {
+        let figure = |decimals: usize, of: fn(&Throughput) -> f64| {
+            let median = median(valid.clone().map(|setups| Some(of(&setups[index]))));
+            median.map_or_else(|| "-".to_owned(), |median| format!("{median:.decimals$}"))
+        };
+        let of_control = |setups: &Setups| Some(setups[index].ops_per_s / setups[1].ops_per_s);
+        [
+            runs[0][index].workload.clone(),
+            ["3", "4 x 3", "12"][index].to_owned(),
+            format!("{} of {}", valid.clone().count(), runs.len()),
+            figure(0, |setup| setup.ops_per_s),
+            table::ratios(valid.clone().map(of_control)),
+            figure(2, |setup| setup.entries_per_op),
+            figure(2, |setup| setup.syncs_per_op),
+            figure(2, |setup| setup.datagrams_per_op),
+        ]
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
-    fn capacity_is_relative_to_the_best_set_up_of_three_nodes() {
-        let row = |nodes: u64, cpu_us: u64| {
-            let row = serde_json::json!({
-                "system": "aspen", "workload": "put", "clients": 1, "nodes": nodes, "ops_per_s": 9,
-                "p50_us": 1, "p99_us": 1, "max_us": 1, "errors": 0, "busiest_cpu_us_per_op": cpu_us,
-            });
-            serde_json::from_value(row).unwrap()
+    fn runs_with_an_election_or_a_control_that_is_not_linear_are_left_out() {
+        let run = |rates: [f64; 3], leader_changes| {
+            rates.map(|ops_per_s| Throughput { ops_per_s, leader_changes, ..Throughput::default() })
         };
-        // The machine is half as fast during the last pair.
-        let setups = [(3, 30, 30), (3, 30, 20), (12, 60, 10)]
-            .map(|(nodes, base_us, us)| (1, vec![[row(3, base_us), row(nodes, us)]]));
-        let capacities: Vec<_> = cells(&setups).into_iter().map(|[.., last]| last).collect();
-        assert_eq!(capacities, ["0.67", "1.00", "4.00"]);
+        let runs =
+            [run([10.0, 40.0, 36.0], 0), run([10.0, 30.0, 60.0], 0), run([10.0, 40.0, 9.0], 1)];
+        assert_eq!(cells(&runs)[2][1..5], ["12", "1 of 3", "36", "0.90"]);
+        assert_eq!(cells(&runs[1..])[2][2..5], ["0 of 2", "-", "-"]);
     }
 }

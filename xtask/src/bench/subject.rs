@@ -64,8 +64,19 @@ impl<'a> Subject<'a> {
         load: Load,
         hosts: &'a Hosts,
     ) -> Outcome<Self> {
+        Self::start_named(run, system, system.name(), load, hosts)
+    }
+
+    /// The same for one of several clusters, each of which needs a directory name of its own.
+    pub(super) fn start_named(
+        run: &'a BenchRun,
+        system: System,
+        name: &str,
+        load: Load,
+        hosts: &'a Hosts,
+    ) -> Outcome<Self> {
         require("curl", "it reads the nodes' metrics")?;
-        let scratch = Scratch::create(&run.scratch, system.name())?;
+        let scratch = Scratch::create(&run.scratch, name)?;
         let servers = if system == System::Etcd {
             let flags = ["--auto-compaction-retention=5m", "--quota-backend-bytes=68719476736"];
             let cluster = Cluster::start(run.driver()?, scratch.path(), load.nodes, hosts, &flags)?;
@@ -136,15 +147,32 @@ impl<'a> Subject<'a> {
                 ("aspen_group_applied_index", "etcd_server_proposals_applied_total")
             }
         };
-        let (addresses, name) = match &self.servers {
-            Servers::Aspen(running, _) => (&running.layout.ops_addresses, of_aspen),
-            Servers::Etcd(cluster) => (&cluster.endpoints, of_etcd),
+        sum_of(if self.system == System::Etcd { of_etcd } else { of_aspen }, &self.scrape(node)?)
+    }
+
+    /// Adds up each of these metrics over all nodes.
+    pub(super) fn totals<const N: usize>(&self, names: [&str; N]) -> Outcome<[u64; N]> {
+        let mut totals = [0; N];
+        for node in 1..=self.load.nodes {
+            let metrics = self.scrape(node).unwrap_or_default();
+            for (total, name) in totals.iter_mut().zip(names) {
+                let missing = || Failure::new(format!("node {node} does not report {name}"));
+                *total += sum_of(name, &metrics).ok_or_else(missing)?;
+            }
+        }
+        Ok(totals)
+    }
+
+    fn scrape(&self, node: u64) -> Option<String> {
+        let addresses = match &self.servers {
+            Servers::Aspen(running, _) => &running.layout.ops_addresses,
+            Servers::Etcd(cluster) => &cluster.endpoints,
         };
         // On the node's own host, so that a slow network does not delay the answer.
         let mut curl = self.hosts.on_node(node, Path::new("curl"));
         curl.args(["--silent", "--noproxy", "*"])
             .arg(format!("{}/metrics", addresses[node as usize - 1]));
-        sum_of(name, &output_within(&mut curl, METRICS_WITHIN).ok()?)
+        output_within(&mut curl, METRICS_WITHIN).ok()
     }
 
     pub(super) fn kill(&mut self, node: u64) -> Outcome {

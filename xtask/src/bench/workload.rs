@@ -20,7 +20,7 @@ pub(super) enum Measurement {
     Etcd(&'static str, &'static str),
     /// The restart of a node, which this program measures.
     Restart,
-    /// Puts on clusters of several sizes.
+    /// One large cluster against independent small ones.
     Scaling,
     /// A snapshot transfer and a backup.
     Transfer,
@@ -60,7 +60,7 @@ impl ValueEnum for Measurement {
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let restart =
             "Load a million keys on one node, kill it, and measure the time until it serves again";
-        let scaling = "Put keys on 3 to 12 nodes, and project their capacity on separate machines";
+        let scaling = "Compare 12 nodes with four clusters of 3, at equal CPU quotas (needs root)";
         let transfer = "Time a snapshot transfer and a backup of --keys keys on three nodes";
         let long_scan = "Compare a scan of all keys over --shards (default: 16) and over one shard";
         let sustained = "Load the keys and run --windows, with memory, disk use and leader changes";

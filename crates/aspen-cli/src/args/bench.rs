@@ -94,8 +94,10 @@ impl BenchArgs {
     pub(crate) fn ignored_option(&self) -> Option<&'static str> {
         let has_no_clients = matches!(self.workload, Workload::Load | Workload::IndexVsScan);
         // Their clients have state or roles.
-        let is_sequential =
-            matches!(self.workload, Workload::Watch | Workload::TsIngest | Workload::TxnLong);
+        let is_sequential = matches!(
+            self.workload,
+            Workload::Watch | Workload::TsIngest | Workload::TxnLong | Workload::IndexedPut
+        );
         let options = [
             ("--open-loop", self.open_loop && (has_no_clients || is_sequential)),
             ("--distribution", self.distribution.is_some() && !self.workload.picks_keys()),

@@ -40,7 +40,7 @@ const SCANS: usize = 3;
 const LOOK_UPS_MIN: usize = 5;
 
 /// The encoding of a record: its grade, and random bytes that do not compress.
-struct GradeCodec;
+pub(super) struct GradeCodec;
 
 impl Codec for GradeCodec {
     type Key = (u64,);
@@ -247,7 +247,7 @@ fn figures(
     })
 }
 
-fn failed(error: impl std::fmt::Display) -> CliError {
+pub(super) fn failed(error: impl std::fmt::Display) -> CliError {
     CliError::Failed(error.to_string())
 }
 

@@ -37,7 +37,7 @@ pub(super) fn fresh(random: &mut Random) -> Result<Key, CliError> {
 }
 
 /// The number of a random key.
-fn draw_number(args: &BenchArgs, random: &mut Random) -> u64 {
+pub(super) fn draw_number(args: &BenchArgs, random: &mut Random) -> u64 {
     match args.key_distribution() {
         Distribution::Uniform => random.below(args.keys),
         Distribution::Zipfian => zipfian::below(args.keys, random.next()),

@@ -32,6 +32,9 @@ pub(super) async fn load_missing(
     if args.workload == Workload::Queue {
         return queue::load(store, args, &mut Random::new()).await;
     }
+    if args.workload == Workload::IndexedPut {
+        return super::indexed::open(store).await.map(drop);
+    }
     if args.workload == Workload::Churn {
         queue::load(store, args, &mut Random::new()).await?;
     }

@@ -104,6 +104,7 @@ async fn run_client(
     let (mut watched, mut writer) = (WatchedKey::new(client), SeriesWriter::default());
     // A consumer remembers where its queue begins.
     let consumer = super::queue::open(&store);
+    let mut collection = None;
     let one = |outcome| (outcome, 1);
     let mut pace = Pace::new(&args, client);
     loop {
@@ -117,6 +118,9 @@ async fn run_client(
             Workload::Watch => watched.run(&*store, &args, &mut random).await.map(one),
             Workload::Queue if let Ok(queue) = &consumer => {
                 super::queue::run(queue, &args, &mut random).await.map(one)
+            }
+            Workload::IndexedPut => {
+                super::indexed::run(&mut collection, &store, &args, &mut random).await.map(one)
             }
             Workload::TsIngest => {
                 let points = writer.run(&store, &mut random).await;

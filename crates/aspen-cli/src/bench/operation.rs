@@ -8,7 +8,7 @@ use aspen_core::{
 };
 
 use super::random::Random;
-use super::{Target, keys, queue, series, transaction};
+use super::{Target, indexed, keys, queue, series, transaction};
 use crate::args::bench::{BenchArgs, Workload};
 use crate::exit::CliError;
 
@@ -41,6 +41,8 @@ pub(super) async fn run(
     match choose(args.workload, random) {
         Workload::Txn1r1w | Workload::YcsbF => transaction::run(target, args, random, 1).await,
         Workload::Txn10r10w => transaction::run(target, args, random, 10).await,
+        Workload::TxnTransfer => transaction::run_transfer(target, args, random).await,
+        Workload::IndexedPut => Box::pin(indexed::run(&mut None, target, args, random)).await,
         Workload::TxnLong => transaction::run_long(target, args, random).await,
         Workload::Queue => queue::run(&queue::open(target)?, args, random).await,
         Workload::TsRollup => series::average(target, args).await.map(|()| Outcome::Done),

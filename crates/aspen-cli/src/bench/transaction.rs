@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aspen_client::txn::{Database, Transaction, TransactionError};
-use aspen_core::{Key, Value};
+use aspen_core::{Key, KeyRange, Value};
 
 use super::operation::{Outcome, value};
 use super::random::Random;
@@ -13,6 +13,9 @@ use crate::exit::CliError;
 
 /// The number of keys that the long transaction reads, if there are as many.
 const LONG_READS: u64 = 1_000;
+
+/// How often a transfer draws keys before it accepts two of one shard.
+const TRANSFER_DRAWS_MAX: usize = 16;
 
 /// Reads so many random keys and sets as many: the one that it has read, or several others. Retries
 /// until it commits.
@@ -31,6 +34,24 @@ pub(super) async fn run(
     let values = written.into_iter().map(|key| Ok((key, value(random, args)?)));
     let writes = values.collect::<Result<Vec<(Key, Value)>, CliError>>()?;
     commit(store, &reads, &writes).await
+}
+
+/// Reads and sets two keys, of different shards if possible.
+pub(super) async fn run_transfer(
+    store: &Arc<dyn Target>,
+    args: &BenchArgs,
+    random: &mut Random,
+) -> Result<Outcome, CliError> {
+    let shard = |key: &Key| store.sole_shard(&KeyRange::single(key));
+    let mut pair = keys::draw_two(args, random)?;
+    for _ in 1..TRANSFER_DRAWS_MAX {
+        if shard(&pair[0]) != shard(&pair[1]) {
+            break;
+        }
+        pair = keys::draw_two(args, random)?;
+    }
+    let [from, to] = pair.clone();
+    commit(store, &pair, &[(from, value(random, args)?), (to, value(random, args)?)]).await
 }
 
 /// Reads all keys and sets a random one.

@@ -30,6 +30,11 @@ pub(crate) enum Workload {
     /// Read ten random keys and set ten others, in one transaction.
     #[value(name = "txn-10r10w")]
     Txn10r10w,
+    /// Read two random keys and set both, in one transaction. They are in different shards if there
+    /// are several.
+    TxnTransfer,
+    /// Replace a random record, and its index entry, in a collection with global placement.
+    IndexedPut,
     /// One client reads the first 1,000 keys and sets one, in one transaction; only its commits
     /// count. Half of the other clients run `put` on those keys, and half run `txn-1r1w`.
     TxnLong,
