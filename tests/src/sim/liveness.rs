@@ -5,6 +5,7 @@
 
 mod overload;
 mod probe;
+mod shard_down;
 mod sickness;
 mod slow_links;
 mod trial;
@@ -15,9 +16,9 @@ use std::time::Duration;
 use aspen_core::runtime::sim::sleep;
 use aspen_core::runtime::{Instant, now};
 use aspen_core::{ControlRequest, GroupId, NodeId};
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::{join, join_all, try_join, try_join_all};
 
-use self::probe::{PROMPT, Probe};
+use self::probe::{PROBE_CLIENT, PROMPT, Probe};
 use self::sickness::{Sickness, choose};
 pub(crate) use self::trial::Trial;
 use super::cluster::SimCluster;
@@ -51,6 +52,8 @@ struct Rules {
     /// Whether most requests must be prompt.
     has_healthy_majority: bool,
     value_bytes: usize,
+    /// The groups that lose their majority on purpose.
+    failed: BTreeSet<GroupId>,
 }
 
 impl Trial {
@@ -70,6 +73,7 @@ impl Trial {
         let sick = match self {
             Self::Sudden(wanted) | Self::AfterFaults(wanted) => choose(cluster, voters, wanted),
             Self::MetaLeader(sickness) => [(separate_meta_leader(world).await?, *sickness)].into(),
+            Self::ShardDown { shard, sickness } => shard_down::choose(cluster, *shard, *sickness),
             Self::SlowDisks { ms } => {
                 let slow = |node: &NodeId| (*node, Sickness::SlowDisk { ms: *ms });
                 voters.iter().flatten().map(slow).collect()
@@ -96,11 +100,14 @@ impl Trial {
     ) -> Result<(), Violation> {
         let (cluster, onset) = (&world.cluster, now() + strike_after);
         let rules = self.rules(cluster, sick, onset, probe_after);
+        cluster.setup.force_pacing();
         let is_healthy = |node| !rules.has_healthy_majority || !sick.contains_key(&node);
         let probing = async {
             sleep(probe_after).await;
-            let probes = Probe::all(cluster, &rules, is_healthy);
-            try_join_all(probes.iter().map(Probe::run)).await.map(drop)
+            let client = cluster.client(PROBE_CLIENT);
+            let probes = Probe::all(cluster, &client, &rules, is_healthy);
+            let probing = try_join_all(probes.iter().map(Probe::run));
+            try_join(probing, shard_down::check(cluster, &client, &rules)).await.map(drop)
         };
         let striking = async {
             sleep(strike_after).await;
@@ -143,6 +150,10 @@ impl Trial {
             bound,
             has_healthy_majority: !matches!(self, Self::SlowDisks { .. }),
             value_bytes: if fills_memtable { 16 << 10 } else { 8 },
+            failed: match self {
+                Self::ShardDown { .. } => shard_down::failed_groups(cluster, sick),
+                _ => BTreeSet::new(),
+            },
         }
     }
 }

@@ -129,6 +129,15 @@ impl Setup {
             buggify_at("finish-late", 0.5);
         }
         self.buggify_always.iter().for_each(|point| buggify_at(point, 1.0));
+        self.force_pacing();
+    }
+
+    /// Makes nodes pace their writes as if they were short of CPU time, in a third of the runs. The
+    /// runs without rare paths never do, and the rest may at random moments.
+    pub(crate) fn force_pacing(&self) {
+        if self.buggify_per_mille != (0, 0) && SeededRandom::new(self.seed ^ 0x9ace).one_in(2) {
+            buggify_at("raft-node-busy", 1.0);
+        }
     }
 
     /// Returns whether the run has a read-only client, and many transactions that finish late.
@@ -169,8 +178,8 @@ fn shards(random: &SeededRandom, workload: &str) -> u16 {
     if OF_SEVERAL_SHARDS.contains(&workload) {
         return 2 + random.below(3) as u16;
     }
-    // The keys of these two usually span many partitions.
-    let several_one_in = if matches!(workload, "indexes" | "contention") { 2 } else { 4 };
+    // The keys of these usually span many partitions.
+    let several_one_in = if matches!(workload, "indexes" | "contention" | "shop") { 2 } else { 4 };
     if OF_ONE_SHARD.contains(&workload) || !random.one_in(several_one_in) {
         return 1;
     }

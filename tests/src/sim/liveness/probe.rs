@@ -5,6 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_client::Client;
 use aspen_core::runtime::sim::{sleep, sleep_until};
 use aspen_core::runtime::{now, timeout};
 use aspen_core::{
@@ -53,6 +54,7 @@ pub(super) struct Probe<'a> {
 impl<'a> Probe<'a> {
     pub(super) fn all(
         cluster: &'a Arc<SimCluster>,
+        client: &Client,
         rules: &'a Rules,
         is_healthy: impl Fn(NodeId) -> bool,
     ) -> Vec<Self> {
@@ -60,7 +62,8 @@ impl<'a> Probe<'a> {
             let (partitions, (requests, stalls)) = (partitions.to_vec(), Default::default());
             Self { cluster, rules, name, store, partitions, requests, stalls }
         };
-        let (native, shards) = (Arc::new(cluster.client(PROBE_CLIENT)), partitions(cluster));
+        let (native, mut shards) = (Arc::new(client.clone()), partitions(cluster));
+        shards.retain(|(group, _)| !rules.failed.contains(group));
         let mut probes = Vec::new();
         for shard in shards.chunks(1) {
             probes.push(probe(shard[0].0.to_string(), native.clone(), shard));
@@ -73,7 +76,8 @@ impl<'a> Probe<'a> {
             let etcd = Arc::new(EtcdClient { cluster: cluster.clone(), random, gateway });
             let keyspace = [(GroupId::ETCD, "probe\0".to_owned())];
             let probe = probe(format!("gateway {node}"), etcd, &keyspace);
-            probes.extend(is_healthy(node).then_some(probe));
+            let must_serve = is_healthy(node) && !rules.failed.contains(&GroupId::ETCD);
+            probes.extend(must_serve.then_some(probe));
         }
         probes
     }
@@ -217,7 +221,7 @@ impl<'a> Probe<'a> {
 }
 
 /// Returns a partition of each shard.
-fn partitions(cluster: &SimCluster) -> Vec<(GroupId, String)> {
+pub(super) fn partitions(cluster: &SimCluster) -> Vec<(GroupId, String)> {
     let count = ShardCount::new(cluster.setup.shards).expect("the setup has a valid count");
     let of_shard = |shard| {
         let mut names = (0..).map(|number| format!("probe-{number}\0"));

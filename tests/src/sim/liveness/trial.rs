@@ -20,6 +20,8 @@ pub(crate) enum Trial {
     Sudden(Vec<(Target, Sickness)>),
     /// The sick node leads only the meta group, and no request to another group may stall.
     MetaLeader(Sickness),
+    /// A shard loses its majority permanently, and the others must keep serving.
+    ShardDown { shard: u16, sickness: Sickness },
     /// Every disk takes this long, and the leaders must stay.
     SlowDisks { ms: u64 },
     /// Clients offer ten times what the cluster serves.
@@ -39,6 +41,13 @@ impl Setup {
             ..self.with_sound_majority()
         };
         let trial = match random.below(16) {
+            _ if setup.seed % 8 == 7 => {
+                (setup.nodes, setup.shards, setup.replication) = (5, 6, 3);
+                // Shard 0 is the likeliest to have a special role.
+                let shard = if setup.seed % 16 == 7 { 0 } else { random.below(6) as u16 };
+                let sickness = if random.one_in(2) { Sickness::Dead } else { Sickness::Unplugged };
+                Trial::ShardDown { shard, sickness }
+            }
             0..5 => Trial::AfterFaults(sick_nodes(&random, &setup)),
             5..12 => Trial::Sudden(sick_nodes(&random, &setup)),
             12..15 => {
