@@ -32,6 +32,7 @@ pub enum CallError {
 const QUEUE_TIMEOUT: &str = "the request was not sent before its deadline: others were ahead of it";
 
 impl CallError {
+    #[cfg(not(madsim))]
     pub(crate) fn queue_timeout() -> Self {
         Self::Unreachable(QUEUE_TIMEOUT.to_owned())
     }
