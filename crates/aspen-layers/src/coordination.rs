@@ -48,8 +48,8 @@ pub use guard::Guard;
 pub use keyspace::COORDINATION_NAME_BYTES_MAX;
 pub use lock::{Lock, LockHolder};
 pub use queue::{
-    DeadLetter, Message, MessageId, QUEUE_IN_FLIGHT_MAX, Queue, QueueOptions, QueueStatus,
-    ReadyMessage,
+    DeadLetter, Message, MessageId, QUEUE_IN_FLIGHT_MAX, Queue, QueueCounts, QueueOptions,
+    QueueStatus, ReadyMessage, WaitingMessage,
 };
 pub use rate_limiter::{RATE_PERMITS_MAX, RateDecision, RateLimit, RateLimiter};
 pub use read_write_lock::ReadWriteLock;

@@ -51,12 +51,14 @@
     reason = "a failure is rare and its error is handed on, not kept"
 )]
 
+mod attachments;
 mod backoff;
 mod builder;
 mod commit;
 mod cross_shard;
 mod database;
 mod error;
+mod expiry;
 mod inner;
 mod moved;
 mod options;

@@ -9,7 +9,7 @@ use aspen_txn::Database;
 use bytes::Bytes;
 
 use super::keyspace::Keyspace;
-use super::queue::QueueHeads;
+use super::queue::LocalQueues;
 use super::{
     Barrier, CoordinationError, Counter, DOUBLE_BARRIER_MEMBERS_MAX, DoubleBarrier, Election, Lock,
     Queue, QueueOptions, RateLimit, RateLimiter, ReadWriteLock, SEMAPHORE_PERMITS_MAX,
@@ -56,7 +56,7 @@ pub struct Coordinator {
     pub(super) identity: Value,
     /// Has a receiver for each lease that is not given up yet.
     pub(super) open_leases: Arc<watch::Sender<()>>,
-    pub(super) queue_heads: Arc<QueueHeads>,
+    pub(super) local_queues: Arc<LocalQueues>,
 }
 
 impl Coordinator {
@@ -79,7 +79,7 @@ impl Coordinator {
             ttl: TTL_DEFAULT,
             identity: Value::default(),
             open_leases: Arc::new(watch::Sender::new(())),
-            queue_heads: Arc::default(),
+            local_queues: Arc::default(),
         }
     }
 

@@ -2,25 +2,33 @@
 
 mod claim;
 mod head;
+mod idle;
 mod inspect;
 mod keys;
+mod local;
 mod message;
 mod options;
+mod receipt;
+mod schedule;
+mod search;
+mod send;
+mod stored;
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::runtime::{self, Instant};
-use aspen_core::{Consistency, Key, Projection, ReadError, ScanRequest, Value, WatchFilter};
-use aspen_txn::{RangeQuery, Transaction, TransactionError};
+use aspen_core::{InvalidRequest, Key, Value, runtime};
+use aspen_txn::{RangeQuery, Transaction};
 
-use self::claim::{ClaimOutcome, MessageClaims};
+use self::claim::ClaimOutcome;
+use self::local::LocalQueue;
+use self::options::RetryDelays;
 use super::CoordinationError;
-use super::coordinator::milliseconds;
 use super::keyspace::Keyspace;
 use super::waiting::with_timeout;
 
-pub(super) use head::QueueHeads;
-pub use inspect::ReadyMessage;
+pub use inspect::{QueueCounts, QueueStatus, ReadyMessage, WaitingMessage};
+pub(super) use local::LocalQueues;
 pub use message::{DeadLetter, Message, MessageId};
 pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
 
@@ -34,50 +42,44 @@ pub use options::{QUEUE_IN_FLIGHT_MAX, QueueOptions};
 /// * A message that was delivered `attempts_max` times becomes a *dead letter* instead of being
 ///   delivered once more.
 /// * Messages are delivered in commit order, except after conflicts between consumers and when a
-///   message is redelivered.
+///   message is delayed or redelivered.
 ///
-/// A consumer may be paused beyond the timeout of its message, so its work should be idempotent.
+/// A consumer may be paused beyond the timeout of its message, so its work should be idempotent,
+/// or be done in the transaction that acknowledges the message ([`Message::ack_in`]).
 #[derive(Clone, Debug)]
 pub struct Queue {
     keyspace: Keyspace,
     options: QueueOptions,
-}
-
-/// The number of messages in a queue, by state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct QueueStatus {
-    /// Not delivered yet.
-    pub ready: u64,
-    /// Delivered but not acknowledged, including messages that timed out or were given back.
-    pub in_flight: u64,
-    /// Dead letters.
-    pub dead: u64,
+    backoff: RetryDelays,
 }
 
 impl Queue {
     pub(super) fn new(keyspace: Keyspace, options: QueueOptions) -> Self {
-        Self { keyspace, options }
+        Self { keyspace, options, backoff: RetryDelays::default() }
     }
 
-    /// Adds a message. Concurrent calls do not conflict.
+    /// Delays messages that are dequeued through this handle and given back: by `first` after their
+    /// first attempt, and twice as long after each further one, but never by more than `longest`.
+    /// A message that times out has already waited, and is not delayed.
     ///
     /// # Errors
-    /// See [`CoordinationError`]. If `may_have_applied` is true, the message may be in the queue.
-    pub async fn enqueue(&self, body: Value) -> Result<MessageId, CoordinationError> {
-        let ready = keys::ready_now()?;
-        let committed = self
-            .keyspace
-            .coordinator
-            .database
-            .run_committed(async |tx| {
-                let (key, position) = self.keyspace.unstamped_key(keys::BODY);
-                tx.set_versionstamped(key, body.clone(), position)?;
-                let (key, position) = self.keyspace.unstamped_key(keys::READY);
-                tx.set_versionstamped(key, ready.clone(), position)?;
-                Ok::<_, TransactionError>(())
-            })
-            .await?;
-        Ok(MessageId::new(committed.revision.unwrap_or_default()))
+    /// If `first` exceeds `longest`, or that exceeds ten years.
+    pub fn with_backoff(self, first: Duration, longest: Duration) -> Result<Self, InvalidRequest> {
+        if first > longest {
+            let detail = format!("the backoff of {first:?} exceeds its maximum of {longest:?}");
+            return Err(InvalidRequest::new(detail));
+        }
+        let (first_ms, longest_ms) = (schedule::delay_ms(first)?, schedule::delay_ms(longest)?);
+        Ok(Self { backoff: RetryDelays { first_ms, longest_ms }, ..self })
+    }
+
+    fn local(&self) -> Arc<LocalQueue> {
+        self.keyspace.coordinator.local_queues.get(self.keyspace.key(&[]))
+    }
+
+    /// Returns the partition of the queue's keys, which determines its shard.
+    pub fn partition(&self) -> aspen_core::Key {
+        self.keyspace.partition()
     }
 
     /// Takes a message if there is one.
@@ -86,13 +88,9 @@ impl Queue {
     /// See [`CoordinationError`]. If `may_have_applied` is true, a message may stay invisible until
     /// its timeout.
     pub async fn try_dequeue(&self) -> Result<Option<Message>, CoordinationError> {
-        let claims = MessageClaims { keyspace: &self.keyspace, options: &self.options };
-        loop {
-            match claims.claim().await? {
-                ClaimOutcome::Message(message) => return Ok(Some(*message)),
-                ClaimOutcome::DeadLetter => {}
-                ClaimOutcome::Empty(_) => return Ok(None),
-            }
+        match self.claim().await? {
+            ClaimOutcome::Message(message) => Ok(Some(*message)),
+            ClaimOutcome::Empty(_) => Ok(None),
         }
     }
 
@@ -113,33 +111,6 @@ impl Queue {
         self.dequeue_until(runtime::now().checked_add(timeout)).await
     }
 
-    async fn dequeue_until(&self, deadline: Option<Instant>) -> Result<Message, CoordinationError> {
-        let claims = MessageClaims { keyspace: &self.keyspace, options: &self.options };
-        loop {
-            match claims.claim().await? {
-                ClaimOutcome::Message(message) => return Ok(*message),
-                ClaimOutcome::DeadLetter => {}
-                ClaimOutcome::Empty(scan) => {
-                    let available = self.keyspace.availability();
-                    let changed =
-                        self.keyspace.wait_for_change(available, WatchFilter::All, scan.revision);
-                    let Some(until) = deadline.into_iter().chain(scan.rescan_at).min() else {
-                        changed.await?;
-                        continue;
-                    };
-                    let waited = match until.saturating_duration_since(runtime::now()) {
-                        Duration::ZERO => Err(CoordinationError::DeadlinePassed),
-                        left => with_timeout(left, changed).await,
-                    };
-                    match waited {
-                        Err(CoordinationError::DeadlinePassed) if deadline != Some(until) => {}
-                        waited => waited?,
-                    }
-                }
-            }
-        }
-    }
-
     /// [`Queue::dequeue`] with a timeout.
     ///
     /// # Errors
@@ -147,38 +118,6 @@ impl Queue {
     /// have been dequeued without reaching any consumer. It is redelivered after its timeout.
     pub async fn dequeue_within(&self, timeout: Duration) -> Result<Message, CoordinationError> {
         with_timeout(timeout, self.dequeue()).await
-    }
-
-    /// Returns the number of messages in each state, all at one revision.
-    ///
-    /// # Errors
-    /// If the read fails.
-    pub async fn status(&self) -> Result<QueueStatus, CoordinationError> {
-        let attempt = || async {
-            self.count_messages().await.map_err(|error| match error {
-                // After a resize or on a lagging replica, start again at a new revision.
-                ReadError::Compacted { .. } | ReadError::FutureRevision { .. } => {
-                    ReadError::Unavailable(error.to_string())
-                }
-                error => error,
-            })
-        };
-        self.keyspace.retry(attempt).await
-    }
-
-    async fn count_messages(&self) -> Result<QueueStatus, ReadError> {
-        let count = |kind, consistency| {
-            let all = ScanRequest::new(self.keyspace.range(&[kind]));
-            let request = ScanRequest { projection: Projection::CountOnly, consistency, ..all };
-            self.keyspace.store().scan(request)
-        };
-        let ready = count(keys::READY, Consistency::Linearizable).await?;
-        let same_revision = Consistency::AtRevision(ready.revision);
-        Ok(QueueStatus {
-            ready: ready.count,
-            in_flight: count(keys::IN_FLIGHT, same_revision).await?.count,
-            dead: count(keys::DEAD, same_revision).await?.count,
-        })
     }
 
     /// Returns up to `limit` dead letters, oldest first.
@@ -252,9 +191,11 @@ impl Queue {
 
     fn make_ready(&self, tx: &Transaction, id: MessageId) -> Result<(), CoordinationError> {
         tx.set(self.keyspace.message_key(keys::READY, id), keys::ready_now()?)?;
-        // The mark must outlive every head that was remembered before it.
-        let ttl_ms = milliseconds(2 * head::RESCAN_INTERVAL);
-        Ok(tx.set_with_ttl(self.keyspace.revival_mark(), Value::default(), ttl_ms)?)
+        Ok(tx.set_with_ttl(
+            self.keyspace.revival_mark(),
+            Value::default(),
+            head::REVIVAL_MARK_TTL_MS,
+        )?)
     }
 
     /// Removes a dead letter. Returns false if no dead letter has this id.

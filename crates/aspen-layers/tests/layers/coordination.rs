@@ -4,6 +4,7 @@ mod barriers;
 mod election;
 mod errors;
 mod fencing;
+mod jobs;
 mod lock;
 mod numbers;
 mod process;

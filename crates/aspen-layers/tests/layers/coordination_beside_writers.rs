@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use aspen_core::{StampPosition, Value, Versionstamp, runtime};
-use aspen_layers::coordination::{Coordinator, FencingToken, QueueOptions};
+use aspen_core::{Value, runtime};
+use aspen_layers::coordination::{Coordinator, FencingToken, Queue, QueueOptions};
 use aspen_txn::TransactionError;
 
 use crate::shards::{Cluster, assert_guarantee, fast_and_slow};
@@ -13,16 +13,30 @@ fn text(text: &str) -> Value {
     Value::try_from(text).unwrap()
 }
 
-/// Writes a message's keys (`docs/format.md`), because `enqueue` never spans shards.
-async fn send_across_shards(cluster: &Cluster, body: &str) {
+async fn send_across_shards(cluster: &Cluster, queue: &Queue, body: &str) {
     let tx = cluster.database.begin();
     tx.set(cluster.deciding_key.clone(), Value::default()).unwrap();
-    for (kind, value) in [(3, Value::default()), (4, text(body))] {
-        let prefix = [&b"coordination/queue/jobs\0"[..], &[kind]].concat();
-        let template = key(&[&prefix[..], &Versionstamp::PLACEHOLDER].concat());
-        tx.set_versionstamped(template, value, StampPosition::Key(prefix.len() as u32)).unwrap();
-    }
+    queue.enqueue_in(&tx, text(body), Duration::ZERO).unwrap();
     tx.commit().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn sends_and_acknowledgements_show_as_soon_as_they_have_committed() {
+    assert_guarantee(async |cluster| {
+        let coordinator = Coordinator::new(cluster.store.clone());
+        let queue = coordinator.queue("jobs", QueueOptions::default()).unwrap();
+        cluster.delay_finishes().await;
+        send_across_shards(&cluster, &queue, "job").await;
+        let Some(message) = queue.try_dequeue().await.unwrap() else { return false };
+
+        cluster.delay_finishes().await;
+        let tx = cluster.database.begin();
+        tx.set(cluster.deciding_key.clone(), Value::default()).unwrap();
+        message.ack_in(&tx).await.unwrap();
+        tx.commit().await.unwrap();
+        queue.counts().await.unwrap().in_flight == 0 && message.ack().await.is_err()
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -34,11 +48,11 @@ async fn a_waiting_consumer_gets_messages_in_commit_order() {
         let receive =
             async || queue.dequeue_within(Duration::from_secs(3)).await.unwrap().body().clone();
         cluster.delay_finishes().await;
-        send_across_shards(&cluster, "first").await;
+        send_across_shards(&cluster, &queue, "first").await;
         let first = receive().await;
 
         cluster.delay_finishes().await;
-        send_across_shards(&cluster, "second").await;
+        send_across_shards(&cluster, &queue, "second").await;
         let (second, sent) = tokio::join!(receive(), queue.enqueue(text("third")));
         sent.unwrap();
         [first, second, receive().await] == ["first", "second", "third"].map(text)

@@ -9,6 +9,8 @@ mod election;
 mod errors;
 #[path = "coordination/fencing.rs"]
 mod fencing;
+#[path = "coordination/jobs.rs"]
+mod jobs;
 #[path = "coordination/lock.rs"]
 mod lock;
 #[path = "coordination/numbers.rs"]

@@ -9,6 +9,8 @@
 //! in flight + claim (receipt) … and is invisible to others; the claim has a TTL
 //! dead (attempts)             it is a dead letter
 //! ```
+//!
+//! Messages that cannot be ready yet are in the schedule; see [`super::schedule`].
 
 use aspen_core::{InvalidRequest, Key, KeyRange, Value, Versionstamp, runtime};
 
@@ -16,13 +18,15 @@ use super::MessageId;
 use crate::coordination::keyspace::Keyspace;
 
 /// The first byte of a key's suffix; the message's stamp follows. Never change one: they are
-/// stored. In flight and claim are next to each other since they are read together, claim and ready
+/// stored. In flight and claim are next to each other since they are read together, the first four
 /// since they are watched together.
+pub(super) const SCHEDULED: u8 = 0;
 pub(super) const IN_FLIGHT: u8 = 1;
 pub(super) const CLAIM: u8 = 2;
 pub(super) const READY: u8 = 3;
 pub(super) const BODY: u8 = 4;
 pub(super) const DEAD: u8 = 5;
+pub(super) const SCHEDULED_BODY: u8 = 6;
 
 impl Keyspace {
     /// The key of a message.
@@ -35,6 +39,10 @@ impl Keyspace {
         self.stamp_revision(key).map(MessageId::new)
     }
 
+    pub(super) fn kind_of(&self, key: &Key) -> Option<u8> {
+        key.as_bytes().get(self.prefix_len()).copied()
+    }
+
     /// Returns the keys of one kind, starting at a message.
     pub(super) fn messages_from(&self, kind: u8, first: MessageId) -> KeyRange {
         KeyRange { start: self.message_key(kind, first).into_bytes(), ..self.range(&[kind]) }
@@ -45,9 +53,9 @@ impl Keyspace {
         self.key(&[&[CLAIM]])
     }
 
-    /// The keys that change when a message becomes available: its claim ends, or it is ready.
+    /// Returns the keys that determine which messages are available.
     pub(super) fn availability(&self) -> KeyRange {
-        KeyRange::half_open(self.range(&[CLAIM]).start, self.range(&[BODY]).start)
+        KeyRange::half_open(self.range(&[SCHEDULED]).start, self.range(&[BODY]).start)
     }
 }
 

@@ -2,15 +2,22 @@
 
 use std::time::Duration;
 
-use aspen_core::{Compare, Operation, Revision, Value, validate_ttl};
-use aspen_txn::TransactionBuilder;
+use aspen_core::{
+    AtomicOperation, Compare, CompareOperator, CompareTarget, Consistency, Key, Operation,
+    ReadRequest, Revision, Value, validate_ttl,
+};
+use aspen_txn::{Transaction, TransactionBuilder};
 
+use super::receipt::DeliveryReceipt;
+use super::schedule::{self, ScheduleSlot};
 use super::{Queue, keys};
+use crate::boxed::boxed;
 use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;
 
-/// The id of a message in its queue. Ids increase in enqueue order.
+/// The id of a message in its queue. Ids increase in enqueue order, except that delayed messages,
+/// and all but the first of one transaction, get theirs when they are first delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(Revision);
 
@@ -94,52 +101,140 @@ impl Message {
         &self.receipt
     }
 
-    /// Acknowledges the message as processed, which removes it from the queue.
+    /// Acknowledges the message as processed, which removes it from the queue. This still works
+    /// after the visibility timeout, as long as no other consumer has taken the message.
     ///
     /// # Errors
-    /// [`CoordinationError::LeaseLost`] if the visibility timeout had expired: the message has
-    /// been, or will be, redelivered. If `may_have_applied` is true, it may have been removed.
+    /// [`CoordinationError::LeaseLost`] if the message was redelivered, became a dead letter or was
+    /// already settled. If `may_have_applied` is true, it may have been removed.
     pub async fn ack(self) -> Result<(), CoordinationError> {
-        let removed = [keys::CLAIM, keys::IN_FLIGHT, keys::BODY];
-        let delete = |kind| Operation::Delete { key: self.keyspace.message_key(kind, self.id) };
-        self.while_claimed(removed.map(delete)).await
+        self.while_latest(&self.keys().map(|key| Operation::Delete { key })).await
+    }
+
+    /// Acknowledges the message if and when the transaction commits. Only one such transaction can
+    /// commit for each message, so its writes take effect exactly once.
+    ///
+    /// # Errors
+    /// As [`Message::ack`]. Return the error from the transaction, so that it writes nothing.
+    pub async fn ack_in(&self, tx: &Transaction) -> Result<(), CoordinationError> {
+        self.attempts_in(tx).await?;
+        Ok(self.keys().into_iter().try_for_each(|key| tx.delete(key))?)
     }
 
     /// Resets the visibility timeout to `visibility` from now, replacing the remaining time.
     ///
     /// # Errors
-    /// As [`Message::ack`], or if `visibility` is outside the limits for a lease's TTL. The error
-    /// names the limit.
+    /// As [`Message::ack`], and also once the timeout has expired, or if `visibility` is outside
+    /// the limits for a lease's TTL. The error names the limit.
     pub async fn extend(&self, visibility: Duration) -> Result<(), CoordinationError> {
         let ttl_ms = milliseconds(visibility);
         validate_ttl(ttl_ms)?;
-        let (key, value) = (self.keyspace.message_key(keys::CLAIM, self.id), self.receipt.clone());
-        self.while_claimed([Operation::PutTtl { key, value, ttl_ms }]).await
+        let (key, value) = (self.key(keys::CLAIM), self.receipt.clone());
+        self.execute_if(self.still_claimed(), &[Operation::PutTtl { key, value, ttl_ms }]).await
     }
 
-    /// Makes the message available to others at once; this delivery counts as an attempt.
+    /// Makes the message available again, at once or after the delay of [`Queue::with_backoff`].
+    /// This delivery counts as an attempt.
     ///
     /// # Errors
     /// As [`Message::ack`].
     pub async fn give_back(self) -> Result<(), CoordinationError> {
-        let key = self.keyspace.message_key(keys::CLAIM, self.id);
-        self.while_claimed([Operation::Delete { key }]).await
+        let backoff_ms =
+            DeliveryReceipt::parse(&self.receipt).map_or(0, |receipt| receipt.backoff_ms);
+        self.give_back_after(Duration::from_millis(backoff_ms)).await
     }
 
-    /// Executes operations if this delivery still has the claim.
-    async fn while_claimed(
-        &self,
-        operations: impl IntoIterator<Item = Operation>,
-    ) -> Result<(), CoordinationError> {
-        let claim = self.keyspace.message_key(keys::CLAIM, self.id);
-        let outcome = TransactionBuilder::new()
-            .when([Compare::value(claim, self.receipt.clone())])
-            .then(operations)
-            .execute(&**self.keyspace.store())
-            .await?;
-        match outcome.succeeded {
-            true => Ok(()),
-            false => Err(CoordinationError::LeaseLost),
+    /// Like [`Message::give_back`], with a delay in place of the backoff; see
+    /// [`Queue::enqueue_after`]. The message keeps its id, and is not in flight while it waits.
+    ///
+    /// # Errors
+    /// As [`Message::ack`], or if the delay exceeds ten years.
+    pub async fn give_back_after(self, delay: Duration) -> Result<(), CoordinationError> {
+        let [claim, in_flight, _] = self.keys();
+        if delay.is_zero() {
+            // Adding zero raises the key's version, which invalidates the receipt.
+            let touch = Operation::Atomic {
+                key: in_flight,
+                operation: AtomicOperation::Add(keys::number(0)?),
+            };
+            return self.while_latest(&[Operation::Delete { key: claim }, touch]).await;
         }
+        let slot = ScheduleSlot::retry(self.id, schedule::due_ms(delay)?);
+        let reschedule = async |tx: Transaction| {
+            let attempts = self.attempts_in(&tx).await?;
+            tx.delete(claim.clone())?;
+            tx.delete(in_flight.clone())?;
+            Ok::<_, CoordinationError>(
+                tx.set(self.keyspace.slot_key(keys::SCHEDULED, slot), attempts)?,
+            )
+        };
+        self.keyspace.coordinator.database.run(reschedule).await
+    }
+
+    fn key(&self, kind: u8) -> Key {
+        self.keyspace.message_key(kind, self.id)
+    }
+
+    fn keys(&self) -> [Key; 3] {
+        [keys::CLAIM, keys::IN_FLIGHT, keys::BODY].map(|kind| self.key(kind))
+    }
+
+    fn still_claimed(&self) -> Vec<Compare> {
+        vec![Compare::value(self.key(keys::CLAIM), self.receipt.clone())]
+    }
+
+    /// Returns the conditions under which this delivery has timed out, but is still the latest.
+    fn merely_timed_out(&self) -> Result<Vec<Compare>, CoordinationError> {
+        let receipt = DeliveryReceipt::parse(&self.receipt).ok_or(CoordinationError::LeaseLost)?;
+        let [claim, in_flight, _] = self.keys();
+        let target = CompareTarget::Version(receipt.version);
+        Ok(vec![
+            Compare::absent(claim),
+            Compare::value(in_flight.clone(), keys::number(receipt.attempt)?),
+            Compare { key: in_flight, target, operator: CompareOperator::Equal },
+        ])
+    }
+
+    /// Returns the stored attempts, and makes the commit depend on this delivery being the latest.
+    #[boxed]
+    async fn attempts_in(&self, tx: &Transaction) -> Result<Value, CoordinationError> {
+        let mut found = tx.get_many(&[self.key(keys::CLAIM), self.key(keys::IN_FLIGHT)]).await?;
+        let attempts = found.pop().flatten().ok_or(CoordinationError::LeaseLost)?;
+        let is_latest = match found.pop().flatten() {
+            Some(claim) => claim == self.receipt,
+            // A transaction cannot read versions. If these keys are newer, its commit conflicts.
+            None => self.all_hold(self.merely_timed_out()?).await?,
+        };
+        if is_latest { Ok(attempts) } else { Err(CoordinationError::LeaseLost) }
+    }
+
+    async fn all_hold(&self, conditions: Vec<Compare>) -> Result<bool, CoordinationError> {
+        let keys = conditions.iter().map(|condition| condition.key.clone()).collect();
+        let request = ReadRequest { keys, consistency: Consistency::Linearizable };
+        let found = self.keyspace.retry(|| self.keyspace.store().read(request.clone())).await?;
+        Ok(conditions
+            .iter()
+            .zip(&found.values)
+            .all(|(condition, entry)| condition.holds(entry.as_ref())))
+    }
+
+    /// Executes operations unless the message was settled or redelivered.
+    async fn while_latest(&self, operations: &[Operation]) -> Result<(), CoordinationError> {
+        match self.execute_if(self.still_claimed(), operations).await {
+            Err(CoordinationError::LeaseLost) => {
+                self.execute_if(self.merely_timed_out()?, operations).await
+            }
+            result => result,
+        }
+    }
+
+    async fn execute_if(
+        &self,
+        conditions: Vec<Compare>,
+        operations: &[Operation],
+    ) -> Result<(), CoordinationError> {
+        let transaction = TransactionBuilder::new().when(conditions).then(operations.to_vec());
+        let outcome = transaction.execute(&**self.keyspace.store()).await?;
+        if outcome.succeeded { Ok(()) } else { Err(CoordinationError::LeaseLost) }
     }
 }

@@ -42,3 +42,17 @@ impl QueueOptions {
         }
     }
 }
+
+/// The delay between attempts, which doubles each time. The default is no delay.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RetryDelays {
+    pub(super) first_ms: u64,
+    pub(super) longest_ms: u64,
+}
+
+impl RetryDelays {
+    pub(super) fn after(self, attempt: u32) -> u64 {
+        let factor = 2_u64.saturating_pow(attempt.saturating_sub(1));
+        self.first_ms.saturating_mul(factor).min(self.longest_ms)
+    }
+}

@@ -1,7 +1,7 @@
 //! A simulated process that shares a store with others, and can be disconnected from it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::{
@@ -23,13 +23,15 @@ pub(crate) struct Process {
     pub(crate) store: CrossShardStore<MemoryStore>,
     shards: Vec<Arc<MemoryStore>>,
     is_disconnected: Arc<AtomicBool>,
+    /// Counts the requests of all processes, except those of transactions.
+    pub(crate) requests: Arc<AtomicU64>,
 }
 
 impl Default for Process {
     fn default() -> Self {
         let shards: Vec<Arc<MemoryStore>> = (0..super::SHARDS).map(|_| Arc::default()).collect();
         let store = CrossShardStore::new(shards.clone()).unwrap();
-        Self { store, shards, is_disconnected: Arc::default() }
+        Self { store, shards, is_disconnected: Arc::default(), requests: Arc::default() }
     }
 }
 
@@ -62,6 +64,7 @@ impl Process {
 
     /// Lets a request arrive, sometimes after those of others.
     async fn arrive(&self) -> Result<(), ReadError> {
+        self.requests.fetch_add(1, Ordering::SeqCst);
         for _ in 0..random_below(3) {
             tokio::task::yield_now().await;
         }

@@ -64,7 +64,7 @@ async fn a_message_that_nobody_acknowledges_comes_again_and_ends_as_a_dead_lette
             1 => {
                 runtime::sleep(VISIBILITY).await;
                 let_tasks_run().await;
-                assert_eq!(message.ack().await.unwrap_err(), CoordinationError::LeaseLost);
+                assert_eq!(message.extend(VISIBILITY).await, Err(CoordinationError::LeaseLost));
             }
             2 => message.give_back().await.unwrap(),
             _ => drop(message),
