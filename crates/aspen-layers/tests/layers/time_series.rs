@@ -2,6 +2,7 @@
 #![cfg(feature = "time-series")]
 
 mod concurrency;
+mod events;
 mod guide;
 mod lifecycle;
 mod model;

@@ -1,6 +1,6 @@
 //! Batches of points to ingest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::InvalidRequest;
 
@@ -13,8 +13,49 @@ pub const BATCH_POINTS_MAX: usize = 1_000_000;
 /// timestamp, the last one wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PointBatch {
-    pub(crate) series: BTreeMap<Series, Vec<Point>>,
+    pub(crate) series: BTreeMap<Series, SeriesPoints>,
     len: usize,
+}
+
+/// The points of one series.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct SeriesPoints {
+    /// They replace the points that have their timestamps.
+    pub(crate) exact: Vec<Point>,
+    /// They move to the next free timestamp.
+    pub(crate) appended: Vec<Point>,
+}
+
+impl SeriesPoints {
+    pub(crate) fn len(&self) -> usize {
+        self.exact.len() + self.appended.len()
+    }
+
+    /// Makes the timestamps of each list strictly increasing.
+    pub(crate) fn sorted(mut self) -> Self {
+        self.appended.sort_by_key(|point| point.at_ns);
+        move_to_free_times(&mut self.appended, &BTreeSet::new());
+        Self { exact: in_order(self.exact), ..self }
+    }
+
+    /// Returns up to `count` points from position `start`, where exact points come first.
+    pub(crate) fn part(&self, start: usize, count: usize) -> Self {
+        let exact: Vec<_> = self.exact.iter().skip(start).take(count).copied().collect();
+        let appended = self.appended.iter().skip(start.saturating_sub(self.exact.len()));
+        Self { appended: appended.take(count - exact.len()).copied().collect(), exact }
+    }
+}
+
+/// Delays sorted points until each has a timestamp of its own that is not `taken`.
+pub(crate) fn move_to_free_times(points: &mut [Point], taken: &BTreeSet<i64>) {
+    let mut free = i64::MIN;
+    for point in points {
+        point.at_ns = point.at_ns.max(free);
+        while taken.contains(&point.at_ns) {
+            point.at_ns += 1;
+        }
+        free = point.at_ns + 1;
+    }
 }
 
 impl PointBatch {
@@ -37,13 +78,32 @@ impl PointBatch {
     /// # Errors
     /// As [`PointBatch::push`]. On error, none of the points is added.
     pub fn extend(&mut self, series: &Series, points: &[Point]) -> Result<(), InvalidRequest> {
+        self.add(series, points, |held| &mut held.exact)
+    }
+
+    /// Adds a point that replaces no other: if its timestamp is taken, it is stored at the next
+    /// free nanosecond. Use it for events that are stamped with the current time. Ingesting such a
+    /// point twice stores it twice.
+    ///
+    /// # Errors
+    /// As [`PointBatch::push`].
+    pub fn append(&mut self, series: &Series, point: Point) -> Result<(), InvalidRequest> {
+        self.add(series, &[point], |held| &mut held.appended)
+    }
+
+    fn add(
+        &mut self,
+        series: &Series,
+        points: &[Point],
+        list: fn(&mut SeriesPoints) -> &mut Vec<Point>,
+    ) -> Result<(), InvalidRequest> {
         points.iter().try_for_each(Point::validate)?;
         let len = self.len + points.len();
         InvalidRequest::check_limit("BATCH_POINTS_MAX", BATCH_POINTS_MAX, len)?;
         self.len = len;
         match self.series.get_mut(series) {
-            Some(held) => held.extend_from_slice(points),
-            None => drop(self.series.insert(series.clone(), points.to_vec())),
+            Some(held) => list(held).extend_from_slice(points),
+            None => list(self.series.entry(series.clone()).or_default()).extend_from_slice(points),
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::layer::CatalogEntry;
+use super::layer::{CatalogEntry, missing};
 use super::registry::SeriesRegistry;
 use super::series::SeriesId;
 use super::{Selector, Series, TimeSeriesError, TimeSeriesLayer, TimeSeriesOptions};
@@ -16,7 +16,7 @@ const CACHED_IDS_MAX: usize = 100_000;
 /// A collection of time series. Cheap to clone; clones share a cache of ids.
 #[derive(Clone)]
 pub struct TimeSeries {
-    layer: TimeSeriesLayer,
+    pub(crate) layer: TimeSeriesLayer,
     id: u64,
     pub(crate) registry: SeriesRegistry,
     pub(crate) options: Arc<TimeSeriesOptions>,
@@ -46,6 +46,16 @@ impl TimeSeries {
     /// Its present options: the retention may have changed since it was opened.
     pub(crate) async fn current_options(&self) -> Result<TimeSeriesOptions, TimeSeriesError> {
         self.layer.options_of(self.name(), self.id).await
+    }
+
+    /// Changes how long points are retained, and keeps the retention of the roll-ups.
+    ///
+    /// # Errors
+    /// As [`TimeSeriesLayer::set_retention`].
+    pub async fn set_retention(&self, retention_ns: Option<i64>) -> Result<(), TimeSeriesError> {
+        let rollups = self.current_options().await?.rollups;
+        let rollups: Vec<_> = rollups.iter().map(|rollup| rollup.retention_ns).collect();
+        self.layer.set_retention(self.name(), retention_ns, &rollups).await.map(drop)
     }
 
     /// Returns the series that match a selector, in sorted order.
@@ -80,7 +90,16 @@ impl TimeSeries {
         Ok(known.into_iter().filter_map(|id| id.or_else(|| registered.next())).collect())
     }
 
-    fn cache_ids(&self, series: Vec<Series>, ids: &[SeriesId]) {
+    /// Returns the id of a series, and registers it if it is new.
+    pub(crate) async fn id_of(&self, series: &Series) -> Result<SeriesId, TimeSeriesError> {
+        self.ids_of(std::slice::from_ref(series)).await?.pop().ok_or_else(|| missing(self.name()))
+    }
+
+    pub(crate) fn cached_id(&self, series: &Series) -> Option<SeriesId> {
+        self.ids.lock().get(series).copied()
+    }
+
+    pub(crate) fn cache_ids(&self, series: Vec<Series>, ids: &[SeriesId]) {
         let mut cached = self.ids.lock();
         if cached.len() + ids.len() > CACHED_IDS_MAX {
             cached.clear();

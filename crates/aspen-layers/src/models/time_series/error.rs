@@ -50,7 +50,7 @@ impl TimeSeriesError {
     }
 
     /// Returns whether the failed transaction may have committed, or may still commit. It is safe
-    /// to write the points again either way.
+    /// to write the points again either way, unless they were appended.
     pub fn may_have_committed(&self) -> bool {
         matches!(self, Self::Transaction(error) if error.may_have_committed())
     }

@@ -1,19 +1,23 @@
 //! The ingestion of batches of points.
 
+mod grouping;
+mod in_transaction;
 mod merge;
 mod rollups;
 mod windows;
 mod write;
 
 use aspen_core::InvalidRequest;
-use aspen_txn::TransactionError;
+use aspen_txn::{RunOptions, TransactionError};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use self::write::WriteCounts;
-use super::batch::in_order;
+use self::write::WriteFloor;
+use super::batch::SeriesPoints;
 use super::series::SeriesId;
-use super::{Point, PointBatch, Series, TimeSeries, TimeSeriesError};
+use super::{PointBatch, Series, TimeSeries, TimeSeriesError};
 use crate::boxed::boxed;
+
+pub(super) use grouping::WriteGroups;
 
 /// How many series are written at once. More hides longer round trips.
 const INGEST_IN_FLIGHT: usize = 16;
@@ -65,16 +69,21 @@ impl TimeSeries {
     ///
     /// Each series is written in its own transactions, in time order, and each transaction also
     /// updates the roll-ups. A batch is not atomic: after an error, part of it may be stored. In
-    /// that case ingest the same batch again; points that are already stored stay unchanged.
+    /// that case ingest the same batch again; points that are already stored stay unchanged,
+    /// except that those of [`PointBatch::append`] are stored again.
+    ///
+    /// Concurrent small writes to a series share transactions if their handles come from the same
+    /// [`super::TimeSeriesLayer`] or its clones.
     ///
     /// # Errors
     /// [`TimeSeriesError::Missing`] if the collection was removed; otherwise transaction errors.
     pub async fn ingest(&self, batch: PointBatch) -> Result<Ingested, TimeSeriesError> {
-        let (series, points): (Vec<Series>, Vec<Vec<Point>>) = batch.series.into_iter().unzip();
-        let ids = self.ids_of(&series).await?;
-        let all = series.into_iter().zip(ids).zip(points);
-        let written = stream::iter(all)
-            .map(|((series, id), points)| self.ingest_series(series, id, in_order(points)))
+        let (series, points): (Vec<Series>, Vec<SeriesPoints>) = batch.series.into_iter().unzip();
+        // Many series are registered in bulk. A single one is left to its group of writes.
+        let mut ids =
+            if series.len() > 1 { self.ids_of(&series).await? } else { Vec::new() }.into_iter();
+        let written = stream::iter(series.into_iter().zip(points))
+            .map(|(series, points)| self.ingest_grouped(series, ids.next(), points.sorted()))
             .buffer_unordered(INGEST_IN_FLIGHT);
         written
             .try_fold(Ingested::default(), async |mut sum, one| {
@@ -87,34 +96,39 @@ impl TimeSeries {
     #[boxed]
     async fn ingest_series(
         &self,
-        series: Series,
-        mut id: SeriesId,
-        points: Vec<Point>,
+        series: &Series,
+        mut known: Option<SeriesId>,
+        points: &SeriesPoints,
     ) -> Result<Ingested, TimeSeriesError> {
         for _ in 0..DROPPED_ATTEMPTS_MAX {
-            match self.ingest_into(id, &points).await {
+            let id = match known.take() {
+                Some(id) => id,
+                None => self.id_of(series).await?,
+            };
+            match self.ingest_into(id, points).await {
                 Ok(ingested) => return Ok(ingested),
-                Err(IngestFailure::Dropped) => self.evict_id(&series, id),
+                Err(IngestFailure::Dropped) => self.evict_id(series, id),
                 Err(IngestFailure::Other(error)) => return Err(error),
                 Err(IngestFailure::TooMany) => break,
             }
-            let found = self.ids_of(std::slice::from_ref(&series)).await?;
-            id = found.first().copied().unwrap_or(id);
         }
-        let detail = format!("series {series} was dropped repeatedly while being written");
-        Err(InvalidRequest::new(detail).into())
+        Err(dropped_repeatedly(series))
     }
 
     /// Writes points in order, in as many transactions as they need.
-    async fn ingest_into(&self, id: SeriesId, points: &[Point]) -> Result<Ingested, IngestFailure> {
+    async fn ingest_into(
+        &self,
+        id: SeriesId,
+        points: &SeriesPoints,
+    ) -> Result<Ingested, IngestFailure> {
         let mut ingested = Ingested::default();
-        let (mut rest, mut at_once) = (points, POINTS_AT_ONCE);
-        while !rest.is_empty() {
-            let (batch, later) = rest.split_at(rest.len().min(at_once));
-            match self.write(id, batch).await {
-                Ok(WriteCounts { points, too_old }) => {
-                    ingested.add(Ingested { points, too_old, transactions: 1 });
-                    rest = later;
+        let (mut done, mut at_once) = (0, POINTS_AT_ONCE);
+        while done < points.len() {
+            let batch = points.part(done, at_once);
+            match self.write(id, &batch).await {
+                Ok(floor) => {
+                    ingested.add(floor.outcome_of(&batch));
+                    done += batch.len();
                     // Later points may need fewer keys, so larger batches are tried again.
                     at_once = (2 * at_once).min(POINTS_AT_ONCE);
                 }
@@ -125,11 +139,17 @@ impl TimeSeries {
         Ok(ingested)
     }
 
-    async fn write(&self, id: SeriesId, points: &[Point]) -> Result<WriteCounts, IngestFailure> {
-        let keys = self.registry.series_keys(id);
-        let written = self
-            .registry
-            .database
+    #[boxed]
+    async fn write(
+        &self,
+        id: SeriesId,
+        points: &SeriesPoints,
+    ) -> Result<WriteFloor, IngestFailure> {
+        let (keys, database) = (self.registry.series_keys(id), &self.registry.database);
+        let options =
+            RunOptions { idempotent: points.appended.is_empty(), ..database.options().clone() };
+        let written = database
+            .with_options(options)?
             .run(async |tx| write::write(&tx, &keys, &self.options, points).await)
             .await;
         match written {
@@ -140,4 +160,9 @@ impl TimeSeries {
             written => written,
         }
     }
+}
+
+fn dropped_repeatedly(series: &Series) -> TimeSeriesError {
+    InvalidRequest::new(format!("series {series} was dropped repeatedly while being written"))
+        .into()
 }

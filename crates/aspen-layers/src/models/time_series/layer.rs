@@ -1,11 +1,14 @@
 //! The time series layer, which creates, opens and removes collections.
 
+use std::sync::Arc;
+
 use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, RunOptions, TRANSACTION_AGE_MS_MAX, Transaction};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 
+use super::ingest::WriteGroups;
 use super::keys::{CatalogKeys, RegistryKeys, id_in};
 use super::registry::SeriesRegistry;
 use super::rollup::corrupt;
@@ -53,11 +56,12 @@ pub struct TimeSeriesLayer {
     database: Database,
     prefix: Bytes,
     progress: RemovalProgress,
+    pub(super) groups: Arc<WriteGroups>,
 }
 
 impl TimeSeriesLayer {
-    /// Creates a layer that uses the database's store and options. All writes are idempotent, so
-    /// they are retried after unknown outcomes.
+    /// Creates a layer that uses the database's store and options. Writes are idempotent and are
+    /// retried after unknown outcomes, except those of [`super::PointBatch::append`].
     pub fn new(database: &Database) -> Self {
         let options = RunOptions {
             idempotent: true,
@@ -69,6 +73,7 @@ impl TimeSeriesLayer {
             database,
             prefix: Bytes::from_static(PREFIX_DEFAULT),
             progress: RemovalProgress::default(),
+            groups: Arc::default(),
         }
     }
 

@@ -76,9 +76,7 @@ impl SeriesRegistry {
         tx: &Transaction,
         series: &[Series],
     ) -> Result<Vec<SeriesId>, TimeSeriesError> {
-        if tx.get(&self.keys.removed()?).await?.is_some() {
-            return Err(missing(&self.name));
-        }
+        self.check_open(tx).await?;
         let names = series.iter().map(|series| self.name_key(series));
         let names = names.collect::<Result<Vec<Key>, _>>()?;
         let found = tx.get_many(&names).await?;
@@ -93,8 +91,16 @@ impl SeriesRegistry {
         Ok(ids)
     }
 
+    /// Fails if the collection was removed.
+    pub(crate) async fn check_open(&self, tx: &Transaction) -> Result<(), TimeSeriesError> {
+        match tx.get(&self.keys.removed()?).await? {
+            Some(_) => Err(missing(&self.name)),
+            None => Ok(()),
+        }
+    }
+
     /// Registers a series under a new id.
-    async fn add(
+    pub(crate) async fn add(
         &self,
         tx: &Transaction,
         series: &Series,

@@ -15,11 +15,15 @@ fn writers_at_once_and_lost_answers_leave_every_point_once() {
     for seed in 1..10 {
         block_on(async move {
             let store = Arc::new(Flaky::new(seed));
-            let layer = TimeSeriesLayer::new(&database_over(store));
+            let database = database_over(store);
+            let layer = TimeSeriesLayer::new(&database);
             let metrics = layer.create("m", small()).await.unwrap();
             let writers = (0..4).map(|writer| {
-                let metrics = metrics.clone();
+                // Writers of one layer share transactions, and those of different layers conflict.
+                let layer =
+                    if writer < 2 { layer.clone() } else { TimeSeriesLayer::new(&database) };
                 async move {
+                    let metrics = layer.open("m").await.unwrap();
                     for round in 0..4 {
                         let times = (0..30).map(|n| (n * 7 + writer * 11 + round * 50, 1.0));
                         ingest(&metrics, &series("a"), &points(times)).await;
@@ -44,10 +48,11 @@ fn writers_at_once_and_lost_answers_leave_every_point_once() {
 #[test]
 fn a_series_that_all_writers_begin_at_once_is_registered_once() {
     block_on(async {
-        let layer = TimeSeriesLayer::new(&database_over(Arc::new(Flaky::new(7))));
+        let database = database_over(Arc::new(Flaky::new(7)));
+        let layer = TimeSeriesLayer::new(&database);
         layer.create("m", small()).await.unwrap();
         let writers = (0..8).map(|writer| {
-            let layer = layer.clone();
+            let layer = TimeSeriesLayer::new(&database);
             async move {
                 let metrics = layer.open("m").await.unwrap();
                 ingest(&metrics, &series("a"), &points([(writer, 1.0)])).await;
