@@ -12,10 +12,12 @@ use std::time::Duration;
 use aspen_core::{ErrorKind, runtime};
 use aspen_layers::coordination::{CoordinationError, Coordinator};
 
-pub use aspen_layers::coordination::{QueueOptions, QueueStatus};
+pub use aspen_layers::coordination::{
+    DeadLetter, MessageId, QueueCounts, QueueOptions, QueueStatus,
+};
 pub use election::{Election, Leadership};
 pub use lock::LockGuard;
-pub use queue::{Message, Queue};
+pub use queue::{Message, Queue, TransactionQueue};
 
 use crate::{Aspen, Error, Result};
 

@@ -23,20 +23,19 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
+use aspen_core::runtime;
 use aspen_layers::time_series::{
-    self as layer, Point, PointBatch, Query, READ_POINTS_MAX, TimeSeriesError, TimeSeriesLayer,
-    TimeSeriesOptions,
+    self as layer, Query, READ_POINTS_MAX, TimeSeriesError, TimeSeriesOptions,
 };
 
-pub use aspen_layers::time_series::{Aggregate, Selector, Series};
+pub use aspen_layers::time_series::{Aggregate, Expired, Point, PointBatch, Selector, Series};
 
-use crate::{Aspen, Error, Result};
+use crate::{Aspen, Error, Result, Transaction};
 
 impl Aspen {
     /// Opens a collection of time series, creating it if needed. A new one keeps all its points.
     pub async fn time_series(&self, name: &str) -> Result<TimeSeries> {
-        let layer =
-            TimeSeriesLayer::new(self.if_open()?.database()).in_namespace(&self.layers.namespace);
+        let layer = self.if_open()?.layers.time_series.clone().in_namespace(&self.layers.namespace);
         let series = match layer.open(name).await {
             Err(TimeSeriesError::Missing { .. }) => {
                 match layer.create(name, TimeSeriesOptions::default()).await {
@@ -47,6 +46,40 @@ impl Aspen {
             opened => opened,
         };
         Ok(TimeSeries { series: series?, db: self.clone() })
+    }
+}
+
+impl Transaction {
+    /// Returns a view of a collection whose points are stored if and when this transaction commits.
+    pub fn time_series(&self, collection: &TimeSeries) -> TransactionTimeSeries {
+        TransactionTimeSeries { series: collection.series.clone(), tx: self.clone() }
+    }
+}
+
+/// A collection of time series in a transaction; see [`Transaction::time_series`].
+///
+/// Transactions that write the same series commit one at a time. After a write has failed or was
+/// cancelled, the transaction cannot commit.
+#[derive(Clone, Debug)]
+pub struct TransactionTimeSeries {
+    series: layer::TimeSeries,
+    tx: Transaction,
+}
+
+impl TransactionTimeSeries {
+    /// See [`TimeSeries::record`].
+    pub async fn record(&self, series: &Series, time: SystemTime, value: f64) -> Result<()> {
+        self.record_batch(exact([(series, time, value)])?).await
+    }
+
+    /// See [`TimeSeries::append`].
+    pub async fn append(&self, series: &Series, time: SystemTime, value: f64) -> Result<()> {
+        self.record_batch(appended(series, time, value)?).await
+    }
+
+    /// Records a batch, which must fit in the transaction.
+    pub async fn record_batch(&self, batch: PointBatch) -> Result<()> {
+        Ok(self.series.ingest_in(self.tx.raw(), batch).await.map(drop)?)
     }
 }
 
@@ -63,6 +96,12 @@ impl TimeSeries {
         self.record_all([(series, time, value)]).await
     }
 
+    /// Records a value without replacing another: if `time` is taken, it is stored at the next free
+    /// nanosecond. Use it for events that are stamped with the current time.
+    pub async fn append(&self, series: &Series, time: SystemTime, value: f64) -> Result<()> {
+        self.record_batch(appended(series, time, value)?).await
+    }
+
     /// Records many values, which is much faster than one at a time. After an error some of them
     /// may be stored; recording them again is safe.
     ///
@@ -72,10 +111,13 @@ impl TimeSeries {
         &self,
         points: impl IntoIterator<Item = (&'a Series, SystemTime, f64)>,
     ) -> Result<()> {
-        let mut batch = PointBatch::new();
-        for (series, time, value) in points {
-            batch.push(series, Point::new(to_nanos(time), value))?;
-        }
+        let batch = exact(points)?;
+        self.record_batch(batch).await
+    }
+
+    /// Like [`TimeSeries::record_all`], for a batch that may also append points. Recording such a
+    /// point again stores it twice.
+    pub async fn record_batch(&self, batch: PointBatch) -> Result<()> {
         let is_many = batch.len() > 1;
         let partly = |error: Error| {
             let may_have_applied = is_many || error.may_have_applied();
@@ -130,7 +172,23 @@ impl TimeSeries {
         Ok(windows.filter_map(result).collect())
     }
 
-    /// Returns the underlying collection, for grouping by tag, retention and removal.
+    /// Sets how long points are kept; `None` keeps them forever. Roll-ups keep their own retention.
+    /// Nothing is deleted until [`TimeSeries::expire`] runs.
+    pub async fn set_retention(&self, retention: Option<Duration>) -> Result<()> {
+        if retention.is_some_and(|retention| retention.is_zero()) {
+            return Err(Error::invalid("the retention must be longer than zero"));
+        }
+        Ok(self.if_open()?.set_retention(retention.map(saturating_nanos)).await?)
+    }
+
+    /// Deletes the buckets (days, by default) that are past their retention. Call it regularly. It
+    /// is safe in several processes at once, and the next call finishes an interrupted one.
+    pub async fn expire(&self) -> Result<Expired> {
+        let now_ns = saturating_nanos(Duration::from_millis(runtime::unix_time_ms()));
+        Ok(self.if_open()?.expire(now_ns).await?)
+    }
+
+    /// Returns the underlying collection, for grouping by tag and removing series.
     pub fn raw(&self) -> &layer::TimeSeries {
         &self.series
     }
@@ -138,6 +196,22 @@ impl TimeSeries {
     fn if_open(&self) -> Result<&layer::TimeSeries> {
         self.db.if_open().map(|_| &self.series)
     }
+}
+
+fn exact<'a>(
+    points: impl IntoIterator<Item = (&'a Series, SystemTime, f64)>,
+) -> Result<PointBatch> {
+    let mut batch = PointBatch::new();
+    for (series, time, value) in points {
+        batch.push(series, Point::new(to_nanos(time), value))?;
+    }
+    Ok(batch)
+}
+
+fn appended(series: &Series, time: SystemTime, value: f64) -> Result<PointBatch> {
+    let mut batch = PointBatch::new();
+    batch.append(series, Point::new(to_nanos(time), value))?;
+    Ok(batch)
 }
 
 /// The layer refuses a saturated value, and names its limit.

@@ -1,8 +1,10 @@
 //! Transactions.
 
 use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use aspen_core::KeyRange;
 use bytes::Bytes;
 
 use crate::bounds::{byte_range, prefix_range};
@@ -49,13 +51,25 @@ impl Aspen {
     /// # Errors
     /// The closure's error, or that of the commit. An attempt that takes more than 5 seconds is
     /// retried like a conflict, and retries stop after 30 seconds. For other limits, use
-    /// [`Aspen::database`] with `Database::with_options`.
+    /// [`Aspen::with_timeouts`].
     #[doc(alias = "txn", alias = "transaction", alias = "batch")]
     pub async fn transact<T, F>(&self, mut body: impl FnMut(Transaction) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        self.if_open()?.database().run(|tx| body(Transaction { tx, db: self.clone() })).await
+        let run = |tx| {
+            let attempt = Arc::<Attempt>::default();
+            let result = body(Transaction { tx, db: self.clone(), attempt: attempt.clone() });
+            async move {
+                let value = result.await?;
+                let deleted = std::mem::take(&mut *attempt.deleted());
+                for range in deleted {
+                    Box::pin(self.check_deletion(range)).await?;
+                }
+                Ok(value)
+            }
+        };
+        self.if_open()?.database().run(run).await
     }
 }
 
@@ -73,6 +87,22 @@ pub struct Transaction {
     pub(crate) tx: aspen_txn::Transaction,
     #[cfg_attr(not(feature = "documents"), expect(dead_code, reason = "only queries use it"))]
     pub(crate) db: Aspen,
+    pub(crate) attempt: Arc<Attempt>,
+}
+
+/// The state that the clones of a [`Transaction`] share.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    /// Concurrent additions would read the same value, and one would be lost.
+    pub(crate) adding: tokio::sync::Mutex<()>,
+    /// The deleted prefixes, which are checked before the commit.
+    deleted: Mutex<Vec<KeyRange>>,
+}
+
+impl Attempt {
+    fn deleted(&self) -> MutexGuard<'_, Vec<KeyRange>> {
+        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Transaction {
@@ -101,9 +131,12 @@ impl Transaction {
         Ok(self.tx.delete(to_key(key)?)?)
     }
 
-    /// Deletes every key that starts with a prefix.
+    /// Deletes every key that starts with a prefix. The commit fails where
+    /// [`Aspen::delete_prefix`] would.
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        Ok(self.tx.delete_range(prefix_range(prefix))?)
+        let range = prefix_range(prefix);
+        self.attempt.deleted().push(range.clone());
+        Ok(self.tx.delete_range(range)?)
     }
 
     /// Reads the keys in a range, with their values.

@@ -1,15 +1,20 @@
 //! Work queues.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
 use aspen_db::Bytes;
-use aspen_db::coordination::{self, QueueOptions};
+use aspen_db::coordination::{self, MessageId, QueueOptions};
+use aspen_db::raw::core::Revision;
 use pyo3::prelude::*;
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 
 use crate::call::Call;
 use crate::connection::Handle;
 use crate::convert::{Data, Seconds, to_count};
 use crate::database::Database;
 use crate::failure::{Failure, Result};
+use crate::transaction::Transaction;
 
 #[pyclass(frozen, module = "aspen_db._native")]
 pub(crate) struct Queue(Handle<coordination::Queue>);
@@ -17,14 +22,33 @@ pub(crate) struct Queue(Handle<coordination::Queue>);
 #[pymethods]
 impl Queue {
     #[new]
-    fn new(db: &Database, name: Data, visibility: Seconds, max_attempts: i64) -> Result<Self> {
+    fn new(
+        db: &Database,
+        name: Data,
+        visibility: Seconds,
+        max_attempts: i64,
+        backoff: Option<Seconds>,
+        max_backoff: Seconds,
+    ) -> Result<Self> {
         let attempts_max = to_count("max_attempts", max_attempts)?;
         let options = QueueOptions { visibility: visibility.0, attempts_max };
-        db.0.with(|db| Ok(Self(db.attach(db.queue_with(name, options)?))))
+        db.0.with(|db| {
+            let queue =
+                db.queue_with(name, options)?.with_backoff(or_zero(backoff), max_backoff.0)?;
+            Ok(Self(db.attach(queue)))
+        })
     }
 
-    fn send(&self, body: Data) -> Result<Call> {
-        self.0.call(|queue| async move { Ok(queue.send(body).await?) })
+    fn send(&self, body: Data, delay: Option<Seconds>) -> Result<Call> {
+        self.0.call(|queue| async move { Ok(queue.send_after(body, or_zero(delay)).await?) })
+    }
+
+    fn send_in(&self, tx: &Transaction, body: Data, delay: Option<Seconds>) -> Result<()> {
+        let queue = self.0.get()?;
+        tx.0.with(|tx| {
+            tx.require_same_database(queue)?;
+            Ok(tx.queue(queue).send_after(body, or_zero(delay))?)
+        })
     }
 
     /// Waits for a message. The result is `None` after a timeout.
@@ -38,27 +62,57 @@ impl Queue {
                 }
             };
             Ok(queue.connection.while_open(receiving).await??.map(|message| Message {
+                id: message.id().revision().get(),
+                has_transaction: AtomicBool::new(false),
                 body: Bytes::copy_from_slice(message.body()),
                 attempt: message.attempt(),
-                unsettled: queue.attach(Mutex::new(Some(message))),
+                unsettled: queue.attach(RwLock::new(Some(message))),
             }))
         })
     }
 
-    fn status(&self) -> Result<Call> {
+    fn counts(&self) -> Result<Call> {
         self.0.call(|queue| async move {
-            let status = queue.status().await?;
-            Ok((status.ready, status.in_flight, status.dead))
+            let counts = queue.counts().await?;
+            Ok((counts.ready, counts.delayed, counts.in_flight, counts.dead))
         })
+    }
+
+    fn dead_letters(&self, limit: i64) -> Result<Call> {
+        let limit = to_count("limit", limit)?;
+        self.0.call(|queue| async move {
+            let letters = queue.dead_letters(limit).await?.into_iter();
+            let letters = letters
+                .map(|dead| (dead.id.revision().get(), Data(dead.body.into()), dead.attempts));
+            Ok(letters.collect::<Vec<_>>())
+        })
+    }
+
+    fn retry(&self, id: i64) -> Result<Call> {
+        let id = to_id(id)?;
+        self.0.call(|queue| async move { Ok(queue.retry(id).await?) })
+    }
+
+    fn retry_all(&self) -> Result<Call> {
+        self.0.call(|queue| async move { Ok(queue.retry_all().await?) })
+    }
+
+    fn discard(&self, id: i64) -> Result<Call> {
+        let id = to_id(id)?;
+        self.0.call(|queue| async move { Ok(queue.discard(id).await?) })
     }
 }
 
 #[pyclass(frozen, module = "aspen_db._native")]
 pub(crate) struct Message {
+    #[pyo3(get)]
+    id: u64,
+    /// Whether a transaction has tried to acknowledge it.
+    has_transaction: AtomicBool,
     body: Bytes,
     #[pyo3(get)]
     attempt: u32,
-    unsettled: Handle<Mutex<Option<coordination::Message>>>,
+    unsettled: Handle<RwLock<Option<coordination::Message>>>,
 }
 
 #[pymethods]
@@ -70,8 +124,11 @@ impl Message {
 
     /// Acknowledges or returns the message. Unless it is `required`, a second call does nothing.
     fn settle(&self, ack: bool, required: bool) -> Result<Call> {
+        let has_transaction = self.has_transaction.load(Ordering::Relaxed);
         self.unsettled.call(|slot| async move {
-            match slot.lock().await.take() {
+            match slot.write().await.take() {
+                // If that transaction did not commit, the work is not done.
+                Some(_) if ack && !required && has_transaction => Ok(()),
                 Some(message) if ack => Ok(message.ack().await?),
                 Some(message) => Ok(message.nack().await?),
                 None if required => Err(settled()),
@@ -80,13 +137,36 @@ impl Message {
         })
     }
 
+    fn nack_after(&self, delay: Seconds) -> Result<Call> {
+        self.unsettled.call(|slot| async move {
+            Ok(slot.write().await.take().ok_or_else(settled)?.nack_after(delay.0).await?)
+        })
+    }
+
+    fn ack_in(&self, tx: &Transaction) -> Result<Call> {
+        let tx = tx.0.get()?.clone();
+        tx.require_same_database(self.unsettled.get()?)?;
+        self.has_transaction.store(true, Ordering::Relaxed);
+        self.unsettled.call(|slot| async move {
+            Ok(tx.ack(slot.read().await.as_ref().ok_or_else(settled)?).await?)
+        })
+    }
+
     fn extend(&self, visibility: Seconds) -> Result<Call> {
         self.unsettled.call(|slot| async move {
-            Ok(slot.lock().await.as_ref().ok_or_else(settled)?.extend(visibility.0).await?)
+            Ok(slot.read().await.as_ref().ok_or_else(settled)?.extend(visibility.0).await?)
         })
     }
 }
 
 fn settled() -> Failure {
     Failure::invalid("`ack` or `nack` was already called for this message")
+}
+
+fn or_zero(duration: Option<Seconds>) -> Duration {
+    duration.map_or(Duration::ZERO, |seconds| seconds.0)
+}
+
+fn to_id(id: i64) -> Result<MessageId> {
+    Ok(MessageId::new(Revision::new(to_count("id", id)?)))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use aspen_db::time_series::{self, Aggregate, Selector, Series};
+use aspen_db::time_series::{self, Aggregate, Point, PointBatch, Selector, Series};
 use pyo3::prelude::*;
 
 use crate::call::Call;
@@ -11,8 +11,12 @@ use crate::connection::Handle;
 use crate::convert::Seconds;
 use crate::database::Database;
 use crate::failure::{Failure, Result};
+use crate::transaction::Transaction;
 
 type Tags = BTreeMap<String, String>;
+
+/// The metric, tags, time and value, and whether the caller chose the time.
+type Sample = (String, Tags, i64, f64, bool);
 
 #[pyclass(frozen, module = "aspen_db._native")]
 pub(crate) struct TimeSeries(Handle<time_series::TimeSeries>);
@@ -24,17 +28,27 @@ impl TimeSeries {
         db.0.call(|db| async move { Ok(Self(db.attach(db.time_series(&name).await?))) })
     }
 
-    fn record_all(&self, samples: Vec<(String, Tags, i64, f64)>) -> Result<Call> {
+    fn record_all(&self, samples: Vec<Sample>) -> Result<Call> {
         let call = self.0.call(|metrics| async move {
-            let mut points = Vec::with_capacity(samples.len());
-            for (metric, tags, time, value) in samples {
-                points.push((Series::new(metric, tags)?, to_time(time), value));
-            }
-            let borrowed: Vec<_> =
-                points.iter().map(|(series, time, value)| (series, *time, *value)).collect();
-            Ok(metrics.record_all(borrowed).await?)
+            let batch = to_batch(samples)?;
+            Ok(metrics.record_batch(batch).await?)
         });
         call?.spawned()
+    }
+
+    fn record_in(&self, tx: &Transaction, samples: Vec<Sample>) -> Result<Call> {
+        let (metrics, batch) = (self.0.get()?.clone(), to_batch(samples)?);
+        metrics.require_same_database(tx.0.get()?)?;
+        tx.0.call(|tx| async move { Ok(tx.time_series(&metrics).record_batch(batch).await?) })
+    }
+
+    fn set_retention(&self, retention: Option<Seconds>) -> Result<Call> {
+        let retention = retention.map(|seconds| seconds.0);
+        self.0.call(|metrics| async move { Ok(metrics.set_retention(retention).await?) })
+    }
+
+    fn expire(&self) -> Result<Call> {
+        self.0.call(|metrics| async move { Ok(metrics.expire().await?.series) })
     }
 
     fn points(&self, metric: String, tags: Tags, times: (i64, i64)) -> Result<Call> {
@@ -61,6 +75,19 @@ impl TimeSeries {
         });
         call?.spawned()
     }
+}
+
+fn to_batch(samples: Vec<Sample>) -> Result<PointBatch> {
+    let mut batch = PointBatch::new();
+    for (metric, tags, micros, value, has_time) in samples {
+        let add = if has_time { PointBatch::push } else { PointBatch::append };
+        add(
+            &mut batch,
+            &Series::new(metric, tags)?,
+            Point::new(micros.saturating_mul(1_000), value),
+        )?;
+    }
+    Ok(batch)
 }
 
 fn to_aggregate(name: &str) -> Result<Aggregate> {

@@ -8,15 +8,19 @@ use syn::visit::{self, Visit};
 use syn::{Ident, Item};
 
 /// Public types that their users tell apart by module.
-const TOLD_APART: [&str; 8] = [
+const TOLD_APART: [&str; 12] = [
     "Aspen",
     "Collection",
+    "Message",
     "Query",
+    "Queue",
     "Snapshot",
     "SnapshotTable",
     "Table",
+    "TimeSeries",
     "Transaction",
     "TransactionTable",
+    "TransactionTimeSeries",
 ];
 
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

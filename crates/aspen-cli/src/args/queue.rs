@@ -1,20 +1,26 @@
 //! Arguments of `aspen queue`.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use clap::Subcommand;
+
+use super::parse_duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
     /// List queues with their depth, dead letters, and the age of the oldest ready message.
     List,
-    /// Print the oldest undelivered messages, and leave them in the queue.
+    /// Print the oldest ready messages, and leave them in the queue.
     Peek {
         /// The queue name.
         name: OsString,
         /// Print dead letters instead.
         #[arg(long)]
         dead: bool,
+        /// Print the messages that wait for a delay or backoff instead.
+        #[arg(long, conflicts_with = "dead")]
+        delayed: bool,
         /// Maximum number of messages.
         #[arg(long, default_value_t = 10)]
         #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -27,6 +33,9 @@ pub(crate) enum QueueCommand {
         /// The message, or `-` to read it verbatim from standard input.
         #[arg(allow_negative_numbers = true)]
         body: OsString,
+        /// Deliver it after this time, such as 5m. It has no id until then.
+        #[arg(long, value_parser = parse_duration)]
+        delay: Option<Duration>,
     },
     /// Put dead letters back into the queue. Exits with 3 if an id is not a dead letter.
     Retry {
@@ -38,5 +47,13 @@ pub(crate) enum QueueCommand {
         /// Retry all dead letters.
         #[arg(long, conflicts_with = "ids")]
         all: bool,
+    },
+    /// Delete dead letters. Exits with 3 if an id is not a dead letter.
+    Discard {
+        /// The queue name.
+        name: OsString,
+        /// The message ids, as printed by `peek --dead`.
+        #[arg(required = true)]
+        ids: Vec<u64>,
     },
 }

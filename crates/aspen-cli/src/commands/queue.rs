@@ -4,10 +4,11 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{KeyValueStore, Leases, Revision, Value, Watch};
 use aspen_layers::Namespace;
-use aspen_layers::coordination::{Coordinator, MessageId, Queue, QueueOptions, ReadyMessage};
+use aspen_layers::coordination::{Coordinator, MessageId, Queue, QueueOptions, WaitingMessage};
 use serde_json::json;
 
 use super::input;
@@ -26,49 +27,86 @@ pub(super) async fn run<S: KeyValueStore + Watch + Leases + 'static>(
     let open = |name: OsString| coordinator.queue(name.as_bytes(), QueueOptions::default());
     match command {
         QueueCommand::List => list(&coordinator, output).await,
-        QueueCommand::Peek { name, dead, limit } => peek(&open(name)?, dead, limit, output).await,
-        QueueCommand::Send { name, body } => {
+        QueueCommand::Peek { name, dead, delayed, limit } => {
+            peek(&open(name)?, dead, delayed, limit, output).await
+        }
+        QueueCommand::Send { name, body, delay } => {
             let body = if body == "-" {
                 value_from(Path::new("-"))
             } else {
                 input::value(body.as_bytes())
             };
-            let id = open(name)?.enqueue(body?).await?.revision().get();
-            if output.is_json() { output.json(&json!({"id": id})) } else { output.line(id) }
+            send(&open(name)?, body?, delay.unwrap_or_default(), output).await
         }
-        QueueCommand::Retry { name, ids, all } => retry(&open(name)?, &ids, all, output).await,
+        QueueCommand::Retry { name, all: true, .. } => {
+            report("retried", open(name)?.revive_all().await?, output)
+        }
+        QueueCommand::Retry { name, ids, .. } => settle(&open(name)?, &ids, true, output).await,
+        QueueCommand::Discard { name, ids } => settle(&open(name)?, &ids, false, output).await,
     }
+}
+
+async fn send(
+    queue: &Queue,
+    body: Value,
+    delay: Duration,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    if delay.is_zero() {
+        let id = queue.enqueue(body).await?.revision().get();
+        return if output.is_json() { output.json(&json!({"id": id})) } else { output.line(id) };
+    }
+    queue.enqueue_after(body, delay).await?;
+    if output.is_json() { output.json(&json!({"id": null})) } else { output.line("scheduled") }
 }
 
 async fn list(coordinator: &Coordinator, output: &mut Output) -> Result<(), CliError> {
     let mut rows = Vec::new();
     for name in coordinator.queue_names().await? {
         let queue = coordinator.queue(&name, QueueOptions::default())?;
-        let (status, oldest) = (queue.status().await?, queue.peek(1).await?);
+        let (counts, next) = (queue.counts().await?, queue.peek_ready(1).await?);
+        // A message that has timed out has no age.
+        let oldest = queue.peek(1).await?.first().and_then(|message| message.age);
+        let age_s = next.first().and_then(age_s).max(oldest.map(|age| age.as_secs()));
         let mut row = vec![Cell::Name(name.into())];
-        row.extend([status.ready, status.in_flight, status.dead].map(Cell::json));
-        row.push(Cell::json(oldest.first().and_then(age_s)));
+        row.extend([counts.ready, counts.in_flight, counts.dead].map(Cell::json));
+        row.extend([Cell::json(age_s), Cell::json(counts.delayed)]);
         rows.push(row);
     }
-    output.rows(&["queue", "ready", "in_flight", "dead", "age_s"], rows)
+    output.rows(&["queue", "ready", "in_flight", "dead", "age_s", "delayed"], rows)
 }
 
-fn age_s(message: &ReadyMessage) -> Option<u64> {
+fn age_s(message: &WaitingMessage) -> Option<u64> {
     message.age.map(|age| age.as_secs())
 }
 
-async fn peek(queue: &Queue, dead: bool, limit: u32, output: &mut Output) -> Result<(), CliError> {
-    let row = |id: MessageId, detail: Cell, body: &Value| {
-        vec![Cell::json(id.revision().get()), detail, Cell::Bytes(body.as_bytes().into())]
+async fn peek(
+    queue: &Queue,
+    dead: bool,
+    delayed: bool,
+    limit: u32,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let row = |id: Option<MessageId>, detail: Cell, body: &Value| {
+        vec![
+            Cell::json(id.map(|id| id.revision().get())),
+            detail,
+            Cell::Bytes(body.as_bytes().into()),
+        ]
     };
     let (detail, rows): (_, Vec<_>) = if dead {
         let letters = queue.dead_letters(limit + 1).await?.into_iter();
         (
             "attempts",
-            letters.map(|dead| row(dead.id, Cell::json(dead.attempts), &dead.body)).collect(),
+            letters.map(|dead| row(Some(dead.id), Cell::json(dead.attempts), &dead.body)).collect(),
         )
+    } else if delayed {
+        let messages = queue.peek_delayed(limit + 1).await?.into_iter();
+        let rows =
+            messages.map(|later| row(later.id, Cell::json(later.due_in.as_secs()), &later.body));
+        ("due_in_s", rows.collect())
     } else {
-        let messages = queue.peek(limit + 1).await?.into_iter();
+        let messages = queue.peek_ready(limit + 1).await?.into_iter();
         (
             "age_s",
             messages.map(|ready| row(ready.id, Cell::json(age_s(&ready)), &ready.body)).collect(),
@@ -82,19 +120,30 @@ async fn peek(queue: &Queue, dead: bool, limit: u32, output: &mut Output) -> Res
     Ok(())
 }
 
-async fn retry(queue: &Queue, ids: &[u64], all: bool, output: &mut Output) -> Result<(), CliError> {
-    let mut retried = if all { queue.revive_all().await? } else { 0 };
-    for id in ids {
-        if queue.revive(MessageId::new(Revision::new(*id))).await? {
-            retried += 1;
+/// Retries or discards dead letters.
+async fn settle(
+    queue: &Queue,
+    ids: &[u64],
+    retry: bool,
+    output: &mut Output,
+) -> Result<(), CliError> {
+    let mut found = 0;
+    for id in ids.iter().map(|id| MessageId::new(Revision::new(*id))) {
+        let existed = if retry { queue.revive(id).await } else { queue.discard(id).await };
+        if existed? {
+            found += 1;
         } else {
             output.remark(format!("no dead letter {id}"));
         }
     }
+    report(if retry { "retried" } else { "discarded" }, found, output)?;
+    if found < ids.len() as u64 { Err(CliError::Negative) } else { Ok(()) }
+}
+
+fn report(action: &str, count: u64, output: &mut Output) -> Result<(), CliError> {
     if output.is_json() {
-        output.json(&json!({"retried": retried}))?;
+        output.json(&json!({action: count}))
     } else {
-        output.line(format!("{retried} retried"))?;
+        output.line(format!("{count} {action}"))
     }
-    if retried < ids.len() as u64 { Err(CliError::Negative) } else { Ok(()) }
 }

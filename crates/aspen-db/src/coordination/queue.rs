@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use aspen_layers::coordination::{self as layer, QueueOptions, QueueStatus};
+use aspen_layers::coordination::{
+    self as layer, DeadLetter, MessageId, QueueCounts, QueueOptions, QueueStatus,
+};
 
 use super::{bounded, none_if_timed_out};
 use crate::keys::to_value;
-use crate::{Aspen, Result};
+use crate::{Aspen, Result, Transaction};
 
 impl Aspen {
     /// Returns the queue with this name, with a visibility timeout of 30 seconds and 5 attempts.
@@ -23,6 +25,41 @@ impl Aspen {
     /// If the name or an option is out of range.
     pub fn queue_with(&self, name: impl AsRef<[u8]>, options: QueueOptions) -> Result<Queue> {
         Ok(Queue { queue: self.coordinator().queue(name, options)?, db: self.clone() })
+    }
+}
+
+impl Transaction {
+    /// Returns a view of a queue whose messages are sent if and when this transaction commits.
+    pub fn queue(&self, queue: &Queue) -> TransactionQueue {
+        TransactionQueue { queue: queue.queue.clone(), tx: self.clone() }
+    }
+
+    /// Acknowledges a message if and when this transaction commits. Only one such transaction can
+    /// commit for each message, so its writes take effect exactly once.
+    ///
+    /// # Errors
+    /// As [`Message::ack`]. Return the error from the closure, so that it writes nothing.
+    pub async fn ack(&self, message: &Message) -> Result<()> {
+        Ok(message.message.ack_in(&self.tx).await?)
+    }
+}
+
+/// A queue in a transaction; see [`Transaction::queue`].
+#[derive(Clone, Debug)]
+pub struct TransactionQueue {
+    queue: layer::Queue,
+    tx: Transaction,
+}
+
+impl TransactionQueue {
+    /// Appends a message. This reads nothing, so it causes no conflicts.
+    pub fn send(&self, body: impl AsRef<[u8]>) -> Result<()> {
+        self.send_after(body, Duration::ZERO)
+    }
+
+    /// Sends a message with a delay, which counts from this call; see [`Queue::send_after`].
+    pub fn send_after(&self, body: impl AsRef<[u8]>, delay: Duration) -> Result<()> {
+        Ok(self.queue.enqueue_in(self.tx.raw(), to_value(body)?, delay)?)
     }
 }
 
@@ -52,10 +89,26 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Appends a message. This is a write of its own, and cannot be part of a transaction.
+    /// Makes [`Message::nack`] delay the messages that this handle receives: by `first` after their
+    /// first attempt, and twice as long after each further one, but never by more than `longest`.
+    ///
+    /// # Errors
+    /// If `first` exceeds `longest`, or that exceeds ten years.
+    pub fn with_backoff(self, first: Duration, longest: Duration) -> Result<Self> {
+        Ok(Self { queue: self.queue.with_backoff(first, longest)?, db: self.db })
+    }
+
+    /// Appends a message. This is a write of its own; see also [`Transaction::queue`].
     #[doc(alias = "enqueue", alias = "push")]
     pub async fn send(&self, body: impl AsRef<[u8]>) -> Result<()> {
         Ok(self.if_open()?.enqueue(to_value(body)?).await.map(drop)?)
+    }
+
+    /// Sends a message that is delivered after `delay`, as measured by the wall clocks of the
+    /// sender and the consumer.
+    #[doc(alias = "schedule")]
+    pub async fn send_after(&self, body: impl AsRef<[u8]>, delay: Duration) -> Result<()> {
+        Ok(self.if_open()?.enqueue_after(to_value(body)?, delay).await?)
     }
 
     /// Waits for the oldest available message. Cancelling the future may use up one delivery of a
@@ -82,10 +135,36 @@ impl Queue {
     /// Counts the messages that are ready, in flight and dead. A message that has used up its
     /// attempts counts as in flight until a consumer next looks for a message.
     pub async fn status(&self) -> Result<QueueStatus> {
-        Ok(self.if_open()?.status().await?)
+        let QueueCounts { ready, in_flight, dead, .. } = self.counts().await?;
+        Ok(QueueStatus { ready, in_flight, dead })
     }
 
-    /// Returns the underlying queue, which lists, revives and discards dead letters.
+    /// Like [`Queue::status`], but also counts the messages that wait for a delay or backoff.
+    pub async fn counts(&self) -> Result<QueueCounts> {
+        Ok(self.if_open()?.counts().await?)
+    }
+
+    /// Returns up to `limit` messages that have used up their attempts, oldest first.
+    pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>> {
+        Ok(self.if_open()?.dead_letters(limit).await?)
+    }
+
+    /// Puts a dead letter back with fresh attempts. Returns false if none has this id.
+    pub async fn retry(&self, id: MessageId) -> Result<bool> {
+        Ok(self.if_open()?.revive(id).await?)
+    }
+
+    /// Puts all dead letters back, in batches, and returns their number.
+    pub async fn retry_all(&self) -> Result<u64> {
+        Ok(self.if_open()?.revive_all().await?)
+    }
+
+    /// Deletes a dead letter. Returns false if none has this id.
+    pub async fn discard(&self, id: MessageId) -> Result<bool> {
+        Ok(self.if_open()?.discard(id).await?)
+    }
+
+    /// Returns the underlying queue, which can also read messages without delivering them.
     pub fn raw(&self) -> &layer::Queue {
         &self.queue
     }
@@ -109,6 +188,11 @@ pub struct Message {
 }
 
 impl Message {
+    /// Returns the id, which is the same in every delivery.
+    pub fn id(&self) -> MessageId {
+        self.message.id()
+    }
+
     /// Returns the body.
     pub fn body(&self) -> &[u8] {
         self.message.body().as_bytes()
@@ -127,9 +211,15 @@ impl Message {
         Ok(self.message.ack().await?)
     }
 
-    /// Makes the message available again immediately. This delivery counts as an attempt.
+    /// Makes the message available again, immediately or after the delay of
+    /// [`Queue::with_backoff`]. This delivery counts as an attempt.
     pub async fn nack(self) -> Result<()> {
         Ok(self.message.give_back().await?)
+    }
+
+    /// Like [`Message::nack`], with a delay in place of the backoff.
+    pub async fn nack_after(self, delay: Duration) -> Result<()> {
+        Ok(self.message.give_back_after(delay).await?)
     }
 
     /// Keeps the message hidden for `visibility` from now.

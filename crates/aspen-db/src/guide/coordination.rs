@@ -156,5 +156,5 @@
 //! | holding | – | a keep-alive every third of the TTL |
 //! | acquiring a semaphore permit | 2 | 3 reads |
 //! | adding to a counter, or allocating a sequence block | 1 | none |
-//! | one message, from `enqueue` to `ack` | 3 | 3 reads, or 4 while other messages are in flight |
+//! | one message, from `enqueue` to `ack` | 3 | 5 reads, or 6 while other messages are in flight |
 //! | one rate limiter decision | 1, or none if denied | 1 read |

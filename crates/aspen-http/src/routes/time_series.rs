@@ -25,8 +25,8 @@ const HTTP_SERIES_POINTS_MAX: u32 = 10_000;
 const MILLISECOND_NS: i64 = 1_000_000;
 const HOUR_NS: i64 = 3_600_000 * MILLISECOND_NS;
 
-fn layer(call: &Call) -> TimeSeriesLayer {
-    TimeSeriesLayer::new(call.database()).in_namespace(&call.namespace)
+pub(super) fn layer(call: &Call) -> TimeSeriesLayer {
+    call.caller.time_series.clone().in_namespace(&call.namespace)
 }
 
 fn open(call: &Call) -> BoxFuture<'_, Result<TimeSeries>> {
@@ -57,11 +57,14 @@ pub(super) async fn remove(call: &Call) -> Result<Reply> {
     Ok(json!({}).into())
 }
 
+pub(super) async fn expire(call: &mut Call) -> Result<Reply> {
+    Object::new("", &call.arguments().await?, &[])?;
+    let expired = open(call).await?.expire(now_ns()).await.map_err(Problem::of_partial)?;
+    Ok(json!({"series": expired.series, "keys": expired.keys}).into())
+}
+
 pub(super) async fn ingest(call: &mut Call) -> Result<Reply> {
-    let points =
-        Object::new("", &call.arguments().await?, &["points"])?.list("points", parse_point)?;
-    let mut batch = PointBatch::new();
-    points.into_iter().try_for_each(|(series, point)| batch.push(&series, point))?;
+    let batch = parse_batch(&Object::new("", &call.arguments().await?, &["points"])?)?;
     let ingested = open(call).await?.ingest(batch).await.map_err(Problem::of_partial)?;
     Ok(json!({"points": ingested.points, "too_old": ingested.too_old}).into())
 }
@@ -130,7 +133,17 @@ fn selection(body: &Object<'_>) -> Result<(Selector, Range<i64>)> {
     Ok((selector(body.required("metric", Object::text)?, matchers), from_ns..to_ns))
 }
 
-fn parse_point(path: &str, json: &Json) -> Result<(Series, Point), InputError> {
+/// Parses the field `points`. A point without a time replaces no other.
+pub(super) fn parse_batch(body: &Object<'_>) -> Result<PointBatch> {
+    let mut batch = PointBatch::new();
+    for (series, point, has_time) in body.list("points", parse_point)? {
+        let add = if has_time { PointBatch::push } else { PointBatch::append };
+        add(&mut batch, &series, point)?;
+    }
+    Ok(batch)
+}
+
+fn parse_point(path: &str, json: &Json) -> Result<(Series, Point, bool), InputError> {
     let fields = Object::new(path, json, &["metric", "tags", "time_ns", "value"])?;
     let none = Map::new();
     let tags = fields.get("tags").map_or(Some(&none), Json::as_object).and_then(|tags| {
@@ -140,9 +153,10 @@ fn parse_point(path: &str, json: &Json) -> Result<(Series, Point), InputError> {
         tags.ok_or_else(|| error(fields.path_of("tags"), "expected an object of strings"))?;
     let value = fields.get("value").and_then(Json::as_f64);
     let value = value.ok_or_else(|| error(fields.path_of("value"), "expected a number"))?;
-    let point = Point::new(fields.integer("time_ns")?.unwrap_or_else(now_ns), value);
+    let time_ns = fields.integer("time_ns")?;
+    let point = Point::new(time_ns.unwrap_or_else(now_ns), value);
     let series = point.validate().and(Series::new(fields.required("metric", Object::text)?, tags));
-    Ok((series.map_err(|problem| error(path, problem.to_string()))?, point))
+    Ok((series.map_err(|problem| error(path, problem.to_string()))?, point, time_ns.is_some()))
 }
 
 fn now_ns() -> i64 {

@@ -8,13 +8,14 @@ from aspen_db._types import as_list
 
 Tags: TypeAlias = Mapping[str, str] | None
 TagFilter: TypeAlias = Mapping[str, str | Iterable[str]] | None
+NativeSample: TypeAlias = tuple[str, dict[str, str], int, float, bool]
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 _MICROSECOND = timedelta(microseconds=1)
 
 
 class Sample(NamedTuple):
-    """A value to record. The time defaults to now."""
+    """A value to record. Without a time, it is recorded now and replaces no other value."""
 
     metric: str
     value: float
@@ -29,9 +30,10 @@ class Point(NamedTuple):
     value: float
 
 
-def encode_samples(samples: Iterable[Sample]) -> list[tuple[str, dict[str, str], int, float]]:
+def encode_samples(samples: Iterable[Sample]) -> list[NativeSample]:
     return [
-        (metric, dict(tags or {}), _to_micros(time), value) for metric, value, time, tags in samples
+        (metric, dict(tags or {}), _to_micros(time), value, time is not None)
+        for metric, value, time, tags in samples
     ]
 
 

@@ -75,6 +75,13 @@ async fn dead_letters_are_shown_and_retried() {
     assert_eq!(shell.ok("queue retry jobs --all").await, "1 retried\n");
     assert_eq!(shell.run("queue retry jobs 1").await.unwrap_err().status().code(), 3);
     assert_eq!(jobs.try_dequeue().await.unwrap().unwrap().body().as_bytes(), b"a");
+
+    shell.ok("queue send jobs c --delay 1h").await;
+    assert_eq!(shell.column("queue list", "delayed").await, json!([1, 0]));
+    assert_eq!(shell.column("queue peek jobs --delayed", "body").await, json!(["c"]));
+    jobs.try_dequeue().await.unwrap().unwrap().give_back().await.unwrap();
+    assert!(jobs.try_dequeue().await.unwrap().is_none());
+    assert_eq!(shell.ok(&format!("queue discard jobs {}", ids[1])).await, "1 discarded\n");
 }
 
 #[tokio::test]

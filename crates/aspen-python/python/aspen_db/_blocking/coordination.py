@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from aspen_db import _native
-from aspen_db._base import GuardBase, MessageBase, cleanup_after, in_time
+from aspen_db._base import GuardBase, cleanup_after, in_time
 from aspen_db._blocking.streams import Watch
+from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
+from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 
 
@@ -52,15 +54,25 @@ class Election:
 
 
 class Message(MessageBase):
-    """A received message. As a context manager, it calls `ack`, or `nack` after an exception."""
+    """A received message. As a context manager, it calls `ack`, or `nack` after an exception.
+
+    After `Transaction.ack`, the context manager leaves the acknowledgement to that transaction.
+    """
 
     def ack(self) -> None:
         """Remove the message. Raises ConflictError if it has been delivered again."""
+        warn_if_in_transaction("tx.ack")
         self._handle.settle(ack=True, required=True).wait()
 
-    def nack(self) -> None:
-        """Make the message available again immediately. This delivery counts as an attempt."""
-        self._handle.settle(ack=False, required=True).wait()
+    def nack(self, *, delay: Duration | None = None) -> None:
+        """Make the message available again after `delay`, or else after the queue's backoff.
+
+        This delivery counts as an attempt.
+        """
+        if delay is None:
+            self._handle.settle(ack=False, required=True).wait()
+        else:
+            self._handle.nack_after(delay).wait()
 
     def extend(self, visibility: Duration) -> None:
         """Keep the message hidden for `visibility` from now."""
@@ -80,9 +92,13 @@ class Queue:
     def __init__(self, native: _native.Queue) -> None:
         self._handle = native
 
-    def send(self, body: Data) -> None:
-        """Append a message. This cannot be part of a transaction."""
-        self._handle.send(body).wait()
+    def send(self, body: object, *, delay: Duration | None = None) -> None:
+        """Send a message, which is delivered no sooner than after `delay` by the wall clock.
+
+        Strings and bytes are sent as they are, and other values as JSON.
+        """
+        warn_if_in_transaction("tx.queue(queue).send")
+        self._handle.send(encode_body(body), delay).wait()
 
     def receive(self, timeout: Duration | None = None) -> Message:
         """Wait for the oldest available message, or raise TimeoutError.
@@ -98,4 +114,25 @@ class Queue:
 
     def status(self) -> QueueStatus:
         """Count the messages that are ready, in flight and dead."""
-        return QueueStatus(*self._handle.status().wait())
+        ready, _, in_flight, dead = self._handle.counts().wait()
+        return QueueStatus(ready, in_flight, dead)
+
+    def counts(self) -> QueueCounts:
+        """Like `status`, but also count the messages that wait for a delay or backoff."""
+        return QueueCounts(*self._handle.counts().wait())
+
+    def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
+        """Return the oldest messages that have used up their attempts."""
+        return [DeadLetter(*letter) for letter in self._handle.dead_letters(limit).wait()]
+
+    def retry(self, id: int) -> bool:
+        """Put a dead letter back with fresh attempts. Return False if none has this id."""
+        return self._handle.retry(id).wait()
+
+    def retry_all(self) -> int:
+        """Put all dead letters back, and return their number."""
+        return self._handle.retry_all().wait()
+
+    def discard(self, id: int) -> bool:
+        """Delete a dead letter. Return False if none has this id."""
+        return self._handle.discard(id).wait()

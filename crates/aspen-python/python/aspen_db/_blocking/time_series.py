@@ -16,6 +16,7 @@ from aspen_db._samples import (
     encode_samples,
     encode_times,
 )
+from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import Duration
 
 
@@ -31,11 +32,12 @@ class TimeSeries:
     def record(
         self, metric: str, value: float, *, time: datetime | None = None, tags: Tags = None
     ) -> None:
-        """Record a value, replacing any that the series has at the same time."""
+        """Record a value. Only with a `time` does it replace a value that has the same time."""
         self.record_all([Sample(metric, value, time, tags)])
 
     def record_all(self, samples: Iterable[Sample]) -> None:
         """Record many values at once. After an error, some of them may be stored."""
+        warn_if_in_transaction("tx.time_series(collection).record")
         self._handle.record_all(encode_samples(samples)).wait()
 
     def points(
@@ -63,3 +65,29 @@ class TimeSeries:
         times = encode_times(start, end)
         call = self._handle.aggregate(metric, encode_filter(tags), times, window, function)
         return decode_points(call.wait())
+
+    def set_retention(self, retention: Duration | None) -> None:
+        """Set how long points are kept, or None for no limit. Only `expire` deletes them."""
+        self._handle.set_retention(retention).wait()
+
+    def expire(self) -> int:
+        """Delete the days that are past their retention. Return how many series had any."""
+        return self._handle.expire().wait()
+
+
+class TransactionTimeSeries:
+    """Time series in a transaction. Transactions that write one series commit one at a time."""
+
+    def __init__(self, native: _native.TimeSeries, tx: _native.Transaction) -> None:
+        self._handle = native
+        self._tx = tx
+
+    def record(
+        self, metric: str, value: float, *, time: datetime | None = None, tags: Tags = None
+    ) -> None:
+        """Record a value if and when the transaction commits; see `TimeSeries.record`."""
+        self.record_all([Sample(metric, value, time, tags)])
+
+    def record_all(self, samples: Iterable[Sample]) -> None:
+        """Record several values if and when the transaction commits."""
+        self._handle.record_in(self._tx, encode_samples(samples)).wait()

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from aspen_db import _native
-from aspen_db._base import GuardBase, MessageBase, cleanup_after, in_time
+from aspen_db._base import GuardBase, cleanup_after, in_time
+from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
+from aspen_db._scope import warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Watch
@@ -42,10 +44,14 @@ class Election:
 
 class Message(MessageBase):
     async def ack(self) -> None:
+        warn_if_in_transaction("tx.ack")
         await wait(self._handle.settle(ack=True, required=True))
 
-    async def nack(self) -> None:
-        await wait(self._handle.settle(ack=False, required=True))
+    async def nack(self, *, delay: Duration | None = None) -> None:
+        if delay is None:
+            await wait(self._handle.settle(ack=False, required=True))
+        else:
+            await wait(self._handle.nack_after(delay))
 
     async def extend(self, visibility: Duration) -> None:
         await wait(self._handle.extend(visibility))
@@ -62,8 +68,9 @@ class Queue:
     def __init__(self, native: _native.Queue) -> None:
         self._handle = native
 
-    async def send(self, body: Data) -> None:
-        await wait(self._handle.send(body))
+    async def send(self, body: object, *, delay: Duration | None = None) -> None:
+        warn_if_in_transaction("tx.queue(queue).send")
+        await wait(self._handle.send(encode_body(body), delay))
 
     @acquiring
     async def receive(self, timeout: Duration | None = None) -> Message:
@@ -74,4 +81,20 @@ class Queue:
         return Message(message) if message else None
 
     async def status(self) -> QueueStatus:
-        return QueueStatus(*await wait(self._handle.status()))
+        ready, _, in_flight, dead = await wait(self._handle.counts())
+        return QueueStatus(ready, in_flight, dead)
+
+    async def counts(self) -> QueueCounts:
+        return QueueCounts(*await wait(self._handle.counts()))
+
+    async def dead_letters(self, limit: int = 100) -> list[DeadLetter]:
+        return [DeadLetter(*letter) for letter in await wait(self._handle.dead_letters(limit))]
+
+    async def retry(self, id: int) -> bool:
+        return await wait(self._handle.retry(id))
+
+    async def retry_all(self) -> int:
+        return await wait(self._handle.retry_all())
+
+    async def discard(self, id: int) -> bool:
+        return await wait(self._handle.discard(id))

@@ -1,0 +1,52 @@
+//! Time series of the blocking API.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use super::{Aspen, Transaction, blocking, wait};
+use crate::Result;
+use crate::time_series::{self, Aggregate, Expired, PointBatch, Selector, Series};
+
+impl Aspen {
+    /// See [`crate::Aspen::time_series`].
+    pub fn time_series(&self, name: &str) -> Result<TimeSeries> {
+        wait(self.0.time_series(name)).map(TimeSeries)
+    }
+}
+
+impl Transaction {
+    /// See [`crate::Transaction::time_series`].
+    pub fn time_series(&self, collection: &TimeSeries) -> TransactionTimeSeries {
+        TransactionTimeSeries(self.0.time_series(&collection.0))
+    }
+}
+
+/// A collection of time series; see [`time_series::TimeSeries`]. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct TimeSeries(time_series::TimeSeries);
+
+impl TimeSeries {
+    blocking! { "time_series::TimeSeries":
+        fn record(series: &Series, time: SystemTime, value: f64) -> ();
+        fn append(series: &Series, time: SystemTime, value: f64) -> ();
+        fn record_batch(batch: PointBatch) -> ();
+        fn points(series: &Series, times: Range<SystemTime>) -> Vec<(SystemTime, f64)>;
+        fn aggregate(
+            selector: Selector, times: Range<SystemTime>, window: Duration, aggregate: Aggregate
+        ) -> Vec<(SystemTime, f64)>;
+        fn set_retention(retention: Option<Duration>) -> ();
+        fn expire() -> Expired;
+    }
+}
+
+/// A collection of time series in a transaction; see [`time_series::TransactionTimeSeries`].
+#[derive(Clone, Debug)]
+pub struct TransactionTimeSeries(time_series::TransactionTimeSeries);
+
+impl TransactionTimeSeries {
+    blocking! { "time_series::TransactionTimeSeries":
+        fn record(series: &Series, time: SystemTime, value: f64) -> ();
+        fn append(series: &Series, time: SystemTime, value: f64) -> ();
+        fn record_batch(batch: PointBatch) -> ();
+    }
+}

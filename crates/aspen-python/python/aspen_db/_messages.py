@@ -1,0 +1,77 @@
+"""The parts of queues that both APIs share."""
+
+import json
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from aspen_db import _native
+from aspen_db._json import encode
+from aspen_db._types import Data, Duration
+
+
+class QueueCounts(NamedTuple):
+    """The numbers of messages in a queue, including those that wait for a delay or backoff."""
+
+    ready: int
+    delayed: int
+    in_flight: int
+    dead: int
+
+
+@dataclass(frozen=True, slots=True)
+class DeadLetter:
+    """A message that has used up its attempts."""
+
+    id: int
+    body: bytes
+    attempts: int
+
+    def json(self) -> Any:
+        """Decode the body as JSON."""
+        return json.loads(self.body)
+
+
+class MessageBase:
+    def __init__(self, native: _native.Message) -> None:
+        self._handle = native
+
+    @property
+    def id(self) -> int:
+        """The id, which is the same in every delivery."""
+        return self._handle.id
+
+    @property
+    def body(self) -> bytes:
+        """The bytes that were sent."""
+        return self._handle.body
+
+    @property
+    def attempt(self) -> int:
+        """How often the message has been delivered, starting at 1."""
+        return self._handle.attempt
+
+    def json(self) -> Any:
+        """Decode the body as JSON."""
+        return json.loads(self.body)
+
+
+class TransactionQueue:
+    """A queue in a transaction; see `Transaction.queue`."""
+
+    def __init__(self, native: _native.Queue, tx: _native.Transaction) -> None:
+        self._handle = native
+        self._tx = tx
+
+    def send(self, body: object, *, delay: Duration | None = None) -> None:
+        """Send a message if and when the transaction commits; see `Queue.send`."""
+        self._handle.send_in(self._tx, encode_body(body), delay)
+
+
+def encode_body(body: object) -> Data:
+    return body if isinstance(body, str | bytes | bytearray | memoryview) else encode(body)
+
+
+def native_message(message: object) -> _native.Message:
+    if not isinstance(message, MessageBase):
+        raise TypeError(f"expected the result of queue.receive(), not {message!r}")
+    return message._handle
