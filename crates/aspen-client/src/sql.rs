@@ -4,6 +4,7 @@ mod all_shards;
 
 use std::time::Duration;
 
+use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
     ClientRequest, ClientResponse, Consistency, ReadError, SqlError, SqlQuery, SqlReply, SqlRequest,
 };
@@ -33,6 +34,12 @@ impl SqlQuery for ShardClient {
             ClientResponse::Sql(result) => result,
             _ => Err(wrong_answer().into()),
         }
+    }
+
+    async fn try_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
+        statement.validate()?;
+        let call = AllShardsCall::new(&self.shared, statement.request.clone());
+        call.run_statement(SqlStatement { group: Some(self.group()), ..statement.clone() }).await
     }
 }
 
@@ -66,6 +73,17 @@ impl SqlQuery for Client {
         let attempt = || async {
             let answer = self.sql_routed(request.clone()).await;
             answer.map_err(|error| FailedQuery { error, is_of_newest })
+        };
+        retry_moved(&self.shared.options, attempt).await.map_err(|failed| failed.error)
+    }
+
+    async fn try_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
+        statement.validate()?;
+        let is_of_newest = statement.position.is_none();
+        let attempt = || async {
+            let call = AllShardsCall::new(&self.shared, statement.request.clone());
+            let page = call.run_statement(statement.clone()).await;
+            page.map_err(|error| FailedQuery { error, is_of_newest })
         };
         retry_moved(&self.shared.options, attempt).await.map_err(|failed| failed.error)
     }

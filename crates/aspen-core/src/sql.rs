@@ -17,6 +17,7 @@
 //! Every query has a time limit and a bounded answer.
 
 mod error;
+mod parameters;
 mod rows;
 mod value;
 
@@ -24,9 +25,11 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::bounded::bounded_by;
+use crate::request::sql::{SqlPage, SqlStatement};
 use crate::{Consistency, InvalidRequest, Revision};
 
 pub use error::SqlError;
+pub use parameters::SqlParameters;
 pub use rows::{SQL_REPLY_BYTES_MAX, SqlRows};
 pub use value::SqlValue;
 
@@ -136,6 +139,15 @@ pub trait SqlQuery: Send + Sync {
     /// # Errors
     /// See [`SqlError`].
     async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError>;
+
+    /// Runs a query with options, or returns `None` if it must be sent to [`SqlQuery::sql`]
+    /// instead. Applications call `aspen_layers::sql::execute`, which handles both cases.
+    ///
+    /// # Errors
+    /// See [`SqlError`].
+    async fn try_statement(&self, _statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
+        Ok(None)
+    }
 }
 
 #[cfg(test)]

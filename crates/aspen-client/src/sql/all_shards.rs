@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::request::sql::{SqlPage, SqlStatement};
+use aspen_core::request::{EncodedRequest, RequestError, decode_response};
 use aspen_core::{
-    ClientRequest, ClientResponse, ControlRequest, GroupId, InvalidRequest, ReadError, SqlError,
-    SqlReply, SqlRequest,
+    ClientRequest, ClientResponse, ControlRequest, ErrorKind, GroupId, InvalidRequest, ReadError,
+    SqlError, SqlReply, SqlRequest,
 };
 use aspen_net::{CallError, PeerAddress};
 
@@ -50,11 +52,57 @@ impl<'a> AllShardsCall<'a> {
                 return Err(SqlError::Unsupported(ALL_NODES.to_owned()));
             }
         }
+        Err(self.expired())
+    }
+
+    /// Like [`Self::run`], for a statement. Returns `None` if the nodes are too old for it.
+    pub(super) async fn run_statement(
+        mut self,
+        mut statement: SqlStatement,
+    ) -> Result<Option<SqlPage>, SqlError> {
+        let paused_on = statement.position.as_mut().and_then(|position| position.node.take());
+        let mut preferred = paused_on.and_then(|node| self.shared.routes.reachable(node));
+        let request = EncodedRequest::new(&statement).map_err(read_error)?;
+        let mut met_current = false;
+        loop {
+            let peer = match preferred.take().filter(|_| !self.shared.is_closed()) {
+                Some(peer) => peer,
+                None => self.attempts.next().await.ok_or_else(|| self.expired())?,
+            };
+            let timeout = self.attempts.remaining();
+            let call = self.shared.channel.request(&peer, request.clone(), timeout);
+            let response = self.attempts.progress().scope(call).await;
+            met_current |= match &response {
+                Ok(Err(error)) => !is_unknown(error),
+                other => other.is_ok(),
+            };
+            match response.map(decode_response::<SqlStatement>) {
+                Ok(Ok(Ok(mut page))) => {
+                    if let Some(SqlPage { next: Some(next), .. }) = &mut page {
+                        next.node = Some(peer.endpoint);
+                    }
+                    return Ok(page);
+                }
+                Ok(Ok(Err(SqlError::Read(error)))) => self.refused(error)?,
+                Ok(Ok(Err(error))) => return Err(error),
+                Ok(Err(error)) if is_unknown(&error) => self.met_earlier = true,
+                Ok(Err(error)) => self.refused(read_error(error))?,
+                Err(error @ CallError::Lost(_)) => self.attempts.call_failed(&peer, &error),
+                Err(error) => self.call_failed(&peer, error).await?,
+            }
+            let is_last = || !met_current && self.attempts.round_is_over();
+            if self.met_earlier && (statement.is_plain() || is_last()) {
+                return Ok(None);
+            }
+        }
+    }
+
+    fn expired(&self) -> SqlError {
         let end = self.attempts.describe_end();
-        Err(match self.attempts.was_unavailable() {
-            true => ReadError::Unavailable(format!("deadline passed: {end}")).into(),
-            false => ReadError::Timeout(end).into(),
-        })
+        if self.attempts.was_unavailable() {
+            return ReadError::Unavailable(format!("deadline passed: {end}")).into();
+        }
+        ReadError::Timeout(end).into()
     }
 
     async fn ask(
@@ -108,4 +156,24 @@ impl<'a> AllShardsCall<'a> {
         let simplest = SqlRequest::new("SELECT 1");
         known.is_ok() && matches!(self.ask(peer, simplest, timeout).await, Err(CallError::Lost(_)))
     }
+}
+
+/// Converts the refusal of a statement that has not started.
+fn read_error(error: RequestError) -> ReadError {
+    let wrap: fn(String) -> ReadError = match error.kind() {
+        ErrorKind::Denied => ReadError::Denied,
+        ErrorKind::Retry => ReadError::Overloaded,
+        ErrorKind::Refresh | ErrorKind::Unavailable => ReadError::Unavailable,
+        ErrorKind::Invalid => |detail| InvalidRequest::new(detail).into(),
+        _ => ReadError::Bug,
+    };
+    // The message may already start with the variant's heading.
+    let heading = wrap(String::new()).to_string();
+    wrap(error.message().trim_start_matches(heading.as_str()).to_owned())
+}
+
+/// Returns whether the node, or an application's own transport, does not know the request.
+fn is_unknown(error: &RequestError) -> bool {
+    let methods = ["Channel::request", "Links::request", "RequestHandler::handle_encoded"];
+    error.is_unsupported() || methods.map(RequestError::not_carried).contains(error)
 }

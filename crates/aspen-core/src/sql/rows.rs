@@ -38,13 +38,17 @@ impl SqlRows {
         self.reply.rows.len() < self.rows_max
     }
 
+    /// Returns whether a row would exceed the size limit and should start the next page instead.
+    pub fn overflows(&self, row: &SqlRow) -> bool {
+        !self.reply.rows.is_empty() && self.bytes + row_bytes(row) > SQL_REPLY_BYTES_MAX
+    }
+
     /// Adds a row.
     ///
     /// # Errors
     /// [`SqlError::TooManyBytes`] if this row exceeds the size limit.
     pub fn push(&mut self, row: SqlRow) -> Result<(), SqlError> {
-        let values = row.0.iter().map(|value| VALUE_OVERHEAD_BYTES + value.len_bytes());
-        self.bytes += VALUE_OVERHEAD_BYTES + values.sum::<usize>();
+        self.bytes += row_bytes(&row);
         self.check()?;
         self.reply.rows.push(row);
         Ok(())
@@ -66,6 +70,11 @@ impl SqlRows {
             false => Ok(()),
         }
     }
+}
+
+fn row_bytes(row: &SqlRow) -> usize {
+    let values = row.0.iter().map(|value| VALUE_OVERHEAD_BYTES + value.len_bytes());
+    VALUE_OVERHEAD_BYTES + values.sum::<usize>()
 }
 
 #[cfg(test)]

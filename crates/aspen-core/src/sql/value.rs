@@ -56,3 +56,15 @@ impl From<&str> for SqlValue {
         Self::Text(text.to_owned())
     }
 }
+
+impl From<String> for SqlValue {
+    fn from(text: String) -> Self {
+        Self::Text(text)
+    }
+}
+
+impl From<f64> for SqlValue {
+    fn from(number: f64) -> Self {
+        if number.is_nan() { Self::Null } else { Self::Real(number) }
+    }
+}

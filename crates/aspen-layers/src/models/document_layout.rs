@@ -4,7 +4,7 @@ use aspen_core::Key;
 
 use crate::index::Placement;
 use crate::subspace::Subspace;
-use crate::tuple::PackError;
+use crate::tuple::{PackError, Tuple};
 
 /// The layer id of a directory that holds a collection.
 pub(crate) const LAYER: &[u8] = b"aspen-documents";
@@ -24,4 +24,19 @@ pub(crate) fn header_key(subspace: &Subspace, name: &str) -> Result<Key, PackErr
 /// Decodes the number of partitions in the metadata.
 pub(crate) fn placement(partitions: u8) -> Placement {
     if partitions == 0 { Placement::Global } else { Placement::Local { partitions } }
+}
+
+/// Returns the index form of an integer: the largest `f64` not above it, and the difference.
+pub(crate) fn integer_tuple(integer: i128) -> Tuple {
+    let nearest = integer as f64;
+    let floor = if nearest as i128 > integer { nearest.next_down() } else { nearest };
+    match integer - floor as i128 {
+        0 => Tuple::new().with(floor),
+        above => Tuple::new().with(floor).with(above),
+    }
+}
+
+pub(crate) fn float_tuple(float: f64) -> Tuple {
+    // -0.0 and 0.0 are equal.
+    Tuple::new().with(if float == 0.0 { 0.0 } else { float })
 }

@@ -64,8 +64,7 @@ impl FieldList {
     pub(crate) fn accepts(&self, name: &str) -> bool {
         !self.known.contains(name)
             && self.names.len() < FIELD_COLUMNS_MAX + usize::from(self.known.contains("id"))
-            && (1..=FIELD_COLUMN_BYTES_MAX).contains(&name.len())
-            && !name.contains('\0')
+            && is_column_name(name)
     }
 
     pub(crate) fn add(&mut self, name: &str) {
@@ -74,6 +73,10 @@ impl FieldList {
             self.names.push(name.to_owned());
         }
     }
+}
+
+pub(crate) fn is_column_name(name: &str) -> bool {
+    (1..=FIELD_COLUMN_BYTES_MAX).contains(&name.len()) && !name.contains('\0')
 }
 
 /// Parses an id that is an integer in its shortest form.

@@ -105,6 +105,7 @@ pub use state::IndexState;
 pub use statistics::IndexStatistics;
 pub use stored_record::COLLECTION_RECORD_BYTES_MAX;
 
+pub(crate) use catalog::Catalog;
 pub(crate) use collection::CollectionInner;
 pub(crate) use entry::{IndexEntry, display_key, field_values};
 pub(crate) use keys::{Keys, packed, partition_of, unpacked};

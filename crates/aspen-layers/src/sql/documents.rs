@@ -8,9 +8,22 @@ use serde_json::Value as Json;
 use super::layer_table::{ReadRange, unreadable};
 use crate::Namespace;
 use crate::directory::DirectoryLayer;
-use crate::index::{COLLECTION_RECORD_BYTES_MAX, FirstPart, Keys, partition_of};
+use crate::index::{
+    COLLECTION_RECORD_BYTES_MAX, Catalog, FirstPart, IndexEntry, IndexState, Keys, partition_of,
+};
 use crate::models::document_layout::{FORMAT, LAYER, metadata_key, placement};
 use crate::models::field_list::FieldList;
+use crate::subspace::Subspace;
+
+/// An index that has exactly one entry for every document in the query's snapshot.
+pub(super) struct CompleteIndex {
+    pub(super) name: String,
+    /// The columns of its leading fields.
+    pub(super) columns: Vec<usize>,
+    /// Its entries in each partition.
+    pub(super) entries: Vec<Subspace>,
+    field_count: usize,
+}
 
 pub(super) struct StoredDocuments {
     partitions: Arc<[Keys]>,
@@ -69,6 +82,54 @@ impl StoredDocuments {
         names.into_iter().map(str::to_owned).collect()
     }
 
+    /// Returns the complete indexes whose first field has a column.
+    pub(super) fn indexes(
+        &self,
+        column_of: impl Fn(&str) -> Option<usize>,
+        read: ReadRange<'_>,
+    ) -> Result<Vec<CompleteIndex>, SqlError> {
+        let usable = |index: &Json| {
+            let paths = index["fields"].as_array()?.iter().map(Json::as_str);
+            let paths: Vec<&str> = paths.collect::<Option<_>>()?;
+            let columns: Vec<_> =
+                paths.iter().map_while(|path| column_of(top_level_field(path)?)).collect();
+            let is_partial =
+                !index["only"].is_null() || paths.iter().any(|path| path.contains("[*]"));
+            let (name, field_count) = (index["name"].as_str()?.to_owned(), paths.len());
+            (!is_partial && !columns.is_empty()).then_some(CompleteIndex {
+                name,
+                columns,
+                entries: Vec::new(),
+                field_count,
+            })
+        };
+        let defined = self.metadata["indexes"].as_array().into_iter().flatten();
+        let mut indexes: Vec<_> = defined.filter_map(usable).collect();
+        for keys in self.partitions.iter() {
+            let Some(key) = keys.catalog_key().ok().filter(|_| !indexes.is_empty()) else {
+                return Ok(Vec::new());
+            };
+            // A catalog of another generation may give a name to another definition.
+            let catalog = Catalog::decode(get(&key, read)?.as_ref()).ok().flatten();
+            let catalog = catalog.filter(|found| self.metadata["generation"] == found.generation);
+            indexes.retain_mut(|index| {
+                let stored = catalog.as_ref().and_then(|catalog| catalog.index(&index.name));
+                let readable = stored.filter(|stored| stored.state == IndexState::Readable);
+                let entries = readable.and_then(|stored| keys.entries(stored.number).ok());
+                entries.map(|entries| index.entries.push(entries)).is_some()
+            });
+        }
+        Ok(indexes)
+    }
+
+    /// Returns the key of the document that an index entry refers to.
+    pub(super) fn indexed_key(&self, index: &CompleteIndex, entry: &KeyValue) -> Option<Key> {
+        let entries = index.entries.iter().find(|entries| entries.contains(&entry.key))?;
+        let decoded =
+            IndexEntry::<(String,)>::decode(entries, index.field_count, &entry.key, &entry.value);
+        self.key(&decoded.ok()?.key.0)
+    }
+
     pub(super) fn ranges(&self) -> Vec<KeyRange> {
         self.partitions.iter().map(|keys| keys.records.range()).collect()
     }
@@ -96,6 +157,15 @@ impl StoredDocuments {
         }
         Ok((id.0, json))
     }
+}
+
+/// Returns the name in a valid field path that has only one.
+fn top_level_field(path: &str) -> Option<&str> {
+    let path = path.strip_prefix('$').unwrap_or(path);
+    if let Some(quoted) = path.strip_prefix("['") {
+        return quoted.split_once("']").filter(|(_, rest)| rest.is_empty()).map(|(name, _)| name);
+    }
+    Some(path.strip_prefix('.').unwrap_or(path)).filter(|name| !name.contains(['.', '[', '@']))
 }
 
 fn get(key: &Key, read: ReadRange<'_>) -> Result<Option<Value>, SqlError> {

@@ -1,15 +1,19 @@
 //! The columns and rows of a collection or typed table.
 
+mod clashes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlError, SqlValue};
 
-use super::documents::StoredDocuments;
+use self::clashes::NameClashes;
+use super::documents::{CompleteIndex, StoredDocuments};
 use super::entries::{key_from_sql, key_to_sql};
+use super::index_ranges::{ValueRange, key_ranges};
 use super::json::{field_names, fields, to_sql};
 use crate::Namespace;
-use crate::models::field_list::{FieldList, integer_id};
+use crate::models::field_list::{FieldList, integer_id, is_column_name};
 use crate::table::TableKeys;
 use crate::tuple::Element;
 
@@ -23,8 +27,11 @@ pub type ReadRange<'a> = &'a dyn Fn(KeyRange, usize) -> Result<Vec<KeyValue>, Sq
 pub struct LayerTable {
     rows: RowSource,
     columns: Vec<(String, ColumnSource)>,
-    /// The position of each column that a row's field can fill, by its name in lower case.
+    /// The position of each column, by its name in lower case.
     positions: BTreeMap<String, usize>,
+    is_sampled: bool,
+    indexes: Vec<CompleteIndex>,
+    clashes: NameClashes,
 }
 
 enum RowSource {
@@ -56,19 +63,62 @@ impl LayerTable {
         name: &str,
         read: ReadRange<'_>,
     ) -> Result<Option<Self>, SqlError> {
-        let mut found = RowSource::open(namespace, name, read)?;
-        if found.is_none() {
-            found = RowSource::open(namespace, &name.to_ascii_lowercase(), read)?;
-        }
-        let Some(rows) = found else { return Ok(None) };
-        let columns = rows.columns(read)?;
-        let positions = columns
-            .iter()
-            .enumerate()
-            .filter(|(_, (name, source))| *source == ColumnSource::Field || !name.starts_with('_'))
-            .map(|(position, (name, _))| (name.to_ascii_lowercase(), position))
-            .collect();
-        Ok(Some(Self { rows, columns, positions }))
+        Self::open_for_query(namespace, name, &BTreeSet::new(), read)
+    }
+
+    /// Like [`LayerTable::open`], with the indexes and warnings that concern a query. `names` has
+    /// the query's identifiers as it spells them, and `*` if it selects all columns.
+    ///
+    /// # Errors
+    /// As [`LayerTable::open`].
+    pub fn open_for_query(
+        namespace: &Namespace,
+        name: &str,
+        names: &BTreeSet<String>,
+        read: ReadRange<'_>,
+    ) -> Result<Option<Self>, SqlError> {
+        let Some((name, rows)) = RowSource::find(namespace, name, read)? else { return Ok(None) };
+        let (list, is_sampled) = rows.field_list(read)?;
+        let columns = rows.columns(&list, names);
+        let positions: BTreeMap<_, usize> =
+            columns.iter().map(|(name, _)| name.to_ascii_lowercase()).zip(0..).collect();
+        let indexed_column = |field: &str| {
+            let position = *positions.get(&field.to_ascii_lowercase())?;
+            let is_named = spellings(names, field).next().is_some();
+            // A column merges the fields that differ only in case, and an index does not.
+            let is_exact = spellings(list.names(), field).all(|listed| listed == field);
+            (is_named && is_exact && columns[position].1 == ColumnSource::Field).then_some(position)
+        };
+        let indexes = match &rows {
+            RowSource::Documents(documents) => documents.indexes(indexed_column, read)?,
+            RowSource::Entries(..) => Vec::new(),
+        };
+        let clashes = NameClashes::new(namespace, name, &columns, names, read)?;
+        let table = Self { rows, columns, positions, is_sampled, indexes, clashes };
+        table.note_listed_clashes(&list, names, read)?;
+        Ok(Some(table))
+    }
+
+    /// Returns whether the columns come from the first rows, so that others may have more fields.
+    pub fn is_sampled(&self) -> bool {
+        self.is_sampled
+    }
+
+    /// Returns the name and the leading columns of each index that the query can use.
+    pub fn indexes(&self) -> Vec<(String, Vec<usize>)> {
+        self.indexes.iter().map(|index| (index.name.clone(), index.columns.clone())).collect()
+    }
+
+    /// Returns ranges of an index that include the entry of every row whose leading columns are
+    /// each within one of their `values`, or `None` if the index cannot find them.
+    pub fn index_ranges(&self, index: usize, values: &[Vec<ValueRange>]) -> Option<Vec<KeyRange>> {
+        key_ranges(&self.indexes.get(index)?.entries, values)
+    }
+
+    /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
+    pub fn indexed_key(&self, index: usize, entry: &KeyValue) -> Option<Key> {
+        let RowSource::Documents(documents) = &self.rows else { return None };
+        documents.indexed_key(self.indexes.get(index)?, entry)
     }
 
     /// Returns each column's name, and its type in a virtual table's declaration.
@@ -120,6 +170,19 @@ impl LayerTable {
     /// # Errors
     /// If a read fails, or the entry was not written by its layer.
     pub fn row(&self, entry: &KeyValue, read: ReadRange<'_>) -> Result<Vec<SqlValue>, SqlError> {
+        self.row_with_unlisted(entry, read, &mut Vec::new())
+    }
+
+    /// Like [`LayerTable::row`], but also adds the fields that have no column to `unlisted`.
+    ///
+    /// # Errors
+    /// As [`LayerTable::row`].
+    pub fn row_with_unlisted(
+        &self,
+        entry: &KeyValue,
+        read: ReadRange<'_>,
+        unlisted: &mut Vec<(String, SqlValue)>,
+    ) -> Result<Vec<SqlValue>, SqlError> {
         let (id, json) = self.rows.decode(entry, read)?;
         let fields = fields(&json).map_err(unreadable(&entry.key))?;
         let without_field = |(_, source): &(String, ColumnSource)| match source {
@@ -133,17 +196,60 @@ impl LayerTable {
         for (name, field) in &fields {
             lowercase.clone_from(name);
             lowercase.make_ascii_lowercase();
-            let Some(&position) = self.positions.get(&lowercase) else { continue };
+            let value = to_sql(field.get());
+            let Some(&position) = self.positions.get(&lowercase) else {
+                unlisted.extend(is_column_name(name).then(|| (name.clone(), value)));
+                continue;
+            };
             let (column, _) = &self.columns[position];
-            if name == column || !fields.contains_key(column) {
-                row[position] = to_sql(field.get());
+            if self.is_reserved(position) {
+                if value != row[position] && value != as_integer(&row[position]) {
+                    self.clashes.note(position, name);
+                }
+            } else if name == column {
+                row[position] = value;
+            } else {
+                self.clashes.note(position, name);
+                // A scan must agree with an index, which has only the exact name.
+                let is_indexed = self.indexes.iter().any(|index| index.columns.contains(&position));
+                if !is_indexed && !fields.contains_key(column) {
+                    row[position] = value;
+                }
             }
         }
         Ok(row)
     }
+
+    /// Returns whether a column is one such as `_id`, which never shows a field.
+    fn is_reserved(&self, column: usize) -> bool {
+        let (name, source) = &self.columns[column];
+        *source != ColumnSource::Field && name.starts_with('_')
+    }
+}
+
+/// Returns the names that SQLite cannot tell apart from `name`.
+fn spellings<'a>(
+    names: impl IntoIterator<Item = &'a String>,
+    name: &str,
+) -> impl Iterator<Item = &'a String> {
+    names.into_iter().filter(move |other| other.eq_ignore_ascii_case(name))
 }
 
 impl RowSource {
+    /// Opens the table that has a name, or else that name in lower case. Returns the name too.
+    fn find(
+        namespace: &Namespace,
+        name: &str,
+        read: ReadRange<'_>,
+    ) -> Result<Option<(String, Self)>, SqlError> {
+        for name in [name.to_owned(), name.to_ascii_lowercase()] {
+            if let Some(rows) = Self::open(namespace, &name, read)? {
+                return Ok(Some((name, rows)));
+            }
+        }
+        Ok(None)
+    }
+
     fn open(
         namespace: &Namespace,
         name: &str,
@@ -217,18 +323,39 @@ impl RowSource {
         Ok(list)
     }
 
-    fn columns(&self, read: ReadRange<'_>) -> Result<Vec<(String, ColumnSource)>, SqlError> {
-        let (id, whole, recorded, declared) = match self {
+    /// Returns the names of the columns for the id and for the whole value.
+    fn built_in_names(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Documents(_) => ("id", "doc"),
+            Self::Entries(..) => ("key", "value"),
+        }
+    }
+
+    /// Returns the known fields, and whether they come from a sample.
+    fn field_list(&self, read: ReadRange<'_>) -> Result<(FieldList, bool), SqlError> {
+        let (recorded, declared) = match self {
             Self::Documents(documents) => {
-                ("id", "doc", documents.recorded_fields(read)?, documents.declared_fields())
+                (documents.recorded_fields(read)?, documents.declared_fields())
             }
-            Self::Entries(..) => ("key", "value", None, Vec::new()),
+            Self::Entries(..) => (None, Vec::new()),
         };
-        let mut list = recorded.map_or_else(|| self.sample(id, read), Ok)?;
+        let is_sampled = recorded.is_none();
+        let mut list = recorded.map_or_else(|| self.sample(self.built_in_names().0, read), Ok)?;
         declared.iter().for_each(|name| list.add(name));
+        Ok((list, is_sampled))
+    }
+
+    fn columns(&self, list: &FieldList, names: &BTreeSet<String>) -> Vec<(String, ColumnSource)> {
+        let (id, whole) = self.built_in_names();
+        // Of the fields that differ only in case, the query means the one that it spells.
+        let spelled: Vec<_> = list.names().iter().filter(|name| names.contains(*name)).collect();
+        let column = |name: &String| {
+            let spelled = spellings(spelled.iter().copied(), name).next();
+            (spelled.unwrap_or(name).clone(), ColumnSource::Field)
+        };
         let mut columns =
             vec![(format!("_{id}"), ColumnSource::Id), (format!("_{whole}"), ColumnSource::Whole)];
-        columns.extend(list.names().iter().map(|name| (name.clone(), ColumnSource::Field)));
+        columns.extend(list.names().iter().map(column));
         columns.push((whole.to_owned(), ColumnSource::Whole));
         // SQLite cannot tell apart names that differ only in case.
         let mut lowercase = BTreeSet::new();
@@ -244,7 +371,7 @@ impl RowSource {
             None => columns.insert(0, (id.to_owned(), id_source)),
             Some((_, source)) => *source = id_source,
         }
-        Ok(columns)
+        columns
     }
 }
 

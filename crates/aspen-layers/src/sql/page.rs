@@ -1,9 +1,10 @@
-//! Pages of a query's result, which all show the same state.
+//! Pages of a query's result, for nodes and clients of version 0.1.3.
 //!
 //! Nodes keep nothing between pages: each page runs the query again at the same revisions, and
 //! skips the earlier rows. The revisions precede the query, on a line that is not valid SQL, so a
 //! node that does not know it cannot answer from another state.
 
+use aspen_core::request::sql::SqlPosition;
 use aspen_core::{
     InvalidRequest, Revision, SqlError, SqlQuery, SqlReply, SqlRequest, SqlRow, SqlValue,
 };
@@ -32,6 +33,11 @@ impl SqlCursor {
         *error == Self::expired()
     }
 
+    pub(super) fn at(position: &SqlPosition) -> Self {
+        let revisions = position.revisions.iter().map(|revision| revision.get().cast_signed());
+        Self { revisions: revisions.collect(), offset: position.offset }
+    }
+
     async fn first(store: &dyn SqlQuery) -> Result<Self, SqlError> {
         let states = store.sql(SqlRequest::new("SELECT revision FROM kv_state")).await?;
         let revision = |row: &SqlRow| match row.0[..] {
@@ -42,7 +48,15 @@ impl SqlCursor {
     }
 }
 
+impl From<SqlCursor> for SqlPosition {
+    fn from(SqlCursor { revisions, offset }: SqlCursor) -> Self {
+        let revisions = revisions.into_iter().map(i64::cast_unsigned).map(Revision::new).collect();
+        Self { revisions, offset, ..Self::default() }
+    }
+}
+
 /// Like [`query`](super::query), but starts at a cursor, and returns the next page's cursor.
+/// [`execute`](super::execute) is faster for long results.
 ///
 /// # Errors
 /// [`SqlCursor::expired`]; otherwise see [`SqlError`].
@@ -60,12 +74,17 @@ pub async fn query_page(
     let query = request.query.trim_end().trim_end_matches(';');
     request.query =
         format!("{REVISIONS_KEYWORD}{list}\nSELECT * FROM ({query}\n) LIMIT -1 OFFSET {offset}");
-    let reply = super::query(store, namespace, request).await.map_err(|error| match error {
-        SqlError::InvalidSql(message) if message.contains(REVISIONS_KEYWORD) => {
-            SqlError::Unsupported("pages of a query; upgrade nodes older than 0.1.3".to_owned())
-        }
-        other => other,
-    })?;
+    let reply =
+        super::query_with_comment(store, namespace, request).await.map_err(
+            |error| match error {
+                SqlError::InvalidSql(message) if message.contains(REVISIONS_KEYWORD) => {
+                    SqlError::Unsupported(
+                        "pages of a query; upgrade nodes older than 0.1.3".to_owned(),
+                    )
+                }
+                other => other,
+            },
+        )?;
     let offset = offset.saturating_add(reply.rows.len() as u64);
     let next = reply.truncated.then_some(SqlCursor { revisions, offset });
     Ok((reply, next))

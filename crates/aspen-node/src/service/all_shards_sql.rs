@@ -1,14 +1,17 @@
 //! SQL over all shards, which this node reads through its own client.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use aspen_client::txn::CrossShardStore;
 use aspen_client::{Client, ShardClient};
+use aspen_core::request::RequestError;
+use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
-    Consistency, GroupId, KeyRange, KeyValueStore, ReadError, Revision, ScanPage, ScanRequest,
-    ShardId, SqlError, SqlQuery, SqlReply, SqlRequest, WriteError,
+    Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, ReadError,
+    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlQuery, SqlReply,
+    SqlRequest, WriteError,
 };
 use aspen_layers::Namespace;
 use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
@@ -16,10 +19,35 @@ use aspen_sharding::ShardedStore;
 use aspen_storage::{QueriedShards, ShardedSql};
 use async_trait::async_trait;
 
-use super::layer_tables;
+use super::{Service, layer_tables};
 
 /// How often a query runs at most.
 const SQL_ATTEMPTS_MAX: usize = 5;
+
+/// Handles a [`SqlStatement`].
+pub(super) async fn statement(
+    service: &Service,
+    statement: SqlStatement,
+) -> Result<Result<Option<SqlPage>, SqlError>, RequestError> {
+    let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else {
+        return Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into());
+    };
+    let page = all_shards.run_statement(&statement).await;
+    if all_shards.is_stopping.load(Ordering::SeqCst) {
+        all_shards.sql.end_paused();
+    }
+    Ok(page.map_err(|error| {
+        let error = if statement.position.is_some() { expire_cursor(error) } else { error };
+        all_shards.retry_elsewhere_if_stopping(error)
+    }))
+}
+
+fn expire_cursor(error: SqlError) -> SqlError {
+    match error {
+        SqlError::Read(ReadError::Compacted { .. } | ReadError::Moved(_)) => SqlCursor::expired(),
+        other => other,
+    }
+}
 
 /// Answers SQL over all shards.
 pub(crate) struct AllShardsSql {
@@ -36,6 +64,7 @@ impl AllShardsSql {
     /// Must be called before the node closes its client.
     pub(crate) fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
+        self.sql.end_paused();
     }
 
     /// Replaces the final error of this node's closed client by one that the caller retries.
@@ -44,6 +73,61 @@ impl AllShardsSql {
             return ReadError::Unavailable("the node is stopping".to_owned()).into();
         }
         error
+    }
+
+    async fn run_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
+        // A simulation has no threads, and so only the views of one shard.
+        if cfg!(madsim) {
+            return Ok(None);
+        }
+        if statement.is_plain() && !self.sql.names_tables(statement.request.clone()).await? {
+            return Ok(None);
+        }
+        if let Some(page) = self.sql.resume(statement).await? {
+            return Ok(Some(page));
+        }
+        let namespace = Namespace::new(statement.namespace.clone())?;
+        let revisions = statement.position.as_ref().map(|position| position.revisions.clone());
+        let shards = self.shards(statement.group, revisions).await?;
+        let (names, is_whole) =
+            (ShardedSql::names_in(&statement.request.query), shards.only.is_none());
+        let page = self.sql.start(shards, statement, move |name, read| {
+            // Collections and typed tables span shards.
+            if is_whole { layer_tables::open(&namespace, name, &names, read) } else { Ok(None) }
+        });
+        page.await.map(Some)
+    }
+
+    /// Returns all shards or that of one `group`, at their newest state or at `revisions`.
+    async fn shards(
+        &self,
+        group: Option<GroupId>,
+        revisions: Option<Vec<Revision>>,
+    ) -> Result<Arc<ClientShards>, SqlError> {
+        if revisions.is_some() {
+            // The revisions may be from after a resize that the client has not seen yet.
+            self.client.scan(probe()).await?;
+        }
+        let one_of_several = match group {
+            Some(group) if !self.is_only_shard(group).await => Some(group),
+            _ => None,
+        };
+        let mut shards = ClientShards::new(self.client.sharded().await?);
+        if let Some(group) = one_of_several {
+            let has_group =
+                |id: &ShardId| shards.shard(*id).is_ok_and(|shard| shard.group() == group);
+            let found = shards.owners(&KeyRange::all()).into_iter().find(has_group);
+            let missing = || InvalidRequest::new(format!("group {group} is not a current shard"));
+            shards.only = Some(found.ok_or_else(missing)?);
+        }
+        if let Some(revisions) = revisions {
+            let owners = shards.owners(&KeyRange::all());
+            if owners.len() != revisions.len() {
+                return Err(SqlCursor::expired());
+            }
+            shards.revisions = Some(owners.into_iter().zip(revisions).collect());
+        }
+        Ok(Arc::new(shards))
     }
 
     /// Runs a query, and again if the number of shards changes meanwhile.
@@ -71,7 +155,7 @@ impl AllShardsSql {
 
     /// Runs a query again if it may have failed because it names a collection or a typed table.
     /// Those span shards, so a query of one `group` sees them only if that is the only shard.
-    /// A request for a page always fails at first, and is answered here.
+    /// An older client's request for a page always fails at first, and is answered here.
     pub(super) async fn retry_with_layers(
         &self,
         group: Option<GroupId>,
@@ -92,12 +176,7 @@ impl AllShardsSql {
             let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
             return self.run_on_layers(shards, namespace, request, error).await;
         };
-        self.run_at(revisions, namespace, request).await.map_err(|error| match error {
-            SqlError::Read(ReadError::Compacted { .. } | ReadError::Moved(_)) => {
-                SqlCursor::expired()
-            }
-            other => other,
-        })
+        self.run_at(revisions, namespace, request).await.map_err(expire_cursor)
     }
 
     /// Runs a query at a revision of each shard.
@@ -107,15 +186,7 @@ impl AllShardsSql {
         namespace: Namespace,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        // The revisions may be from after a resize that the client has not seen yet.
-        self.client.scan(probe()).await?;
-        let mut shards = ClientShards::new(self.client.sharded().await?);
-        let owners = shards.owners(&KeyRange::all());
-        if owners.len() != revisions.len() {
-            return Err(SqlCursor::expired());
-        }
-        shards.revisions = Some(owners.into_iter().zip(revisions).collect());
-        let shards = Arc::new(shards);
+        let shards = self.shards(None, Some(revisions)).await?;
         match self.sql.run(shards.clone(), request.clone()).await {
             Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) => {
                 self.run_on_layers(shards, namespace, request, error).await
@@ -131,9 +202,15 @@ impl AllShardsSql {
         request: SqlRequest,
         error: SqlError,
     ) -> Result<SqlReply, SqlError> {
+        let mut names = ShardedSql::names_in(&request.query);
+        if shards.revisions.is_some() {
+            // The next page may run on an older node. Without names no index is used, so both
+            // return the rows in the same order.
+            names.clear();
+        }
         self.sql
             .retry_with_tables(shards, request, error, move |name, read| {
-                layer_tables::open(&namespace, name, read)
+                layer_tables::open(&namespace, name, &names, read)
             })
             .await
     }
@@ -164,11 +241,18 @@ struct ClientShards {
     whole: CrossShardStore<ShardClient>,
     /// The state to read, if not the newest.
     revisions: Option<BTreeMap<ShardId, Revision>>,
+    /// The shard to read, if not all.
+    only: Option<ShardId>,
 }
 
 impl ClientShards {
     fn new(sharded: &ShardedStore<ShardClient>) -> Self {
-        Self { sharded: sharded.clone(), whole: CrossShardStore::over(sharded), revisions: None }
+        Self {
+            sharded: sharded.clone(),
+            whole: CrossShardStore::over(sharded),
+            revisions: None,
+            only: None,
+        }
     }
 
     fn shard(&self, shard: ShardId) -> Result<&ShardClient, ReadError> {
@@ -180,12 +264,23 @@ impl ClientShards {
 #[async_trait]
 impl QueriedShards for ClientShards {
     fn owners(&self, range: &KeyRange) -> Vec<ShardId> {
+        if let Some(only) = self.only {
+            return vec![only];
+        }
         self.whole.shards().map_or_else(|| vec![ShardId::new(0)], |shards| shards.owners(range))
     }
 
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
         if let Some(revisions) = &self.revisions {
             return Ok(revisions.clone());
+        }
+        if let Some(only) = self.only {
+            // Like every query of a shard, this waits for the transactions that hold locks in it.
+            return match self.shard(only)?.sql(SqlRequest::new("SELECT 1")).await {
+                Ok(reply) => Ok([(only, reply.revision)].into()),
+                Err(SqlError::Read(error)) => Err(error),
+                Err(error) => Err(ReadError::Unavailable(error.to_string())),
+            };
         }
         if let Some(shards) = self.whole.shards() {
             return shards.snapshot(range).await.map_err(WriteError::into_read_error);
@@ -197,6 +292,10 @@ impl QueriedShards for ClientShards {
 
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {
         self.shard(shard)?.scan(request).await
+    }
+
+    async fn read(&self, shard: ShardId, request: ReadRequest) -> Result<Vec<KeyValue>, ReadError> {
+        Ok(self.shard(shard)?.read(request).await?.values.into_iter().flatten().collect())
     }
 
     async fn sql(&self, shard: ShardId, request: SqlRequest) -> Result<SqlReply, SqlError> {

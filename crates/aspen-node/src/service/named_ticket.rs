@@ -148,7 +148,7 @@ impl RequestHandler for NamedTicket {
             .as_mut()
             .map_or(Ok(()), |it| it.add_read(None))
             .map_err(ReadError::Overloaded)?;
-        requests::dispatch(&self.service.core, Some(self), self.tagged(caller), request).await
+        requests::dispatch(&self.service, Some(self), self.tagged(caller), request).await
     }
 
     async fn join(&self, _: JoinRequest) -> JoinReply {

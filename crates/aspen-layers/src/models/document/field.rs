@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::{Number, Value};
 
 use super::DocumentError;
+use crate::models::document_layout::{float_tuple, integer_tuple};
 use crate::query::{Interval, Test};
 use crate::tuple::{Element, Tuple};
 
@@ -258,20 +259,6 @@ fn number_tuple(number: &Number) -> Tuple {
         Some(integer) => integer_tuple(integer),
         None => float_tuple(number.as_f64().unwrap_or_default()),
     }
-}
-
-fn integer_tuple(integer: i128) -> Tuple {
-    let nearest = integer as f64;
-    let floor = if nearest as i128 > integer { nearest.next_down() } else { nearest };
-    match integer - floor as i128 {
-        0 => Tuple::new().with(floor),
-        above => Tuple::new().with(floor).with(above),
-    }
-}
-
-fn float_tuple(float: f64) -> Tuple {
-    // -0.0 and 0.0 are equal.
-    Tuple::new().with(if float == 0.0 { 0.0 } else { float })
 }
 
 #[cfg(test)]

@@ -71,17 +71,26 @@ impl Default for QueryPermits {
 impl QueryPermits {
     /// Runs a query in its turn and within its time limit. Its thread keeps the permit for as long
     /// as it is busy.
-    async fn run<F: Future<Output = Result<SqlReply, SqlError>>>(
+    async fn run<T, F: Future<Output = Result<T, SqlError>>>(
         &self,
         limit_ms: u64,
         query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
-    ) -> Result<SqlReply, SqlError> {
+    ) -> Result<T, SqlError> {
+        // However this future ends, the query does not outlive it for long.
+        let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));
+        self.run_until(stop, query).await
+    }
+
+    /// Like [`QueryPermits::run`], with a signal that may outlive the call.
+    async fn run_until<T, F: Future<Output = Result<T, SqlError>>>(
+        &self,
+        stop: StopSignal,
+        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
+    ) -> Result<T, SqlError> {
         let _waiting = self.waiting.try_acquire().map_err(|_| {
             let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
             ReadError::Overloaded(format!("{limit} SQL queries are already running or waiting"))
         })?;
-        // However this future ends, the query does not outlive it for long.
-        let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));
         let late = stop.clone();
         let answer = async {
             let permit = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
@@ -89,16 +98,16 @@ impl QueryPermits {
         };
         match select(pin!(answer), pin!(late.passed_for(SQL_GRACE))).await {
             Either::Left((answer, _)) => answer,
-            Either::Right(_) => Err(SqlError::TimedOut { limit_ms }),
+            Either::Right(_) => Err(late.error()),
         }
     }
 
     /// Runs a query on a thread of its own.
-    async fn run_blocking(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         limit_ms: u64,
-        query: impl FnOnce(&StopSignal) -> Result<SqlReply, SqlError> + Send + 'static,
-    ) -> Result<SqlReply, SqlError> {
+        query: impl FnOnce(&StopSignal) -> Result<T, SqlError> + Send + 'static,
+    ) -> Result<T, SqlError> {
         let run = |permit: OwnedSemaphorePermit, stop: StopSignal| async move {
             let work = move || {
                 let _permit = permit;

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use aspen_core::{
-    KEY_BYTES_MAX, ReadError, Revision, SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SqlError, SqlReply,
-    SqlRequest, SqlRow, SqlRows, SqlValue, VALUE_BYTES_MAX,
+    KEY_BYTES_MAX, ReadError, Revision, SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SqlError,
+    SqlParameters, SqlReply, SqlRequest, SqlRow, SqlRows, SqlValue, VALUE_BYTES_MAX,
 };
 use bytes::Bytes;
 use rusqlite::config::DbConfig;
@@ -80,44 +80,91 @@ fn run_once(
 
 /// Runs a query on a connection that has all its tables.
 pub(super) fn answer(
-    mut connection: Connection,
+    connection: Connection,
     views: Views,
     request: &SqlRequest,
     revision: Revision,
     stop: &StopSignal,
 ) -> Result<SqlReply, SqlError> {
+    let parameters = SqlParameters::default();
+    with_rows((connection, views), &request.query, &parameters, stop, |columns, next| {
+        let mut rows = SqlRows::new(revision, columns, request.rows_max)?;
+        while let Some(row) = next()? {
+            if !rows.has_room() {
+                rows.truncate();
+                break;
+            }
+            rows.push(row)?;
+        }
+        Ok(rows.finish())
+    })
+}
+
+/// Computes the next row of a result.
+pub(super) type NextRow<'a> = &'a mut dyn FnMut() -> Result<Option<SqlRow>, SqlError>;
+
+/// Starts a query, and passes the names of its columns and its rows to `consume`.
+pub(super) fn with_rows<T>(
+    (mut connection, views): (Connection, Views),
+    query: &str,
+    parameters: &SqlParameters,
+    stop: &StopSignal,
+    consume: impl FnOnce(Vec<String>, NextRow<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     let refused = Refused::default();
     guard(&mut connection, views, &refused, stop).map_err(store_error)?;
     let failed = |error| query_error(error, &refused, stop);
-    let mut statement = connection.prepare(&request.query).map_err(failed)?;
-    let mut rows = begin_answer(&statement, revision, request.rows_max)?;
-    let columns = statement.column_count();
-    let mut found = statement.raw_query();
-    while let Some(row) = found.next().map_err(failed)? {
-        if !rows.has_room() {
-            rows.truncate();
-            break;
-        }
-        rows.push(values(row, columns).map_err(failed)?)?;
+    let mut statement = connection.prepare(query).map_err(failed)?;
+    let names = column_names(&statement)?;
+    for (number, value) in (1_usize..).zip(bound_values(&statement, parameters)?) {
+        statement.raw_bind_parameter(number, value_ref(value)).map_err(failed)?;
     }
-    Ok(rows.finish())
+    let columns = names.len();
+    let mut found = statement.raw_query();
+    consume(names, &mut || {
+        found.next().map_err(failed)?.map(|row| values(row, columns)).transpose().map_err(failed)
+    })
 }
 
-/// Returns the first table that a query names and the connection lacks. Does not run the query.
-pub(super) fn missing_table(
-    mut connection: Connection,
-    views: Views,
-    query: &str,
-    stop: &StopSignal,
-) -> rusqlite::Result<Option<String>> {
-    // Some pragmas take effect when they are prepared.
-    guard(&mut connection, views, &Refused::default(), stop)?;
-    Ok(match connection.prepare(query) {
-        Err(Error::SqliteFailure(_, Some(msg)) | Error::SqlInputError { msg, .. }) => {
-            msg.strip_prefix("no such table: ").map(str::to_owned)
+/// SQLite's reason for not compiling a query.
+#[derive(PartialEq, Eq)]
+pub(super) struct CompileError {
+    message: String,
+    offset: i32,
+}
+
+impl CompileError {
+    /// Compiles a query without running it.
+    pub(super) fn of(
+        (mut connection, views): (Connection, Views),
+        query: &str,
+        stop: &StopSignal,
+    ) -> Result<Option<Self>, SqlError> {
+        if stop.is_due() {
+            return Err(stop.error());
         }
-        _ => None,
-    })
+        // Some pragmas take effect when they are prepared.
+        guard(&mut connection, views, &Refused::default(), stop).map_err(store_error)?;
+        Ok(match connection.prepare(query) {
+            Err(Error::SqliteFailure(_, Some(message))) => Some(Self { message, offset: 0 }),
+            Err(Error::SqlInputError { msg, offset, .. }) => Some(Self { message: msg, offset }),
+            _ => None,
+        })
+    }
+
+    pub(super) fn missing_table(&self) -> Option<&str> {
+        self.message.strip_prefix("no such table: ")
+    }
+
+    /// Returns the name, which may follow a table's name and a dot.
+    pub(super) fn missing_column(&self) -> Option<&str> {
+        if let Some(rest) = self.message.strip_prefix("cannot join using column ") {
+            return Some(rest.rsplit_once(" - ")?.0);
+        }
+        let name = self.message.strip_prefix("no such column: ")?;
+        let quoted = name.strip_prefix('"').and_then(|rest| rest.rsplit_once("\" - "));
+        Some(quoted.map_or(name, |(name, _)| name))
+    }
 }
 
 /// A connection that cannot write, with the views and nothing else of its own.
@@ -169,11 +216,7 @@ fn begin(connection: &Connection) -> rusqlite::Result<Revision> {
     connection.query_row(select, [], |row| row.get(0)).map(revision_out)
 }
 
-fn begin_answer(
-    statement: &Statement<'_>,
-    revision: Revision,
-    rows_max: u32,
-) -> Result<SqlRows, SqlError> {
+fn column_names(statement: &Statement<'_>) -> Result<Vec<String>, SqlError> {
     let columns: Vec<String> = statement.column_names().map(ToOwned::to_owned).collect();
     if !statement.readonly() {
         return Err(SqlError::NotAllowed("writing; SQL is read-only".to_owned()));
@@ -181,11 +224,30 @@ fn begin_answer(
     if columns.is_empty() {
         return Err(SqlError::InvalidSql("expected a SELECT statement".to_owned()));
     }
-    if statement.parameter_count() > 0 {
-        let detail = "parameters (?, :name) are not supported; write the values into the query";
-        return Err(SqlError::InvalidSql(detail.to_owned()));
+    Ok(columns)
+}
+
+/// Returns the value of each placeholder. SQLite itself would take a missing one for `NULL`.
+fn bound_values<'a>(
+    statement: &Statement<'_>,
+    parameters: &'a SqlParameters,
+) -> Result<Vec<&'a SqlValue>, SqlError> {
+    let (wanted, given) = (statement.parameter_count(), parameters.len());
+    if matches!(parameters, SqlParameters::Positional(_)) && wanted != given {
+        return Err(SqlError::InvalidSql(format!(
+            "wrong number of parameters: the query takes {wanted}, but got {given}"
+        )));
     }
-    SqlRows::new(revision, columns, rows_max)
+    let value = |number| {
+        let placeholder = statement.parameter_name(number).unwrap_or("?");
+        parameters.get(number, placeholder).ok_or_else(|| {
+            SqlError::InvalidSql(format!(
+                "no value for {placeholder}; pass parameters by position for ?, or by name for \
+                 :name"
+            ))
+        })
+    };
+    (1..=wanted).map(value).collect()
 }
 
 fn values(row: &Row<'_>, columns: usize) -> rusqlite::Result<SqlRow> {
@@ -203,5 +265,15 @@ pub(super) fn value(value: ValueRef<'_>) -> SqlValue {
             Ok(text) => SqlValue::Text(text.to_owned()),
             Err(_) => SqlValue::Blob(Bytes::copy_from_slice(bytes)),
         },
+    }
+}
+
+pub(super) fn value_ref(value: &SqlValue) -> ValueRef<'_> {
+    match value {
+        SqlValue::Null => ValueRef::Null,
+        SqlValue::Integer(integer) => ValueRef::Integer(*integer),
+        SqlValue::Real(real) => ValueRef::Real(*real),
+        SqlValue::Text(text) => ValueRef::Text(text.as_bytes()),
+        SqlValue::Blob(bytes) => ValueRef::Blob(bytes),
     }
 }

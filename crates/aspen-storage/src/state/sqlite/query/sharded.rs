@@ -18,14 +18,19 @@ mod rows;
 mod session;
 mod shard_name;
 mod shard_sql;
+mod statement;
+mod streaming;
 mod table;
+mod text;
 mod wanted;
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use aspen_core::{
-    KeyRange, ReadError, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlReply, SqlRequest,
+    KeyRange, KeyValue, ReadError, ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError,
+    SqlReply, SqlRequest,
 };
 use async_trait::async_trait;
 use rusqlite::{Connection, OpenFlags};
@@ -34,6 +39,7 @@ pub use self::named::{NamedTable, ReadSnapshot};
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use self::shard_name::ShardName;
+use self::streaming::PausedQueries;
 use super::QueryPermits;
 use super::errors::store_error;
 use super::run::{answer, configure};
@@ -61,6 +67,19 @@ pub trait QueriedShards: Send + Sync + 'static {
     /// As every read.
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError>;
 
+    /// Reads some keys of one shard, and returns those that exist.
+    ///
+    /// # Errors
+    /// As every read.
+    async fn read(&self, shard: ShardId, request: ReadRequest) -> Result<Vec<KeyValue>, ReadError> {
+        let (mut entries, consistency) = (Vec::new(), request.consistency);
+        for key in &request.keys {
+            let scan = ScanRequest { consistency, ..ScanRequest::new(KeyRange::single(key)) };
+            entries.extend(self.scan(shard, scan).await?.entries);
+        }
+        Ok(entries)
+    }
+
     /// Asks one shard by SQL.
     ///
     /// # Errors
@@ -72,6 +91,9 @@ pub trait QueriedShards: Send + Sync + 'static {
 #[derive(Debug, Default)]
 pub struct ShardedSql {
     permits: QueryPermits,
+    /// For queries that are only compiled, which must not wait for those that run.
+    compiling: QueryPermits,
+    paused: AssertUnwindSafe<PausedQueries>,
 }
 
 impl ShardedSql {
@@ -85,13 +107,10 @@ impl ShardedSql {
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
         request.validate()?;
-        if cfg!(madsim) {
-            let detail = "cross-shard SQL needs a thread, which is not available in a simulation";
-            return Err(SqlError::Unsupported(detail.to_owned()));
-        }
+        require_threads()?;
         let limit_ms = request.timeout_ms;
         let work = move |stop: &StopSignal| {
-            run(&shards, &request, stop, Scope::FirstRange, &|session, has_shard_column| {
+            run(&shards, &request, stop, Scope::FirstRange, |session, has_shard_column| {
                 run_once(session, has_shard_column, &request, stop)
             })
         };
@@ -118,7 +137,7 @@ impl ShardedSql {
         }
         let limit_ms = request.timeout_ms;
         let work = move |stop: &StopSignal| {
-            run(&shards, &request, stop, Scope::AllKeys, &|session, has_shard_column| {
+            run(&shards, &request, stop, Scope::AllKeys, |session, has_shard_column| {
                 named::run_once(session, has_shard_column, &request, &open)?
                     .ok_or_else(|| error.clone())
             })
@@ -127,13 +146,21 @@ impl ShardedSql {
     }
 }
 
-fn run(
+fn require_threads() -> Result<(), SqlError> {
+    if cfg!(madsim) {
+        let detail = "cross-shard SQL needs a thread, which is not available in a simulation";
+        return Err(SqlError::Unsupported(detail.to_owned()));
+    }
+    Ok(())
+}
+
+fn run<T>(
     shards: &Arc<dyn QueriedShards>,
     request: &SqlRequest,
     stop: &StopSignal,
     mut scope: Scope,
-    attempt: &impl Fn(&Arc<QuerySession>, bool) -> Result<SqlReply, SqlError>,
-) -> Result<SqlReply, SqlError> {
+    mut attempt: impl FnMut(&Arc<QuerySession>, bool) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     let mut pushdown = Pushdown::of(&request.query);
     let mut has_shard_column = ShardName::in_query(&request.query) != ShardName::AliasOrColumn;
     let mut overtaken = 0;

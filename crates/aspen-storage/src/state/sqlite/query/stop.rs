@@ -42,6 +42,18 @@ impl StopSignal {
         self.deadline.lock().saturating_duration_since(runtime::now())
     }
 
+    /// Sets the time that is left. Returns false if it has already run out, because the query's
+    /// tasks may have ended by then.
+    pub(super) fn renew(&self, time: Duration) -> bool {
+        let mut deadline = self.deadline.lock();
+        let now = runtime::now();
+        let is_running = now < *deadline;
+        if is_running {
+            *deadline = now + time;
+        }
+        is_running
+    }
+
     /// Does something whose time, up to `at_most`, does not count.
     pub(super) fn uncounted<T>(&self, at_most: Duration, work: impl FnOnce() -> T) -> T {
         let remaining = self.remaining();
@@ -54,7 +66,12 @@ impl StopSignal {
     /// Runs a future to its end, or until the query must end: then there is no result.
     pub(super) async fn unless_due<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut caller = self.caller.clone();
-        let due = runtime::timeout(self.remaining(), caller.changed());
+        let due = async {
+            // The deadline may move meanwhile.
+            while runtime::timeout(self.remaining(), caller.changed()).await.is_err()
+                && !self.is_due()
+            {}
+        };
         match select(pin!(due), pin!(work)).await {
             Either::Left(_) => None,
             Either::Right((result, _)) => Some(result),

@@ -3,26 +3,37 @@
 //! SQLite reports the names that it cannot resolve, so no SQL is parsed here.
 
 mod cursor;
+mod index_search;
 mod join_index;
+mod keyed_rows;
+mod open_table;
+mod plan;
+mod resolve;
 mod table;
+mod warnings;
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use aspen_core::{
-    Consistency, InvalidRequest, Key, KeyRange, KeyValue, ReadError, Revision, ScanRequest,
-    SqlError, SqlReply, SqlRequest, SqlValue,
+    Consistency, Key, KeyRange, KeyValue, ScanRequest, SqlError, SqlParameters, SqlReply,
+    SqlRequest, SqlValue,
 };
 use futures_util::future::try_join_all;
 
-use self::table::OpenTable;
-use super::super::errors::store_error;
-use super::super::run::{answer, missing_table};
+pub(super) use self::resolve::NamedTables;
+use super::super::run::answer;
 use super::pages::READ_AHEAD_BYTES;
 use super::session::{Failure, QuerySession};
 use super::shard_sql::in_shard;
+use super::text::QueryText;
 
-/// The most named tables in one query. The query is prepared once more for each.
-const SQL_NAMED_TABLES_MAX: usize = 32;
+/// Finds the table that has a name.
+pub(super) type OpenNamed<'a> =
+    &'a dyn Fn(&str, ReadSnapshot<'_>) -> Result<Option<Box<dyn NamedTable>>, SqlError>;
+
+/// The values between two bounds, in SQLite's order: numbers sort before text.
+type ValueRange = (Bound<SqlValue>, Bound<SqlValue>);
 
 /// A blocking read of the first entries of a range in the query's snapshot, up to a limit. It
 /// returns fewer if they are large.
@@ -48,6 +59,45 @@ pub trait NamedTable: Send + Sync {
     /// # Errors
     /// If a read fails, or the entry is not a row.
     fn row(&self, entry: &KeyValue, read: ReadSnapshot<'_>) -> Result<Vec<SqlValue>, SqlError>;
+
+    /// Like [`NamedTable::row`], but also adds the fields that have no column to `unlisted`.
+    ///
+    /// # Errors
+    /// As [`NamedTable::row`].
+    fn row_with_unlisted(
+        &self,
+        entry: &KeyValue,
+        read: ReadSnapshot<'_>,
+        _unlisted: &mut Vec<(String, SqlValue)>,
+    ) -> Result<Vec<SqlValue>, SqlError> {
+        self.row(entry, read)
+    }
+
+    /// Returns whether the columns come from only some rows, so that others may have more fields.
+    fn is_sampled(&self) -> bool {
+        false
+    }
+
+    /// Returns the warnings about the table and the rows that were decoded so far.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the name and the leading columns of each index.
+    fn indexes(&self) -> Vec<(String, Vec<usize>)> {
+        Vec::new()
+    }
+
+    /// Returns ranges of an index that include the entry of every row whose leading columns are
+    /// each within one of their `values`, or `None` if the index cannot find them.
+    fn index_ranges(&self, _index: usize, _values: &[Vec<ValueRange>]) -> Option<Vec<KeyRange>> {
+        None
+    }
+
+    /// Returns the key of the row that an entry of an index refers to, unless it is malformed.
+    fn indexed_key(&self, _index: usize, _entry: &KeyValue) -> Option<Key> {
+        None
+    }
 }
 
 /// Runs a query, unless `open` finds none of its tables.
@@ -55,42 +105,20 @@ pub(super) fn run_once(
     session: &Arc<QuerySession>,
     has_shard_column: bool,
     request: &SqlRequest,
-    open: &impl Fn(&str, ReadSnapshot<'_>) -> Result<Option<Box<dyn NamedTable>>, SqlError>,
+    open: OpenNamed<'_>,
 ) -> Result<Option<SqlReply>, SqlError> {
-    let connect = |tables: &[Arc<OpenTable>]| {
-        let (connection, mut views) = super::open(session, has_shard_column)?;
-        table::register(&connection, &mut views, tables)?;
-        Ok((connection, views))
-    };
-    let mut tables: Vec<Arc<OpenTable>> = Vec::new();
-    loop {
-        let (connection, views) = connect(&tables).map_err(store_error)?;
-        let missing =
-            missing_table(connection, views, &request.query, &session.stop).map_err(store_error)?;
-        let Some(name) = missing.filter(|name| tables.iter().all(|table| table.name != *name))
-        else {
-            break;
-        };
-        let Some(rows) = open(&name, &|range, limit| read(session, range, limit))? else { break };
-        tables.push(OpenTable::new(name, rows, session.clone()));
-        InvalidRequest::check_limit("SQL_NAMED_TABLES_MAX", SQL_NAMED_TABLES_MAX, tables.len())?;
-    }
-    if tables.is_empty() {
+    let text = QueryText::new(&request.query, &SqlParameters::default());
+    let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
+    tables.resolve(open, &[])?;
+    if tables.list.is_empty() {
         return Ok(None);
     }
-    let revision = match session.revisions(&KeyRange::all()).as_deref() {
-        Ok([(_, only)]) => *only,
-        _ => Revision::OF_SEVERAL_SHARDS,
-    };
-    let (connection, views) = connect(&tables).map_err(store_error)?;
-    answer(connection, views, request, revision, &session.stop).map(Some)
+    let (connection, views) = tables.connect()?;
+    answer(connection, views, request, session.reply_revision()?, &session.stop).map(Some)
 }
 
 fn read(session: &QuerySession, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>, SqlError> {
-    first_entries(session, range, limit).map_err(|failure| {
-        // The recorded failure replaces this error, or restarts the query.
-        ReadError::Unavailable(session.fail(failure).to_string()).into()
-    })
+    first_entries(session, range, limit).map_err(|failure| session.abort(failure))
 }
 
 fn first_entries(

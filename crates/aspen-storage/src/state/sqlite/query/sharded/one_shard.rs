@@ -85,6 +85,12 @@ impl ShardedSql {
     }
 }
 
+/// Returns an empty shard, for a query that is only compiled.
+pub(super) fn empty() -> Arc<dyn QueriedShards> {
+    let (source, revision) = (Source::Memory(MemoryStore::new()), Mutex::new(Revision::ZERO));
+    Arc::new(OneShard { shard: ShardId::new(0), source, revision })
+}
+
 enum Source {
     /// A state machine, and the revision to read if not the newest.
     State(Arc<dyn StateMachine>, Option<Revision>),

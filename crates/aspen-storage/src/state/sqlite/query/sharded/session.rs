@@ -152,6 +152,26 @@ impl QuerySession {
         rusqlite::Error::ModuleError("the shards have not responded".to_owned())
     }
 
+    /// Like [`QuerySession::fail`], outside SQLite. The recorded failure replaces the returned
+    /// error, or restarts the query.
+    pub(super) fn abort(&self, failure: Failure) -> SqlError {
+        ReadError::Unavailable(self.fail(failure).to_string()).into()
+    }
+
+    /// Returns the revision of every shard, which fixes a snapshot of all keys.
+    pub(super) fn all_revisions(&self) -> Result<Vec<Revision>, SqlError> {
+        let owners = self.revisions(&KeyRange::all()).map_err(|failure| self.abort(failure))?;
+        Ok(owners.into_iter().map(|(_, revision)| revision).collect())
+    }
+
+    /// Returns the revision that a reply names.
+    pub(super) fn reply_revision(&self) -> Result<Revision, SqlError> {
+        if self.shards.owners(&KeyRange::all()).len() > 1 {
+            return Ok(Revision::OF_SEVERAL_SHARDS);
+        }
+        Ok(self.all_revisions()?.pop().unwrap_or(Revision::OF_SEVERAL_SHARDS))
+    }
+
     /// The first failure.
     pub(super) fn take_failure(&self) -> Option<Failure> {
         self.failure.lock().take()

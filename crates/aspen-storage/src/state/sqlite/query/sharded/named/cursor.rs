@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ffi::{CStr, c_int};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlValue};
 use rusqlite::Error;
@@ -13,31 +14,35 @@ use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::super::cursor::ShardCursor;
 use super::super::plan::{FORWARD, Table};
+use super::super::text::type_flags;
 use super::super::wanted::Wanted;
+use super::index_search;
 use super::join_index::{JoinHash, JoinIndex};
-use super::table::OpenTable;
-use crate::state::sqlite::query::run;
+use super::keyed_rows::KeyedRows;
+use super::open_table::OpenTable;
+use super::plan::{SearchTerm, TermOperator};
+use crate::state::sqlite::query::run::{self, value_ref};
 
-/// The plan for `IN` on the id. Other plans are the number of a column.
-pub(super) const ID_LIST: c_int = -1;
-
-/// The most ids of an `IN` that are looked up. For more, the table is scanned.
-const ID_LOOKUPS_MAX: usize = 10_000;
+/// The most values of an `IN` that are looked up, and their size. For more, the table is scanned.
+const IN_LOOKUPS_MAX: usize = 10_000;
+const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 #[repr(C)]
 pub(super) struct NamedCursor {
     base: sqlite3_vtab_cursor,
     table: Arc<OpenTable>,
     search: NamedSearch,
+    has_searched: bool,
     entry: Option<KeyValue>,
     /// Empty until a column of the entry is read.
     row: RefCell<Vec<SqlValue>>,
 }
 
-enum NamedSearch {
+pub(super) enum NamedSearch {
     /// The current range, and those after it.
     Ranges(Box<ShardCursor>, std::vec::IntoIter<KeyRange>),
     Indexed(Arc<JoinIndex>, JoinHash, i64),
+    Keys(KeyedRows),
 }
 
 impl NamedSearch {
@@ -48,46 +53,57 @@ impl NamedSearch {
         )
     }
 
-    fn all(table: &OpenTable) -> Self {
+    pub(super) fn all(table: &OpenTable) -> Self {
         Self::ranges(table, table.rows.ranges())
     }
 
-    fn id_list(table: &OpenTable, values: &Filters<'_>) -> rusqlite::Result<Self> {
-        let (mut ids, mut keys) = (values.in_values(0)?, BTreeSet::new());
-        while let Some(id) = ids.next()?.map(ValueRef::from) {
-            match exact_key(table, id) {
-                Some(key) if keys.len() < ID_LOOKUPS_MAX => keys.insert(key),
-                None if id == ValueRef::Null => continue,
-                _ => return Ok(Self::all(table)),
-            };
+    /// Finds the rows that may match: by their ids, in a stored index, in a hash index, or by a
+    /// scan.
+    fn matching(
+        table: &OpenTable,
+        terms: &[SearchTerm],
+        arguments: &Filters<'_>,
+        is_repeated: bool,
+    ) -> rusqlite::Result<Self> {
+        let is_lookup = |term: &SearchTerm| term.operator == TermOperator::Lookup;
+        let lookups = terms.iter().zip(arguments.iter()).filter(|(term, _)| is_lookup(term));
+        let (columns, looked_up): (Vec<usize>, Vec<ValueRef<'_>>) =
+            lookups.map(|(term, value)| (term.column, value)).unzip();
+        if let Some(values) = term_values(terms, arguments)? {
+            if values.iter().any(Vec::is_empty) {
+                return Ok(Self::ranges(table, Vec::new()));
+            }
+            if let ([term], [ids]) = (terms, &values[..])
+                && table.rows.is_id(term.column)
+                && let Some(keys) = exact_keys(table, ids)
+            {
+                return Ok(Self::ranges(table, keys.iter().map(KeyRange::single).collect()));
+            }
+            // In a join, an index on other columns would find the same rows every time.
+            let required = if is_repeated { &columns[..] } else { &[] };
+            let found = index_search::search(table, terms, &values, required);
+            if let Some(keys) = found.map_err(|failure| table.session.fail(failure))? {
+                return Ok(Self::Keys(KeyedRows::new(table.session.clone(), keys)));
+            }
         }
-        Ok(Self::ranges(table, keys.iter().map(KeyRange::single).collect()))
-    }
-
-    /// Finds the rows whose column may equal a value.
-    fn equal(table: &OpenTable, column: usize, value: ValueRef<'_>) -> rusqlite::Result<Self> {
-        if value == ValueRef::Null {
-            return Ok(Self::ranges(table, Vec::new()));
-        }
-        if table.rows.is_id(column)
-            && let Some(key) = exact_key(table, value)
-        {
-            return Ok(Self::ranges(table, vec![KeyRange::single(&key)]));
+        if columns.is_empty() {
+            return Ok(Self::all(table));
         }
         let mut searched = table.searched.lock();
-        let index = match searched.get_mut(&column) {
+        let index = match searched.get_mut(&columns) {
             Some(Some(index)) => index,
-            Some(unindexed) => unindexed.insert(Arc::new(build_index(table, column)?)),
+            Some(unindexed) => unindexed.insert(Arc::new(build_index(table, &columns)?)),
             None => {
-                searched.insert(column, None);
+                searched.insert(columns, None);
                 return Ok(Self::all(table));
             }
         };
-        Ok(Self::Indexed(index.clone(), JoinHash::of(value), 0))
+        Ok(Self::Indexed(index.clone(), JoinHash::of(looked_up.into_iter()), 0))
     }
 
-    fn next(&mut self) -> rusqlite::Result<Option<KeyValue>> {
+    pub(super) fn next(&mut self) -> rusqlite::Result<Option<KeyValue>> {
         match self {
+            Self::Keys(rows) => rows.next().map_err(|failure| rows.session.fail(failure)),
             Self::Indexed(index, hash, position) => index.next(*hash, position),
             Self::Ranges(cursor, ranges) => {
                 while cursor.eof()
@@ -104,28 +120,52 @@ impl NamedSearch {
     }
 }
 
-fn exact_key(table: &OpenTable, id: ValueRef<'_>) -> Option<Key> {
-    let pushdown = table.session.pushdown;
-    let is_exact = !pushdown.has_numeric_affinity || pushdown.is_exact_lookup(id);
-    is_exact.then(|| table.rows.key(&run::value(id)))?
+/// Returns the values of each term except `NULL`, or `None` if a list is too long.
+fn term_values(
+    terms: &[SearchTerm],
+    arguments: &Filters<'_>,
+) -> rusqlite::Result<Option<Vec<Vec<SqlValue>>>> {
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    for (place, (term, argument)) in terms.iter().zip(arguments.iter()).enumerate() {
+        let mut values = Vec::new();
+        if term.operator == TermOperator::In {
+            let mut list = arguments.in_values(place)?;
+            while let Some(value) = list.next()?.map(ValueRef::from).map(run::value) {
+                bytes += value.len_bytes();
+                if values.len() == IN_LOOKUPS_MAX || bytes > IN_LOOKUP_BYTES_MAX {
+                    return Ok(None);
+                }
+                values.push(value);
+            }
+        } else {
+            values.push(run::value(argument));
+        }
+        values.retain(|value| *value != SqlValue::Null);
+        all.push(values);
+    }
+    Ok(Some(all))
 }
 
-fn build_index(table: &OpenTable, column: usize) -> rusqlite::Result<JoinIndex> {
+fn exact_keys(table: &OpenTable, ids: &[SqlValue]) -> Option<BTreeSet<Key>> {
+    let pushdown = table.session.pushdown;
+    let key = |id: &SqlValue| {
+        let is_exact = !pushdown.has_numeric_affinity || pushdown.is_exact_lookup(value_ref(id));
+        is_exact.then(|| table.rows.key(id))?
+    };
+    ids.iter().map(key).collect()
+}
+
+fn build_index(table: &OpenTable, columns: &[usize]) -> rusqlite::Result<JoinIndex> {
     let mut all = NamedSearch::all(table);
     JoinIndex::build(|| {
         let Some(entry) = all.next()? else { return Ok(None) };
-        Ok(Some((JoinHash::of(value_ref(table.decode(&entry)?.get(column))), entry)))
+        let row = table.decode(&entry)?;
+        Ok(Some((JoinHash::of(columns.iter().map(|column| cell(&row, *column))), entry)))
     })
 }
 
-fn value_ref(value: Option<&SqlValue>) -> ValueRef<'_> {
-    match value {
-        None | Some(SqlValue::Null) => ValueRef::Null,
-        Some(SqlValue::Integer(integer)) => ValueRef::Integer(*integer),
-        Some(SqlValue::Real(real)) => ValueRef::Real(*real),
-        Some(SqlValue::Text(text)) => ValueRef::Text(text.as_bytes()),
-        Some(SqlValue::Blob(bytes)) => ValueRef::Blob(bytes),
-    }
+fn cell(row: &[SqlValue], column: usize) -> ValueRef<'_> {
+    row.get(column).map_or(ValueRef::Null, value_ref)
 }
 
 impl NamedCursor {
@@ -135,6 +175,7 @@ impl NamedCursor {
             base: sqlite3_vtab_cursor::default(),
             table,
             search,
+            has_searched: false,
             entry: None,
             row: RefCell::default(),
         }
@@ -146,15 +187,13 @@ impl NamedCursor {
 unsafe impl VTabCursor for NamedCursor {
     fn filter(
         &mut self,
-        column: c_int,
-        _: Option<&CStr>,
-        values: &Filters<'_>,
+        _: c_int,
+        plan: Option<&CStr>,
+        arguments: &Filters<'_>,
     ) -> rusqlite::Result<()> {
-        self.search = match (usize::try_from(column), values.iter().next()) {
-            _ if column == ID_LIST => NamedSearch::id_list(&self.table, values)?,
-            (Ok(column), Some(value)) => NamedSearch::equal(&self.table, column, value)?,
-            _ => NamedSearch::all(&self.table),
-        };
+        let terms = SearchTerm::parse(&plan.unwrap_or_default().to_string_lossy());
+        self.search = NamedSearch::matching(&self.table, &terms, arguments, self.has_searched)?;
+        self.has_searched = true;
         self.next()
     }
 
@@ -177,7 +216,11 @@ unsafe impl VTabCursor for NamedCursor {
         if row.is_empty() {
             *row = self.table.decode(entry)?;
         }
-        context.set_result(value_ref(row.get(column)))
+        let value = cell(&row, column);
+        if let Some(types) = self.table.types.get(column) {
+            types.fetch_or(type_flags(value), Ordering::Relaxed);
+        }
+        context.set_result(value)
     }
 
     fn rowid(&self) -> rusqlite::Result<i64> {

@@ -3,7 +3,7 @@
 //! SQLite builds no automatic indexes on virtual tables, so it would read the whole inner table for
 //! each outer row. The index is a temporary database, which spills to disk.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use aspen_core::{KeyValue, codec};
 use parking_lot::Mutex;
@@ -19,14 +19,17 @@ pub(super) struct JoinIndex(Mutex<Connection>);
 pub(super) struct JoinHash(i64);
 
 impl JoinHash {
-    pub(super) fn of(value: ValueRef<'_>) -> Self {
-        let bits = match Number::of(value) {
-            Some(Number::Integer(integer)) => (integer as f64).to_bits(),
-            // The addition turns -0 into 0.
-            Some(Number::Real(real)) => (real + 0.0).to_bits(),
-            None => BuildHasherDefault::<DefaultHasher>::default().hash_one(value.as_bytes().ok()),
-        };
-        Self(bits.cast_signed())
+    pub(super) fn of<'a>(values: impl Iterator<Item = ValueRef<'a>>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        for value in values {
+            match Number::of(value) {
+                Some(Number::Integer(integer)) => hasher.write_u64((integer as f64).to_bits()),
+                // The addition turns -0 into 0.
+                Some(Number::Real(real)) => hasher.write_u64((real + 0.0).to_bits()),
+                None => value.as_bytes().ok().hash(&mut hasher),
+            }
+        }
+        Self(hasher.finish().cast_signed())
     }
 }
 

@@ -1,47 +1,19 @@
-//! Declares named tables to SQLite, and plans their reads.
+//! Declares named tables to SQLite.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use aspen_core::{KeyValue, SqlValue};
-use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
-use rusqlite::vtab::{IndexConstraintOp, IndexInfo, Module, VTab, VTabConnection, sqlite3_vtab};
+use rusqlite::vtab::{IndexInfo, Module, VTab, VTabConnection, sqlite3_vtab};
 use rusqlite::{Connection, Error};
 
-use super::super::session::QuerySession;
-use super::cursor::{ID_LIST, NamedCursor};
-use super::join_index::JoinIndex;
-use super::{NamedTable, read};
+use super::cursor::NamedCursor;
+use super::open_table::OpenTable;
+use super::plan;
 use crate::state::sqlite::query::views::Views;
-
-/// The state that all cursors of a table share.
-pub(super) struct OpenTable {
-    pub(super) name: String,
-    pub(super) rows: Box<dyn NamedTable>,
-    pub(super) session: Arc<QuerySession>,
-    /// The columns that were searched. A column gets its index at the second search.
-    pub(super) searched: Mutex<BTreeMap<usize, Option<Arc<JoinIndex>>>>,
-}
-
-impl OpenTable {
-    pub(super) fn new(
-        name: String,
-        rows: Box<dyn NamedTable>,
-        session: Arc<QuerySession>,
-    ) -> Arc<Self> {
-        Arc::new(Self { name, rows, session, searched: Mutex::default() })
-    }
-
-    pub(super) fn decode(&self, entry: &KeyValue) -> rusqlite::Result<Vec<SqlValue>> {
-        let row = self.rows.row(entry, &|range, limit| read(&self.session, range, limit));
-        row.map_err(|error| self.session.fail(error.into()))
-    }
-}
 
 /// Adds the tables to a connection, and allows the query to read them.
 pub(super) fn register(
@@ -101,7 +73,7 @@ unsafe impl VTab for NamedVTab {
         let table = aux
             .map(|aux| aux.0.clone())
             .ok_or_else(|| Error::ModuleError("a table has no rows".to_owned()))?;
-        let columns = table.rows.columns().into_iter();
+        let columns = table.columns().into_iter();
         let columns: String =
             columns.map(|(name, declared)| format!(", {} {declared}", quote(&name))).collect();
         let definition =
@@ -109,33 +81,8 @@ unsafe impl VTab for NamedVTab {
         Ok((CString::new(definition)?.into(), Self { base: sqlite3_vtab::default(), table }))
     }
 
-    /// Uses at most one equality, and passes its column as the plan's number.
     fn best_index(&self, info: &mut IndexInfo) -> rusqlite::Result<bool> {
-        // SQLite reports `IN` only for the first 32 constraints.
-        let searches = info.constraints().take(32).enumerate().filter_map(|(place, constraint)| {
-            let column = usize::try_from(constraint.column() - 1).ok()?;
-            let is_usable = self.table.session.pushdown.lookups
-                && !self.table.session.pushdown.has_row_in
-                && constraint.is_usable()
-                && constraint.operator() == IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_EQ
-                && info.collation(place).ok()?.eq_ignore_ascii_case("BINARY");
-            let is_join =
-                info.rhs_value(place).ok()?.is_none() && !info.is_in_constraint(place).ok()?;
-            let rows: u32 =
-                if self.table.rows.is_id(column) { 1 } else { is_join.then_some(10)? };
-            is_usable.then_some((rows, place, constraint.column()))
-        });
-        let best = searches.min();
-        if let Some((_, place, column)) = best {
-            info.constraint_usage(place).set_argv_index(1);
-            // Given the values of an `IN` one by one, SQLite would compare with another affinity.
-            let is_list = info.is_in_constraint(place)?;
-            info.set_in_constraint(place, is_list)?;
-            info.set_idx_num(if is_list { ID_LIST } else { column - 1 });
-        }
-        let rows = best.map_or(1_000_000, |(rows, ..)| rows);
-        info.set_estimated_rows(rows.into());
-        info.set_estimated_cost(f64::from(rows) * 100.0);
+        plan::choose(&self.table, info)?;
         Ok(true)
     }
 

@@ -1,0 +1,130 @@
+//! Converts ranges of SQL values to ranges of a document index.
+//!
+//! The two orders differ. SQL sorts numbers before text, reads booleans as 0 and 1, and reads
+//! arrays and objects as text. An index has a separate region for each JSON type.
+
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+use std::ops::Range;
+
+use aspen_core::{KEY_BYTES_MAX, KeyRange, SqlValue};
+
+use crate::models::document_layout::{float_tuple, integer_tuple};
+use crate::subspace::Subspace;
+use crate::tuple::{self, Element};
+
+pub(super) type ValueRange = (Bound<SqlValue>, Bound<SqlValue>);
+
+/// The most key ranges of one search.
+const SQL_INDEX_RANGES_MAX: usize = 10_000;
+
+/// The type codes of a string and of a nested tuple, which holds a number.
+const STRING_CODE: u8 = 0x02;
+const NUMBER_CODE: u8 = 0x05;
+
+/// Sorts after any element that follows.
+const AFTER: &[u8] = &[0xff];
+
+/// Packed values of one column.
+#[derive(Default)]
+struct PackedValues {
+    points: Vec<Vec<u8>>,
+    ranges: Vec<Range<Vec<u8>>>,
+}
+
+/// Returns the ranges of entries whose leading columns may be within `values`, in each partition.
+pub(super) fn key_ranges(
+    partitions: &[Subspace],
+    values: &[Vec<ValueRange>],
+) -> Option<Vec<KeyRange>> {
+    let join = |prefix: &[u8], rest: &[u8]| {
+        (prefix.len() + rest.len() < KEY_BYTES_MAX).then(|| [prefix, rest].concat())
+    };
+    let mut prefixes: Vec<_> = partitions.iter().map(|entries| entries.prefix().to_vec()).collect();
+    let mut ranges = Vec::new();
+    for column in values {
+        let mut packed = PackedValues::default();
+        column.iter().try_for_each(|range| packed.add(range))?;
+        let count = prefixes.len() * (packed.points.len() + packed.ranges.len());
+        if ranges.len() + count > SQL_INDEX_RANGES_MAX {
+            return None;
+        }
+        for prefix in std::mem::take(&mut prefixes) {
+            for Range { start, end } in &packed.ranges {
+                ranges.push(KeyRange::half_open(join(&prefix, start)?, join(&prefix, end)?));
+            }
+            // Only a single value can be narrowed by the next column.
+            for point in &packed.points {
+                prefixes.push(join(&prefix, point)?);
+            }
+        }
+    }
+    for prefix in prefixes {
+        let end = join(&prefix, AFTER)?;
+        ranges.push(KeyRange::half_open(prefix, end));
+    }
+    Some(ranges)
+}
+
+impl PackedValues {
+    fn add(&mut self, range: &ValueRange) -> Option<()> {
+        let (numbers, strings) = (region(NUMBER_CODE, range)?, region(STRING_CODE, range)?);
+        for truth in [false, true] {
+            if numbers.contains(&pack_value(&SqlValue::Integer(truth.into()))?) {
+                self.points.push(pack(truth.into())?);
+            }
+        }
+        // All arrays have one entry value, and so do all objects.
+        for opening in [&b"["[..], &b"{"[..]] {
+            let (first, end) = ([STRING_CODE, opening[0]], [STRING_CODE, opening[0] + 1]);
+            if strings.start[..] < end[..] && strings.end[..] > first[..] {
+                self.points.push(pack(Element::from(opening))?);
+            }
+        }
+        for range in [numbers, strings] {
+            if range.end.strip_suffix(AFTER) == Some(&range.start[..]) {
+                self.points.push(range.start);
+            } else if !range.is_empty() {
+                self.ranges.push(range);
+            }
+        }
+        Some(())
+    }
+}
+
+/// Returns the part of a range that has one type code.
+fn region(code: u8, (low, high): &ValueRange) -> Option<Range<Vec<u8>>> {
+    let edge = |value: &SqlValue, suffix: &[u8]| {
+        let packed = pack_value(value)?;
+        Some(match *packed.first()? {
+            found if found == code => [&packed[..], suffix].concat(),
+            NUMBER_CODE => vec![code],
+            _ => vec![code + 1],
+        })
+    };
+    let start = match low {
+        Unbounded => vec![code],
+        Included(value) => edge(value, &[])?,
+        Excluded(value) => edge(value, AFTER)?,
+    };
+    let end = match high {
+        Unbounded => vec![code + 1],
+        Included(value) => edge(value, AFTER)?,
+        Excluded(value) => edge(value, &[])?,
+    };
+    Some(start..end)
+}
+
+fn pack_value(value: &SqlValue) -> Option<Vec<u8>> {
+    pack(match value {
+        SqlValue::Integer(integer) => Element::Tuple(integer_tuple((*integer).into())),
+        // SQL rounds a document's integers in this range, and the index does not.
+        SqlValue::Real(real) if (i64::MAX as f64..=u64::MAX as f64).contains(real) => return None,
+        SqlValue::Real(real) => Element::Tuple(float_tuple(*real)),
+        SqlValue::Text(text) => text.as_str().into(),
+        SqlValue::Null | SqlValue::Blob(_) => return None,
+    })
+}
+
+fn pack(element: Element) -> Option<Vec<u8>> {
+    tuple::pack(&(element,)).ok()
+}

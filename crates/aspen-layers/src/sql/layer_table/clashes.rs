@@ -1,0 +1,99 @@
+//! Warnings about names that stand for more than one field or table.
+
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
+use aspen_core::SqlError;
+
+use super::{ColumnSource, LayerTable, ReadRange, RowSource, spellings};
+use crate::Namespace;
+use crate::models::field_list::FieldList;
+use crate::sql::json::field_names;
+
+pub(super) struct NameClashes {
+    table: String,
+    /// Another table that the query names, which SQLite takes for this one.
+    other_table: Option<String>,
+    /// For each column that the query uses, a different field that has the column's name.
+    fields: Vec<Option<OnceLock<String>>>,
+}
+
+impl NameClashes {
+    pub(super) fn new(
+        namespace: &Namespace,
+        table: String,
+        columns: &[(String, ColumnSource)],
+        names: &BTreeSet<String>,
+        read: ReadRange<'_>,
+    ) -> Result<Self, SqlError> {
+        let mut other_table = None;
+        for spelling in spellings(names, &table).filter(|spelling| **spelling != table) {
+            let found = RowSource::find(namespace, spelling, read)?.map(|(name, _)| name);
+            other_table = other_table.or(found.filter(|name| *name != table));
+        }
+        let is_used = |name: &str| names.contains("*") || spellings(names, name).next().is_some();
+        let fields = columns.iter().map(|(name, _)| is_used(name).then(OnceLock::new)).collect();
+        Ok(Self { table, other_table, fields })
+    }
+
+    pub(super) fn note(&self, column: usize, field: &str) {
+        if let Some(Some(clash)) = self.fields.get(column) {
+            clash.get_or_init(|| field.to_owned());
+        }
+    }
+}
+
+impl LayerTable {
+    /// Returns the warnings about names, for the table and the rows that were decoded so far.
+    pub fn warnings(&self) -> Vec<String> {
+        let NameClashes { table, other_table, fields } = &self.clashes;
+        let (_, whole) = self.rows.built_in_names();
+        let of_fields = fields.iter().enumerate().filter_map(|(position, field)| {
+            let (field, column) = (field.as_ref()?.get()?, &self.columns[position].0);
+            let problem = if self.is_reserved(position) {
+                format!("the built-in column `{column}` of `{table}` hides the field `{field}`")
+            } else {
+                format!("`{column}` and `{field}` are one column of `{table}`, as SQL ignores case")
+            };
+            Some(format!("{problem}; write _{whole} ->> '{field}' to read exactly that field"))
+        });
+        let of_table = other_table.iter().map(|other| {
+            format!("the table name `{other}` means `{table}` in this query, as SQL ignores case")
+        });
+        of_fields.chain(of_table).collect()
+    }
+
+    /// Notes the clashes that a lookup may not meet in the rows that it reads.
+    pub(super) fn note_listed_clashes(
+        &self,
+        list: &FieldList,
+        names: &BTreeSet<String>,
+        read: ReadRange<'_>,
+    ) -> Result<(), SqlError> {
+        for field in list.names().iter().filter(|field| names.contains(*field)) {
+            let Some(&position) = self.positions.get(&field.to_ascii_lowercase()) else { continue };
+            let is_clash = if self.is_reserved(position) {
+                !self.check_first_row(field, read)?
+            } else {
+                self.columns[position].0 != *field
+            };
+            if is_clash {
+                self.clashes.note(position, field);
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes the clashes of the first row, and returns whether it has a field. A field `_id` that
+    /// repeats the id is no clash.
+    fn check_first_row(&self, field: &str, read: ReadRange<'_>) -> Result<bool, SqlError> {
+        for range in self.ranges() {
+            if let Some(entry) = read(range, 1)?.pop() {
+                self.row(&entry, read)?;
+                let (_, json) = self.rows.decode(&entry, read)?;
+                return Ok(field_names(&json).any(|name| name == field));
+            }
+        }
+        Ok(true)
+    }
+}

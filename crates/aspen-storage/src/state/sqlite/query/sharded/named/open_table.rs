@@ -1,0 +1,137 @@
+//! The state that all cursors of a named table share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU8;
+use std::time::Duration;
+
+use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
+use aspen_core::{KeyValue, SqlError, SqlValue};
+use parking_lot::Mutex;
+
+use super::super::session::QuerySession;
+use super::super::text::QueryText;
+use super::cursor::NamedSearch;
+use super::index_search::IndexUsage;
+use super::join_index::JoinIndex;
+use super::{NamedTable, read};
+
+pub(super) struct OpenTable {
+    pub(super) name: String,
+    pub(super) rows: Box<dyn NamedTable>,
+    pub(super) session: Arc<QuerySession>,
+    pub(super) text: Arc<QueryText>,
+    listed: Vec<(String, &'static str)>,
+    /// The columns that this query has added after the listed ones.
+    pub(super) added: Mutex<Vec<String>>,
+    /// Fields of decoded rows that had no column.
+    unlisted: Mutex<Vec<String>>,
+    /// The type flags of the values that were read from each column.
+    pub(super) types: Vec<AtomicU8>,
+    pub(super) indexes: Vec<(String, Vec<usize>)>,
+    pub(super) index_usage: Mutex<IndexUsage>,
+    /// The sets of columns that were searched. Each gets a hash index at its second search.
+    pub(super) searched: Mutex<BTreeMap<Vec<usize>, Option<Arc<JoinIndex>>>>,
+}
+
+impl OpenTable {
+    pub(super) fn new(
+        name: String,
+        rows: Box<dyn NamedTable>,
+        session: Arc<QuerySession>,
+        text: Arc<QueryText>,
+    ) -> Arc<Self> {
+        let listed = rows.columns();
+        Arc::new(Self {
+            types: (0..listed.len() + SQL_ADDED_COLUMNS_MAX).map(|_| AtomicU8::new(0)).collect(),
+            indexes: rows.indexes(),
+            name,
+            rows,
+            session,
+            text,
+            listed,
+            added: Mutex::default(),
+            unlisted: Mutex::default(),
+            index_usage: Mutex::default(),
+            searched: Mutex::default(),
+        })
+    }
+
+    /// Returns each column's name and declared type.
+    pub(super) fn columns(&self) -> Vec<(String, &'static str)> {
+        let added = self.added.lock().clone().into_iter().map(|name| (name, "BLOB"));
+        self.listed.iter().cloned().chain(added).collect()
+    }
+
+    pub(super) fn has_column(&self, name: &str) -> bool {
+        self.listed.iter().any(|(listed, _)| listed.eq_ignore_ascii_case(name))
+            || self.added.lock().iter().any(|added| added.eq_ignore_ascii_case(name))
+    }
+
+    /// Adds a column, unless its name is taken or invalid.
+    pub(super) fn add_column(&self, name: &str) {
+        if !self.has_column(name) && !name.is_empty() && !name.contains('\0') {
+            self.added.lock().push(name.to_owned());
+        }
+    }
+
+    /// Returns the fields of decoded rows that still have no column.
+    pub(super) fn omitted_fields(&self) -> Vec<String> {
+        let added = self.added.lock();
+        self.unlisted.lock().iter().filter(|name| !added.contains(name)).cloned().collect()
+    }
+
+    /// Decodes a row for SQLite. An error ends the query.
+    pub(super) fn decode(&self, entry: &KeyValue) -> rusqlite::Result<Vec<SqlValue>> {
+        self.try_decode(entry).map_err(|error| self.session.fail(error.into()))
+    }
+
+    pub(super) fn try_decode(&self, entry: &KeyValue) -> Result<Vec<SqlValue>, SqlError> {
+        let mut fields = Vec::new();
+        let reader = |range, limit| read(&self.session, range, limit);
+        let mut row = self.rows.row_with_unlisted(entry, &reader, &mut fields)?;
+        let (added, mut unlisted) = (self.added.lock(), self.unlisted.lock());
+        row.resize(self.listed.len() + added.len(), SqlValue::Null);
+        for (name, value) in fields {
+            if let Some(place) = added.iter().position(|added| *added == name) {
+                row[self.listed.len() + place] = value;
+            } else if (unlisted.len() < SQL_ADDED_COLUMNS_MAX || self.text.names.contains(&name))
+                && !unlisted.contains(&name)
+            {
+                unlisted.push(name);
+            }
+        }
+        Ok(row)
+    }
+
+    /// Returns up to `limit` entries, and none only if the table is empty.
+    pub(super) fn sample(&self, limit: usize) -> Result<Vec<KeyValue>, SqlError> {
+        for range in self.rows.ranges() {
+            let entries = read(&self.session, range, limit)?;
+            if !entries.is_empty() {
+                return Ok(entries);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns an unlisted field that is wanted. To find one, it reads a sampled table until the
+    /// query has only `reserve` left.
+    pub(super) fn survey(
+        &self,
+        is_wanted: impl Fn(&str) -> bool,
+        reserve: Duration,
+    ) -> rusqlite::Result<Option<String>> {
+        let mut all = NamedSearch::all(self);
+        loop {
+            let found = self.unlisted.lock().iter().find(|name| is_wanted(name)).cloned();
+            let has_time = self.session.stop.remaining() > reserve;
+            if found.is_some() || !self.rows.is_sampled() || !has_time {
+                return Ok(found);
+            }
+            let Some(entry) = all.next()? else { return Ok(None) };
+            // A malformed row fails the query only if the query itself reads it.
+            let _ = self.try_decode(&entry);
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Chooses the conditions that a named table's cursor receives, and estimates its rows.
+
+use rusqlite::vtab::{IndexConstraintOp, IndexInfo};
+
+use super::open_table::OpenTable;
+
+const SCAN_ROWS: f64 = 1_000_000.0;
+const JOIN_ROWS: f64 = 10.0;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TermOperator {
+    Equal,
+    /// An equality on the id, or with a value that may differ in each search.
+    Lookup,
+    In,
+    Above,
+    From,
+    Below,
+    UpTo,
+}
+
+const SYMBOLS: [(TermOperator, &str); 7] = [
+    (TermOperator::Equal, "="),
+    (TermOperator::Lookup, "=?"),
+    (TermOperator::In, "in"),
+    (TermOperator::Above, ">"),
+    (TermOperator::From, ">="),
+    (TermOperator::Below, "<"),
+    (TermOperator::UpTo, "<="),
+];
+
+/// A condition on a column. Its value is an argument of the search.
+#[derive(Clone, Copy)]
+pub(super) struct SearchTerm {
+    pub(super) column: usize,
+    pub(super) operator: TermOperator,
+}
+
+impl SearchTerm {
+    pub(super) fn is_equality(self) -> bool {
+        matches!(self.operator, TermOperator::Equal | TermOperator::Lookup | TermOperator::In)
+    }
+
+    /// Reads the terms from the text of a plan.
+    pub(super) fn parse(plan: &str) -> Vec<Self> {
+        let term = |word: &str| {
+            let (column, symbol) = word.split_once(':')?;
+            let (operator, _) = SYMBOLS.into_iter().find(|(_, known)| *known == symbol)?;
+            Some(Self { column: column.parse().ok()?, operator })
+        };
+        plan.split(' ').map_while(term).collect()
+    }
+
+    fn word(self) -> String {
+        let symbol = SYMBOLS.into_iter().find(|(operator, _)| *operator == self.operator);
+        format!("{}:{}", self.column, symbol.map_or("", |(_, symbol)| symbol))
+    }
+}
+
+/// Returns the leading columns of an index that the terms narrow: equalities, then one range.
+pub(super) fn narrowed<'a>(columns: &'a [usize], terms: &[SearchTerm]) -> &'a [usize] {
+    let terms_on = |column: usize| terms.iter().filter(move |term| term.column == column);
+    let is_equal = |column: &&usize| terms_on(**column).any(|term| term.is_equality());
+    let equal = columns.iter().take_while(is_equal).count();
+    let has_range = columns.get(equal).is_some_and(|column| terms_on(*column).next().is_some());
+    &columns[..equal + usize::from(has_range)]
+}
+
+pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo) -> rusqlite::Result<()> {
+    let mut chosen = usable(table, info);
+    let by_id = chosen.iter().find(|(_, term)| table.rows.is_id(term.column) && term.is_equality());
+    let by_id = by_id.copied();
+    if let Some(only) = by_id {
+        chosen = vec![only];
+    }
+    let columns = table.columns();
+    // SQLite reports a parameter in the same way as another table's column.
+    let is_join = chosen.iter().any(|(_, term)| {
+        term.operator == TermOperator::Lookup
+            && columns.get(term.column).is_some_and(|(name, _)| !table.text.equals_parameter(name))
+    });
+    // A join would copy a list for each outer row.
+    chosen.retain(|(_, term)| !is_join || term.operator != TermOperator::In);
+    let terms: Vec<_> = chosen.iter().map(|(_, term)| *term).collect();
+    let indexes = table.indexes.iter().map(|(name, columns)| (name, narrowed(columns, &terms)));
+    let indexes: Vec<_> = indexes.filter(|(_, columns)| !columns.is_empty()).collect();
+    let is_indexed = |column: usize| indexes.iter().any(|(_, columns)| columns.contains(&column));
+    chosen.retain(|(_, term)| {
+        by_id.is_some() || term.operator == TermOperator::Lookup || is_indexed(term.column)
+    });
+    for (argument, (place, term)) in (1..).zip(&chosen) {
+        info.constraint_usage(*place).set_argv_index(argument);
+        // Given the values of an `IN` one by one, SQLite would compare with another affinity.
+        info.set_in_constraint(*place, term.operator == TermOperator::In)?;
+    }
+    // `EXPLAIN QUERY PLAN` shows this text.
+    let names = indexes.iter().map(|(name, _)| format!("using {}", name.escape_debug()));
+    let words: Vec<_> = chosen.iter().map(|(_, term)| term.word()).chain(names).collect();
+    info.set_idx_str(&words.join(" "))?;
+    let narrow = |rows: f64, (_, term): &(usize, SearchTerm)| {
+        rows / if term.is_equality() && is_indexed(term.column) { 100.0 } else { 4.0 }
+    };
+    // A join ranks above any filter, so that SQLite avoids the product of two tables.
+    let rows = match by_id {
+        Some(_) => 1.0,
+        None if is_join => JOIN_ROWS,
+        None => chosen.iter().fold(SCAN_ROWS, narrow).max(10.0 * JOIN_ROWS),
+    };
+    info.set_estimated_rows(rows as i64);
+    info.set_estimated_cost(rows * 100.0);
+    Ok(())
+}
+
+/// Returns the conditions that compare byte by byte, with their places.
+fn usable(table: &OpenTable, info: &IndexInfo) -> Vec<(usize, SearchTerm)> {
+    use IndexConstraintOp::{
+        SQLITE_INDEX_CONSTRAINT_EQ as EQ, SQLITE_INDEX_CONSTRAINT_GE as GE,
+        SQLITE_INDEX_CONSTRAINT_GT as GT, SQLITE_INDEX_CONSTRAINT_LE as LE,
+        SQLITE_INDEX_CONSTRAINT_LT as LT,
+    };
+    let pushdown = table.session.pushdown;
+    if !pushdown.lookups || pushdown.has_row_in {
+        return Vec::new();
+    }
+    // SQLite reports `IN` only for the first 32 constraints.
+    let constraints = info.constraints().take(32).enumerate();
+    let terms = constraints.filter_map(|(place, constraint)| {
+        let column = usize::try_from(constraint.column() - 1).ok()?;
+        let operator = match constraint.operator() {
+            _ if !constraint.is_usable() => return None,
+            EQ if info.is_in_constraint(place).ok()? => TermOperator::In,
+            EQ if table.rows.is_id(column) => TermOperator::Lookup,
+            EQ if info.rhs_value(place).ok()?.is_none() => TermOperator::Lookup,
+            EQ => TermOperator::Equal,
+            GT => TermOperator::Above,
+            GE => TermOperator::From,
+            LT => TermOperator::Below,
+            LE => TermOperator::UpTo,
+            _ => return None,
+        };
+        let is_binary = info.collation(place).ok()?.eq_ignore_ascii_case("BINARY");
+        is_binary.then_some((place, SearchTerm { column, operator }))
+    });
+    terms.collect()
+}

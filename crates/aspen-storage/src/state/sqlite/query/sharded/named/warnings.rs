@@ -1,0 +1,125 @@
+//! Warnings about results that are valid in SQLite, but probably not what the author meant.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use aspen_core::SqlError;
+
+use super::super::text::{
+    NUMBER, NUMERIC_TEXT, QueryText, SimpleComparison, SqlToken, TEXT, type_flags,
+};
+use super::open_table::OpenTable;
+use crate::state::sqlite::query::run::value_ref;
+
+/// The most warnings in a reply.
+const SQL_WARNINGS_MAX: usize = 16;
+
+/// The number of rows that show a column's type when an index has found none.
+const TYPE_SAMPLE_ROWS: usize = 20;
+
+/// A column that the query compares with something.
+struct ComparedColumn<'a> {
+    table: &'a str,
+    aliases: BTreeSet<&'a SqlToken>,
+    name: String,
+    types: u8,
+    /// Whether SQLite converts a constant to text before it compares.
+    has_text_affinity: bool,
+}
+
+pub(super) fn collect(
+    tables: &[Arc<OpenTable>],
+    text: &QueryText,
+) -> Result<Vec<String>, SqlError> {
+    let (mut warnings, mut columns) = (BTreeSet::new(), Vec::new());
+    for table in tables {
+        warnings.extend(table.rows.warnings());
+        warnings.extend(omitted_field(table, text));
+        columns.extend(compared_columns(table, text)?);
+    }
+    warnings.extend(text.comparisons.iter().filter_map(|pair| mixed_types(pair, &columns)));
+    Ok(warnings.into_iter().take(SQL_WARNINGS_MAX).collect())
+}
+
+fn omitted_field(table: &OpenTable, text: &QueryText) -> Option<String> {
+    // A column can have the name in another case.
+    let is_missed = |field: &String| text.has_star() || table.has_column(field);
+    let field = table.omitted_fields().into_iter().find(is_missed)?;
+    Some(format!(
+        "some rows of `{}` have fields that are not columns in this query, such as `{field}`; \
+         read them from _doc or _value with ->>",
+        table.name
+    ))
+}
+
+fn compared_columns<'a>(
+    table: &'a OpenTable,
+    text: &'a QueryText,
+) -> Result<Vec<ComparedColumn<'a>>, SqlError> {
+    let mut columns = Vec::new();
+    let mut may_sample = table.index_usage.lock().searches > 0;
+    for ((name, declared), types) in table.columns().into_iter().zip(&table.types) {
+        if !text.comparisons.iter().any(|pair| pair.left.is(&[name.as_str()])) {
+            continue;
+        }
+        if types.load(Ordering::Relaxed) == 0 && std::mem::take(&mut may_sample) {
+            sample_types(table)?;
+        }
+        columns.push(ComparedColumn {
+            table: &table.name,
+            aliases: text.aliases(&table.name),
+            name,
+            types: types.load(Ordering::Relaxed),
+            has_text_affinity: declared.starts_with("TEXT"),
+        });
+    }
+    Ok(columns)
+}
+
+fn sample_types(table: &OpenTable) -> Result<(), SqlError> {
+    for entry in table.sample(TYPE_SAMPLE_ROWS)? {
+        for (value, types) in table.try_decode(&entry).unwrap_or_default().iter().zip(&table.types)
+        {
+            types.fetch_or(type_flags(value_ref(value)), Ordering::Relaxed);
+        }
+    }
+    Ok(())
+}
+
+/// Warns if the left operand is text and the right one is a number.
+fn mixed_types(pair: &SimpleComparison, columns: &[ComparedColumn<'_>]) -> Option<String> {
+    let column = |token: &SqlToken, types: u8| {
+        columns.iter().find(|column| column.types & types != 0 && column.is_named(token))
+    };
+    let is_constant = |token: &SqlToken, types: u8| match token {
+        SqlToken::Literal(found) | SqlToken::Parameter(found) => found & types != 0,
+        SqlToken::Name(..) | SqlToken::Symbol(_) => false,
+    };
+    // Nobody expects a word to equal a number, but it is also greater than every number.
+    let text_types = if pair.is_ordering { TEXT } else { NUMERIC_TEXT };
+    let numbers = column(&pair.right, NUMBER);
+    if is_constant(&pair.left, text_types) {
+        let ComparedColumn { table, name, .. } = numbers?;
+        return Some(format!(
+            "column `{name}` of `{table}` holds numbers, but the query compares it with text; \
+             compare it with a number instead"
+        ));
+    }
+    let ComparedColumn { table, name, has_text_affinity, .. } = column(&pair.left, text_types)?;
+    let is_converted = *has_text_affinity && !pair.is_ordering;
+    (numbers.is_some() || is_constant(&pair.right, NUMBER) && !is_converted).then(|| {
+        format!(
+            "column `{name}` of `{table}` holds text, but the query compares it with a number; \
+             write CAST(\"{name}\" AS NUMERIC) to compare by value"
+        )
+    })
+}
+
+impl ComparedColumn<'_> {
+    fn is_named(&self, token: &SqlToken) -> bool {
+        let SqlToken::Name(name, qualifier) = token else { return false };
+        let is_alias = |word: &str| self.aliases.iter().any(|alias| alias.is(&[word]));
+        name.eq_ignore_ascii_case(&self.name) && qualifier.as_deref().is_none_or(is_alias)
+    }
+}

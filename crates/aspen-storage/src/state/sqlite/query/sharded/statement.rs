@@ -1,0 +1,173 @@
+//! The execution of a statement on its thread, which cuts the result into pages.
+
+use std::sync::Arc;
+
+use aspen_core::request::sql::{SqlPage, SqlPaging, SqlPosition, SqlStatement};
+use aspen_core::{InvalidRequest, SqlError, SqlRequest, SqlRow, SqlRows, SqlValue};
+
+use super::super::closed;
+use super::super::errors::store_error;
+use super::super::run::{CompileError, NextRow, with_rows};
+use super::super::stop::StopSignal;
+use super::named::{NamedTables, OpenNamed};
+use super::session::{QuerySession, Scope};
+use super::streaming::PageCaller;
+use super::text::QueryText;
+use super::{ShardedSql, one_shard};
+
+impl ShardedSql {
+    /// Returns whether a query names a table other than the views of keys. It reads nothing.
+    ///
+    /// # Errors
+    /// If the request exceeds a limit, or the node is overloaded.
+    pub async fn names_tables(&self, request: SqlRequest) -> Result<bool, SqlError> {
+        request.validate()?;
+        let limit_ms = request.timeout_ms;
+        let compile = move |stop: &StopSignal| {
+            super::run(&one_shard::empty(), &request, stop, Scope::AllKeys, |session, _| {
+                let connection = super::open(session, true).map_err(store_error)?;
+                let error = CompileError::of(connection, &request.query, stop)?;
+                Ok(error.is_some_and(|error| error.missing_table().is_some()))
+            })
+        };
+        self.compiling.run_blocking(limit_ms, compile).await
+    }
+}
+
+pub(super) struct StatementRun<'a> {
+    statement: &'a SqlStatement,
+    /// The request for the current page.
+    pub(super) caller: Option<PageCaller>,
+    has_paused: bool,
+}
+
+impl<'a> StatementRun<'a> {
+    pub(super) fn new(statement: &'a SqlStatement, caller: PageCaller) -> Self {
+        Self { statement, caller: Some(caller), has_paused: false }
+    }
+
+    /// Sends every page but the last, and returns that.
+    pub(super) fn attempt(
+        &mut self,
+        session: &Arc<QuerySession>,
+        has_shard_column: bool,
+        open: OpenNamed<'_>,
+    ) -> Result<SqlPage, SqlError> {
+        if self.has_paused {
+            // This session could see a newer state. The caller starts again from its position.
+            self.caller = None;
+            return Err(closed());
+        }
+        let SqlStatement { request, parameters, paging, position, .. } = self.statement;
+        if *paging != SqlPaging::Off {
+            session.all_revisions()?;
+        }
+        let text = QueryText::new(&request.query, parameters);
+        let mut may_widen = text.has_star() && position.is_none();
+        let added = position.as_ref().map_or(&[][..], |position| &position.added_columns[..]);
+        let mut tables = NamedTables::new(session, has_shard_column, &request.query, text);
+        tables.resolve(open, added)?;
+        loop {
+            let (connection, stop) = (tables.connect()?, &session.stop);
+            let last = with_rows(connection, &request.query, parameters, stop, |columns, next| {
+                self.send_pages(&tables, &columns, next, may_widen)
+            })?;
+            if let Some(last) = last {
+                return Ok(last);
+            }
+            may_widen = false;
+        }
+    }
+
+    /// Returns the last page, or `None` if the query must run again with more columns.
+    fn send_pages(
+        &mut self,
+        tables: &NamedTables<'_>,
+        columns: &[String],
+        next_row: NextRow<'_>,
+        may_widen: bool,
+    ) -> Result<Option<SqlPage>, SqlError> {
+        let (session, paging) = (tables.session, self.statement.paging);
+        let (revision, is_paged) = (session.reply_revision()?, paging != SqlPaging::Off);
+        let mut sent = SentRows::default();
+        if let Some(position) = &self.statement.position {
+            sent.skip_to(position, &mut *next_row)?;
+        }
+        let mut pending = next_row()?;
+        loop {
+            let rows_max = self.caller.as_ref().ok_or_else(closed)?.rows_max;
+            let mut rows = SqlRows::new(revision, columns.to_vec(), rows_max)?;
+            while rows.has_room()
+                && let Some(row) = pending.take_if(|row| !(is_paged && rows.overflows(row)))
+            {
+                sent.add(&row);
+                rows.push(row)?;
+                pending = next_row()?;
+            }
+            let continues = pending.is_some() && paging == SqlPaging::Streaming;
+            if may_widen && !self.has_paused && tables.widen(continues)? {
+                return Ok(None);
+            }
+            let mut page =
+                SqlPage { reply: rows.finish(), warnings: tables.warnings()?, next: None };
+            page.reply.truncated = pending.is_some();
+            if pending.is_some() && is_paged {
+                page.next = Some(SqlPosition {
+                    revisions: session.all_revisions()?,
+                    offset: sent.count,
+                    checksum: Some(sent.checksum()),
+                    added_columns: tables.added_columns(),
+                    node: None,
+                });
+            }
+            if !continues {
+                return Ok(Some(page));
+            }
+            self.has_paused = true;
+            self.caller = self.caller.take().and_then(|caller| caller.pause(page, session));
+        }
+    }
+}
+
+/// A summary of the rows so far. If a second run differed in them, skipping them by their number
+/// could lose or repeat rows.
+#[derive(Default)]
+struct SentRows {
+    count: u64,
+    hasher: crc32fast::Hasher,
+}
+
+impl SentRows {
+    fn add(&mut self, row: &SqlRow) {
+        self.count += 1;
+        for value in &row.0 {
+            let (number, bytes): (u64, &[u8]) = match value {
+                SqlValue::Null => (0, b"null"),
+                SqlValue::Integer(integer) => (integer.cast_unsigned(), b"i"),
+                SqlValue::Real(real) => (real.to_bits(), b"r"),
+                SqlValue::Text(text) => (text.len() as u64, text.as_bytes()),
+                SqlValue::Blob(bytes) => (!(bytes.len() as u64), &bytes[..]),
+            };
+            self.hasher.update(&number.to_le_bytes());
+            self.hasher.update(bytes);
+        }
+    }
+
+    fn checksum(&self) -> u32 {
+        self.hasher.clone().finalize()
+    }
+
+    fn skip_to(&mut self, position: &SqlPosition, next_row: NextRow<'_>) -> Result<(), SqlError> {
+        while self.count < position.offset
+            && let Some(row) = next_row()?
+        {
+            self.add(&row);
+        }
+        if self.count == position.offset && Some(self.checksum()) == position.checksum {
+            return Ok(());
+        }
+        let detail = "cannot continue the query, because a second run returned different rows; \
+                      add an ORDER BY, and avoid random(), the current time and kv_history";
+        Err(InvalidRequest::new(detail).into())
+    }
+}

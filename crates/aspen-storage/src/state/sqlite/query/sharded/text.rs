@@ -1,0 +1,235 @@
+//! The names and simple comparisons in a query's text.
+//!
+//! SQLite does not expose its syntax tree, so these come from the tokens alone. They are hints for
+//! warnings, estimates and the choice of columns, and never decide which rows match.
+
+use std::collections::BTreeSet;
+
+use aspen_core::SqlParameters;
+use rusqlite::types::ValueRef;
+
+use super::super::math::Number;
+use super::super::run::value_ref;
+use super::ShardedSql;
+
+/// The flags that describe the types of some values.
+pub(super) const NUMBER: u8 = 1;
+pub(super) const TEXT: u8 = 2;
+pub(super) const NUMERIC_TEXT: u8 = 4;
+
+const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
+
+/// The operators that bind more tightly than a comparison.
+const TEXT_OPERATORS: [&str; 3] = ["->>", "->", "||"];
+const NUMBER_OPERATORS: [&str; 10] = ["+", "-", "*", "/", "%", "&", "|", "~", "<<", ">>"];
+
+pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
+    match value {
+        ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
+        ValueRef::Text([b'0'..=b'9' | b'-' | b'+', ..]) if Number::of(value).is_some() => {
+            TEXT | NUMERIC_TEXT
+        }
+        ValueRef::Text(_) => TEXT,
+        ValueRef::Null | ValueRef::Blob(_) => 0,
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SqlToken {
+    /// An identifier or keyword, and the identifier before its dot.
+    Name(String, Option<String>),
+    /// A literal, with its type flags.
+    Literal(u8),
+    Parameter(u8),
+    Symbol(String),
+}
+
+impl SqlToken {
+    /// Returns whether this is one of some names or symbols, in any case.
+    pub(super) fn is(&self, words: &[&str]) -> bool {
+        let (Self::Name(text, _) | Self::Symbol(text)) = self else { return false };
+        words.iter().any(|word| text.eq_ignore_ascii_case(word))
+    }
+
+    /// Returns whether this token gives the type of an operand, considering its outer neighbour.
+    fn is_operand(&self, neighbour: Option<&Self>) -> bool {
+        let touches = |operators: &[&str]| neighbour.is_some_and(|token| token.is(operators));
+        let is_number = matches!(self, Self::Literal(NUMBER) | Self::Parameter(NUMBER));
+        !touches(&TEXT_OPERATORS) && (is_number || !touches(&NUMBER_OPERATORS))
+    }
+}
+
+/// A comparison of two columns or constants. Each is listed in both directions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SimpleComparison {
+    pub(super) left: SqlToken,
+    pub(super) right: SqlToken,
+    pub(super) is_ordering: bool,
+}
+
+pub(super) struct QueryText {
+    tokens: Vec<SqlToken>,
+    /// See [`ShardedSql::names_in`].
+    pub(super) names: BTreeSet<String>,
+    pub(super) comparisons: BTreeSet<SimpleComparison>,
+}
+
+impl ShardedSql {
+    /// Returns the identifiers and keywords of a query as it spells them, and `*` if it selects all
+    /// columns of some table.
+    pub fn names_in(query: &str) -> BTreeSet<String> {
+        names(&tokenize(query, &SqlParameters::default()))
+    }
+}
+
+impl QueryText {
+    pub(super) fn new(query: &str, parameters: &SqlParameters) -> Self {
+        let tokens = tokenize(query, parameters);
+        let mut comparisons = BTreeSet::new();
+        let mut add = |one: &SqlToken, other: &SqlToken, is_ordering| {
+            for (left, right) in [(one.clone(), other.clone()), (other.clone(), one.clone())] {
+                comparisons.insert(SimpleComparison { left, right, is_ordering });
+            }
+        };
+        let mut is_in_using = false;
+        for (place, token) in tokens.iter().enumerate() {
+            is_in_using = token.is(&["USING"]) || is_in_using && !token.is(&[")"]);
+            let is_ordering = token.is(&["<", "<=", ">", ">=", "BETWEEN"]);
+            if is_in_using {
+                add(token, token, false);
+            } else if (is_ordering || token.is(&["=", "==", "!=", "<>", "IN", "IS"]))
+                && let Some((left, right)) = operands(&tokens[..place], &tokens[place + 1..])
+            {
+                add(left, right, is_ordering);
+            }
+        }
+        Self { names: names(&tokens), tokens, comparisons }
+    }
+
+    pub(super) fn has_star(&self) -> bool {
+        self.names.contains("*")
+    }
+
+    /// Returns a table's name and the words after it, which include its aliases.
+    pub(super) fn aliases(&self, table: &str) -> BTreeSet<&SqlToken> {
+        let words = || self.tokens.iter().filter(|token| !token.is(&["AS"]));
+        let pairs = words().zip(words().skip(1));
+        let pairs = pairs.filter(|(name, _)| name.is(&[table]));
+        pairs.flat_map(|(name, alias)| [name, alias]).collect()
+    }
+
+    /// Returns whether a column of this name is tested for equality with a parameter.
+    pub(super) fn equals_parameter(&self, column: &str) -> bool {
+        self.comparisons.iter().any(|SimpleComparison { left, right, is_ordering }| {
+            !is_ordering && matches!(right, SqlToken::Parameter(_)) && left.is(&[column])
+        })
+    }
+}
+
+fn names(tokens: &[SqlToken]) -> BTreeSet<String> {
+    let name = |pair: &[SqlToken]| match &pair[1] {
+        SqlToken::Name(name, _) => Some(name.clone()),
+        token => {
+            let starts_column = pair[0].is(&["SELECT", "DISTINCT", "ALL", ",", "."]);
+            (starts_column && token.is(&["*"])).then(|| "*".to_owned())
+        }
+    };
+    tokens.windows(2).filter_map(name).collect()
+}
+
+/// Returns the operands on both sides of an operator. Of a list or range, the first value counts.
+fn operands<'a>(
+    before: &'a [SqlToken],
+    after: &'a [SqlToken],
+) -> Option<(&'a SqlToken, &'a SqlToken)> {
+    let mut before = before.iter().rev().skip_while(|token| token.is(&["NOT"]));
+    let mut after = after.iter().skip_while(|token| token.is(&["NOT", "(", "SELECT"]));
+    let (left, right, following) = (before.next()?, after.next()?, after.next());
+    let is_call = following.is_some_and(|token| token.is(&["("]));
+    (left.is_operand(before.next()) && right.is_operand(following) && !is_call)
+        .then_some((left, if right.is(&["-"]) { &NEGATIVE } else { right }))
+}
+
+/// Stands for any operand that starts with a minus sign.
+static NEGATIVE: SqlToken = SqlToken::Literal(NUMBER);
+
+fn tokenize(mut rest: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
+    let (mut tokens, mut last_parameter) = (Vec::new(), 0_usize);
+    while let Some(first) = rest.chars().next() {
+        let text;
+        (text, rest) = rest.split_at(token_bytes(first, rest));
+        let inner = || text.get(1..text.len() - 1).unwrap_or_default();
+        let token = match first {
+            _ if first.is_ascii_whitespace() => continue,
+            _ if text.starts_with("--") || text.starts_with("/*") => continue,
+            '\'' => SqlToken::Literal(type_flags(ValueRef::Text(inner().as_bytes()))),
+            '"' => qualified(inner().replace("\"\"", "\""), &mut tokens),
+            '`' | '[' => qualified(inner().to_owned(), &mut tokens),
+            '0'..='9' => SqlToken::Literal(NUMBER),
+            '?' | ':' | '@' | '$' => {
+                let number = text[1..].parse().unwrap_or(last_parameter.saturating_add(1));
+                last_parameter = last_parameter.max(number);
+                let value = parameters.get(number, text).map(value_ref);
+                SqlToken::Parameter(value.map_or(0, type_flags))
+            }
+            _ if is_word(first) => qualified(text.to_owned(), &mut tokens),
+            _ => SqlToken::Symbol(text.to_owned()),
+        };
+        tokens.push(token);
+    }
+    tokens
+}
+
+/// Makes a name, and takes its qualifier from the end of the earlier tokens.
+fn qualified(name: String, tokens: &mut Vec<SqlToken>) -> SqlToken {
+    let table = match &tokens[..] {
+        [.., SqlToken::Name(table, _), dot] if dot.is(&["."]) => table.clone(),
+        _ => return SqlToken::Name(name, None),
+    };
+    tokens.truncate(tokens.len() - 2);
+    SqlToken::Name(name, Some(table))
+}
+
+fn is_word(character: char) -> bool {
+    !character.is_ascii() || character.is_ascii_alphanumeric() || matches!(character, '_' | '$')
+}
+
+/// Returns the length of the token or comment at the start of `text`.
+fn token_bytes(first: char, text: &str) -> usize {
+    let through = |start: usize, close: &str| {
+        text[start..].find(close).map_or(text.len(), |place| start + place + close.len())
+    };
+    match first {
+        _ if text.starts_with("--") => through(2, "\n"),
+        _ if text.starts_with("/*") => through(2, "*/"),
+        '[' => through(1, "]"),
+        '\'' | '"' | '`' => {
+            let mut end = 0;
+            // A doubled quote continues the token.
+            while text[end..].starts_with(first) {
+                end = through(end + 1, &text[..1]);
+            }
+            end
+        }
+        _ if is_word(first) || matches!(first, '?' | ':' | '@') => {
+            let continues = |next: char| is_word(next) || next == '.' && first.is_ascii_digit();
+            text.len() - text[first.len_utf8()..].trim_start_matches(continues).len()
+        }
+        _ => LONG_SYMBOLS.into_iter().find(|symbol| text.starts_with(symbol)).map_or(1, str::len),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_exclude_strings_and_comments_wherever_the_text_ends() {
+        let query = "SELECT t.é, \"a\"\"é\", [b c], 'no''no', count(*), 1.5*?2 /* no */ -- no";
+        let names = Vec::from_iter(ShardedSql::names_in(query));
+        assert_eq!(names, ["a\"é", "b c", "count", "é"]);
+        for (end, _) in query.char_indices() {
+            assert!(!QueryText::new(&query[..end], &().into()).names.contains("no"));
+        }
+    }
+}
