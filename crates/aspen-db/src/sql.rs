@@ -1,14 +1,20 @@
 //! Read-only SQL.
 
-use aspen_core::{SQL_ROWS_MAX, SqlRequest, SqlValue};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use aspen_core::request::sql::{SqlPage, SqlPaging, SqlStatement};
+use aspen_core::{SQL_ROWS_MAX, SQL_TIMEOUT_MS_MAX, SqlParameters, SqlRequest, SqlValue};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 
 use crate::{Aspen, Error, Result};
 
-/// The result of [`Aspen::sql`].
+/// The result of [`Aspen::sql`], or one page of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rows {
     columns: Vec<String>,
     rows: Vec<Vec<SqlValue>>,
+    warnings: Vec<String>,
 }
 
 impl Rows {
@@ -21,6 +27,35 @@ impl Rows {
     pub fn rows(&self) -> &[Vec<SqlValue>] {
         &self.rows
     }
+
+    /// Returns the reasons why the result may not be what you meant, such as a comparison of text
+    /// with a number. A page repeats the warnings of earlier pages.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    fn new(SqlPage { reply, warnings, .. }: SqlPage) -> Self {
+        let rows = reply.rows.into_iter().map(|row| row.0).collect();
+        Self { columns: reply.columns, rows, warnings }
+    }
+}
+
+/// A [`Stream`] of the pages of a result; see [`Aspen::sql_pages`]. It ends after an error.
+#[must_use = "the query runs when its pages are read"]
+pub struct SqlPages(BoxStream<'static, Result<Rows>>);
+
+impl Stream for SqlPages {
+    type Item = Result<Rows>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl std::fmt::Debug for SqlPages {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SqlPages").finish_non_exhaustive()
+    }
 }
 
 impl Aspen {
@@ -28,7 +63,7 @@ impl Aspen {
     ///
     /// The view `kv` has a row for each key, with the columns `key` and `value` among others.
     /// The collections and tables of this handle's namespace can be selected by name.
-    /// Queries take no parameters, so do not build one from untrusted input.
+    /// Pass values to [`Aspen::sql_with`] instead of writing them into the query.
     ///
     /// ```
     /// # #[tokio::main]
@@ -43,17 +78,58 @@ impl Aspen {
     ///
     /// # Errors
     /// If the query is invalid, takes more than 5 seconds, or returns more than 10,000 rows or
-    /// 4 MiB. For another timeout, pass an `SqlRequest` to [`Aspen::client`].
+    /// 4 MiB. [`Aspen::sql_pages`] allows more time, and results of any length.
     pub async fn sql(&self, query: impl Into<String>) -> Result<Rows> {
-        let request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
-        let reply =
-            aspen_layers::sql::query(self.if_open()?.client(), &self.layers.namespace, request)
-                .await?;
-        if reply.truncated {
+        self.sql_with(query, ()).await
+    }
+
+    /// Runs a query with values for its placeholders: an array for `?`, or [`SqlParameters::named`]
+    /// for `:name`.
+    ///
+    /// # Errors
+    /// As [`Aspen::sql`], or if the values do not match the placeholders.
+    pub async fn sql_with(
+        &self,
+        query: impl Into<String>,
+        parameters: impl Into<SqlParameters>,
+    ) -> Result<Rows> {
+        let page = self.sql_page(&self.statement(query.into(), parameters.into())).await?;
+        if page.reply.truncated {
             return Err(Error::invalid(format!(
-                "the query returns more than {SQL_ROWS_MAX} rows (SQL_ROWS_MAX); add a LIMIT"
+                "the query returns more than {SQL_ROWS_MAX} rows (SQL_ROWS_MAX); add a LIMIT, or \
+                 use sql_pages"
             )));
         }
-        Ok(Rows { columns: reply.columns, rows: reply.rows.into_iter().map(|row| row.0).collect() })
+        Ok(Rows::new(page))
+    }
+
+    /// Streams a result of any length, in pages of up to 10,000 rows. Pass `()` for no parameters.
+    ///
+    /// All pages show one state, which expires with the history, by default after five minutes.
+    /// Each page may take 30 seconds. An empty result has one page, with the columns.
+    pub fn sql_pages(
+        &self,
+        query: impl Into<String>,
+        parameters: impl Into<SqlParameters>,
+    ) -> SqlPages {
+        let mut first = self.statement(query.into(), parameters.into());
+        first.paging = SqlPaging::Streaming;
+        first.request.timeout_ms = SQL_TIMEOUT_MS_MAX;
+        let read = |state: Option<(Self, SqlStatement)>| async move {
+            let Some((db, mut statement)) = state else { return Ok::<_, Error>(None) };
+            let mut page = db.sql_page(&statement).await?;
+            statement.position = page.next.take();
+            Ok(Some((Rows::new(page), statement.position.is_some().then_some((db, statement)))))
+        };
+        SqlPages(stream::try_unfold(Some((self.clone(), first)), read).boxed())
+    }
+
+    fn statement(&self, query: String, parameters: SqlParameters) -> SqlStatement {
+        let request = SqlRequest { rows_max: SQL_ROWS_MAX, ..SqlRequest::new(query) };
+        SqlStatement::new(request, self.layers.namespace.join([]), parameters)
+    }
+
+    async fn sql_page(&self, statement: &SqlStatement) -> Result<SqlPage> {
+        Ok(aspen_layers::sql::execute(self.if_open()?.client(), statement).await?)
     }
 }

@@ -68,6 +68,20 @@ test("a cursor continues only its own request", async () => {
   await write(1);
 });
 
+test("SQL binds parameters, which are part of a cursor's request", async () => {
+  const params = ["' OR 1", 1.5, null, { base64: "/w==" }, { integer: "9007199254740993" }];
+  const { rows } = await api.ok("POST sql", { query: "SELECT ? a, ? b, ? c, ? d, ?%10 e", params });
+  assert.deepEqual(rows, [{ a: "' OR 1", b: 1.5, c: null, d_base64: "/w==", e: 3 }]);
+  await api.fails("400 invalid", "POST sql", { query: "SELECT ?", params: [] });
+
+  const query = "SELECT key FROM rows WHERE value < :most";
+  const [route, next] = await secondPage(["POST sql", { query, params: { most: 9 }, paged: true }]);
+  assert.equal((await api.ok(route, next)).rows.length, names.length - 1);
+  await api.fails("400 invalid", route, { ...next, params: { most: 8 } });
+  const { warnings } = await api.ok(route, { query, params: { most: "9" } });
+  assert.match(warnings[0], /`value` of `rows` holds numbers/);
+});
+
 test("a compaction expires cursors", async () => {
   const pages = await Promise.all(REQUESTS.map(secondPage));
   await cluster.aspen("compact", (await api.ok("PUT kv/later")).revision);

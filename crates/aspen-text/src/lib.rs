@@ -10,10 +10,13 @@
 mod dialect;
 pub mod documents;
 pub mod duration;
+pub mod expiry;
+pub mod feed;
 pub mod fields;
 pub mod key_tree;
 pub mod number;
 pub mod removal;
+pub mod sql;
 pub mod text;
 pub mod time_series;
 pub mod txn;

@@ -1,7 +1,8 @@
 //! Arguments of `aspen sql`.
 
-use aspen_core::{SQL_ROWS_DEFAULT, SQL_ROWS_MAX, ShardId};
+use aspen_core::{SQL_ROWS_DEFAULT, SQL_ROWS_MAX, ShardId, SqlValue};
 use clap::Args;
+use serde_json::Value as Json;
 
 use super::shard::parse_shard;
 
@@ -28,6 +29,15 @@ time, up to 30s.
 pub(crate) struct SqlArgs {
     /// A single SELECT statement, or `-` to read it from standard input.
     pub(crate) query: String,
+    /// The value of the next `?`. It is JSON if it can be: 7 is a number; 07 and '"7"' are text.
+    #[arg(long, value_name = "VALUE", value_parser = parse_value, allow_hyphen_values = true)]
+    pub(crate) param: Vec<SqlValue>,
+    /// The value of `:NAME`, read like that of --param.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_named, conflicts_with = "param")]
+    pub(crate) bind: Vec<(String, SqlValue)>,
+    /// Print all rows, page by page, from one snapshot. --timeout applies to each page.
+    #[arg(long, conflicts_with = "limit")]
+    pub(crate) all: bool,
     /// Query only this shard, numbered from 0 (default: all shards).
     #[arg(long, value_name = "N", value_parser = parse_shard)]
     pub(crate) shard: Option<ShardId>,
@@ -39,4 +49,21 @@ pub(crate) struct SqlArgs {
     /// while keys are changing.
     #[arg(long)]
     pub(crate) stale: bool,
+}
+
+fn parse_value(text: &str) -> Result<SqlValue, String> {
+    // A float would drop some digits of a long code.
+    let is_long_code = text.trim_start_matches('-').bytes().all(|byte| byte.is_ascii_digit())
+        && text.parse::<i64>().is_err();
+    match serde_json::from_str::<Json>(text) {
+        Ok(json) if !is_long_code => {
+            aspen_text::sql::parameter("VALUE", &json).map_err(|error| error.to_string())
+        }
+        _ => Ok(text.into()),
+    }
+}
+
+fn parse_named(text: &str) -> Result<(String, SqlValue), String> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.trim_start_matches(':').to_owned(), parse_value(value)?))
 }

@@ -1,11 +1,13 @@
 //! The command `aspen sql`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aspen_client::Client;
+use aspen_core::request::sql::{SqlPaging, SqlStatement};
 use aspen_core::{
-    Consistency, Revision, SQL_QUERY_BYTES_MAX, SQL_TIMEOUT_MS_DEFAULT, SqlQuery, SqlReply,
-    SqlRequest, SqlValue,
+    Consistency, Revision, SQL_QUERY_BYTES_MAX, SQL_ROWS_MAX, SQL_TIMEOUT_MS_DEFAULT,
+    SQL_TIMEOUT_MS_MAX, SqlParameters, SqlQuery, SqlReply, SqlRequest, SqlValue,
 };
 use aspen_layers::Namespace;
 use aspen_text::Dialect;
@@ -36,46 +38,74 @@ async fn run(
     timeout: Option<Duration>,
     output: &mut Output,
 ) -> Result<(), CliError> {
-    let reply = aspen_layers::sql::query(store, namespace, request(args, timeout)?).await?;
-    match output.is_json() {
-        true => output.json(&Dialect::Cli.sql(&reply))?,
-        false => print_table(&reply, output)?,
+    let mut statement = statement(namespace, args, timeout)?;
+    let (mut count, mut warned) = (0, BTreeSet::new());
+    loop {
+        let page = aspen_layers::sql::execute(store, &statement).await?;
+        count += page.reply.rows.len();
+        if output.is_json() {
+            output.json(&Dialect::Cli.sql_page(&page))?;
+        } else {
+            print_rows(&page.reply, output)?;
+        }
+        for warning in page.warnings.into_iter().filter(|warning| warned.insert(warning.clone())) {
+            output.remark(format!("warning: {warning}"));
+        }
+        statement.position = page.next;
+        if statement.position.is_none() {
+            return print_summary(&page.reply, count, output);
+        }
     }
-    if reply.truncated && !output.is_json() {
-        eprintln!("aspen: there are more rows; use a larger --limit, or LIMIT and OFFSET");
-    }
-    Ok(())
 }
 
-fn request(args: SqlArgs, timeout: Option<Duration>) -> Result<SqlRequest, CliError> {
+fn statement(
+    namespace: &Namespace,
+    args: SqlArgs,
+    timeout: Option<Duration>,
+) -> Result<SqlStatement, CliError> {
+    let (paging, rows_max, timeout_ms) = if args.all {
+        (SqlPaging::Streaming, SQL_ROWS_MAX, SQL_TIMEOUT_MS_MAX)
+    } else {
+        (SqlPaging::Off, args.limit, SQL_TIMEOUT_MS_DEFAULT)
+    };
     let query = match args.query.as_str() {
         "-" => input::text_from_stdin(SQL_QUERY_BYTES_MAX)?,
         _ => args.query,
     };
     let request = SqlRequest {
         query,
-        rows_max: args.limit,
-        timeout_ms: timeout.map_or(SQL_TIMEOUT_MS_DEFAULT, input::milliseconds),
+        rows_max,
+        timeout_ms: timeout.map_or(timeout_ms, input::milliseconds),
         consistency: if args.stale { Consistency::Stale } else { Consistency::Linearizable },
     };
-    request.validate()?;
-    Ok(request)
+    let parameters =
+        if args.bind.is_empty() { args.param.into() } else { SqlParameters::Named(args.bind) };
+    let statement =
+        SqlStatement { paging, ..SqlStatement::new(request, namespace.join([]), parameters) };
+    statement.validate()?;
+    Ok(statement)
 }
 
-fn print_table(reply: &SqlReply, output: &mut Output) -> Result<(), CliError> {
+fn print_rows(reply: &SqlReply, output: &mut Output) -> Result<(), CliError> {
     let header: Vec<&str> = reply.columns.iter().map(String::as_str).collect();
     let null = Cell::json((!output.has_row_format()).then_some("NULL"));
     let cell = |value| cell(value).unwrap_or_else(|| null.clone());
-    output.rows(&header, reply.rows.iter().map(|row| row.0.iter().map(cell).collect()))?;
-    if output.has_row_format() {
+    output.rows(&header, reply.rows.iter().map(|row| row.0.iter().map(cell).collect()))
+}
+
+fn print_summary(reply: &SqlReply, count: usize, output: &mut Output) -> Result<(), CliError> {
+    if reply.truncated && !output.is_json() {
+        eprintln!("aspen: there are more rows; use a larger --limit, or --all");
+    }
+    if output.is_json() || output.has_row_format() {
         return Ok(());
     }
-    let rows = if reply.rows.len() == 1 { "row" } else { "rows" };
+    let rows = if count == 1 { "row" } else { "rows" };
     let of = match revision(reply) {
         Some(revision) => format!("revision {revision}"),
         None => "all shards".to_owned(),
     };
-    output.line(format!("{} {rows}, {of}", reply.rows.len()))
+    output.line(format!("{count} {rows}, {of}"))
 }
 
 /// The revision of the answer, if it has one: several shards have none in common.

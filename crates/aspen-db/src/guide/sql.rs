@@ -2,12 +2,13 @@
 //!
 //! `Client` implements the `SqlQuery` trait, which takes a `SqlRequest` with the query and its
 //! options. `Node::store()` does not, so use `Node::client()` on an embedded node.
-//! `aspen_layers::sql::query` runs a request within a namespace.
+//! `aspen_layers::sql::execute` takes a `SqlStatement`, which adds a namespace, parameters and
+//! pages.
 //!
 //! You can test code that uses `SqlQuery` against a `MemoryStore`, without a node. `aspen-core`
 //! does not include SQLite, so attach `MemorySql` from `aspen-storage`. The store then behaves like
 //! a single-shard cluster, and copies all its data for each query. It has only the views of keys;
-//! for collections and typed tables, use `Aspen::memory`.
+//! for collections, typed tables, parameters and pages, use `Aspen::memory`.
 //!
 //! ```rust
 //! use aspen_core::{Key, KeyValueStore, MemoryStore, Value};

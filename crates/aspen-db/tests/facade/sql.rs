@@ -1,5 +1,9 @@
 //! SQL over collections and typed tables, compared with plain SQLite.
 
+mod indexes;
+mod names;
+mod statements;
+
 use aspen_db::raw::layers::document::{Collection, CollectionOptions, Collections, DocumentId};
 use aspen_db::raw::layers::index::Placement;
 use aspen_db::{Aspen, SqlValue};

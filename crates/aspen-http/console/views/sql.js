@@ -2,7 +2,7 @@
 
 import { request } from "../api.js";
 import { bytesOf, escaped } from "../bytes.js";
-import { button, card, el, empty, field, form, table, viewer } from "../dom.js";
+import { button, card, el, empty, field, form, input, prose, table, viewer } from "../dom.js";
 import { plural, shortened } from "../format.js";
 import { once } from "../live.js";
 import { remember } from "../route.js";
@@ -19,12 +19,14 @@ export function sqlView({ ticket, namespace, params, signal }) {
   const advice = "Select from `kv`, `kv_history`, or any collection or typed table by its name.";
   const output = el("div", {}, empty("Run a read-only query", advice));
   const editor = el("textarea", { rows: 5, spellcheck: "false" }, params.query ?? EXAMPLE);
+  const values = input(params.params ?? "", '[1, "a"] for ?, or {"name": 1} for :name');
+  const ask = async () => {
+    const body = { query: editor.value, params: JSON.parse(values.value.trim() || "[]", exact) };
+    return results(await request("/sql", { query: { namespace }, body, signal }));
+  };
   const run = () => {
-    const body = { query: editor.value };
-    remember(body);
-    output.replaceChildren(
-      once(async () => results(await request("/sql", { query: { namespace }, body, signal }))),
-    );
+    remember({ query: editor.value, params: values.value });
+    output.replaceChildren(once(ask));
   };
   editor.addEventListener("keydown", (event) => {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) run();
@@ -35,14 +37,23 @@ export function sqlView({ ticket, namespace, params, signal }) {
     "Run",
     el("kbd", { "aria-hidden": true }, "Ctrl+Enter"),
   );
-  return [form(run, field("Query", editor, "full"), submit), output];
+  const fields = [field("Query", editor, "full"), field("Parameters", values, "full")];
+  return [form(run, ...fields, submit), output];
 }
 
-/** @param {{columns: string[], rows: Row[], truncated: boolean}} reply */
-function results({ columns, rows, truncated }) {
+/** Refuses integers that JavaScript may have rounded. @param {string} _ @param {unknown} value */
+function exact(_, value) {
+  if (Number.isInteger(value) && !Number.isSafeInteger(value))
+    throw new Error('write an integer beyond 2^53 as `{"integer": "DIGITS"}`');
+  return value;
+}
+
+/** @param {{columns: string[], rows: Row[], truncated: boolean, warnings?: string[]}} reply */
+function results({ columns, rows, truncated, warnings = [] }) {
   const title = truncated ? `The first ${plural(rows.length, "row")}` : plural(rows.length, "row");
   return card(
     title,
+    ...warnings.map((text) => el("p", { class: "notice warning" }, prose(text))),
     table(
       columns,
       rows.map((row) => columns.map((column) => cell(row, column))),

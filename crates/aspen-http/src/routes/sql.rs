@@ -1,7 +1,8 @@
 //! Read-only SQL.
 
+use aspen_core::request::sql::{SqlPaging, SqlPosition, SqlStatement};
 use aspen_core::{InvalidRequest, SqlRequest};
-use aspen_layers::sql;
+use aspen_layers::sql::{self, SqlCursor};
 use aspen_text::Dialect::Http;
 use aspen_text::fields::Object;
 
@@ -15,25 +16,37 @@ const HTTP_SQL_NAME_BYTES_MAX: usize = 16 << 20;
 
 pub(super) async fn query(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["query", "limit", "timeout_ms", "paged", "cursor"])?;
+    let body =
+        Object::new("", &body, &["query", "params", "limit", "timeout_ms", "paged", "cursor"])?;
     let mut request = SqlRequest::new(body.required("query", Object::text)?);
     request.rows_max = body.integer("limit")?.unwrap_or(request.rows_max);
     request.timeout_ms = body.integer("timeout_ms")?.unwrap_or(request.timeout_ms);
-    request.validate()?;
-    let paging = Paging::of(call, "sql", &(call.namespace.join(""), &request.query))?;
-    let cursor = paging.decode(body.text("cursor")?)?;
-    let is_paged = body.flag("paged")? || cursor.is_some();
-    let (reply, next) = if is_paged {
-        sql::query_page(call.client(), &call.namespace, request, cursor).await?
-    } else {
-        (sql::query(call.client(), &call.namespace, request).await?, None)
+    let parameters = aspen_text::sql::parameters(&body, "params")?;
+    let mut statement = SqlStatement::new(request, call.namespace.join(""), parameters);
+    statement.validate()?;
+    let identity = (&statement.namespace, &statement.request.query);
+    let paging = Paging::of(call, "sql statement", &(identity, &statement.parameters))?;
+    let cursor = body.text("cursor")?;
+    let position = match paging.decode::<SqlPosition>(cursor) {
+        Ok(position) => position,
+        // The cursor may be from a server of version 0.1.3.
+        Err(_) => Paging::of(call, "sql", &identity)?.decode::<SqlCursor>(cursor)?.map(Into::into),
     };
+    // Many callers read only the first page, so that does not keep the query open.
+    statement.paging = match (&position, body.flag("paged")?) {
+        (Some(_), _) => SqlPaging::Streaming,
+        (None, true) => SqlPaging::Resumable,
+        (None, false) => SqlPaging::Off,
+    };
+    statement.position = position;
+    let page = sql::execute(call.client(), &statement).await?;
+    let reply = &page.reply;
     let name_bytes = reply.rows.len() * reply.columns.iter().map(String::len).sum::<usize>();
     InvalidRequest::check_limit("HTTP_SQL_NAME_BYTES_MAX", HTTP_SQL_NAME_BYTES_MAX, name_bytes)
         .map_err(|error| invalid("query", format!("{error}; shorten the column names with AS")))?;
-    let mut json = Http.sql(&reply);
-    if is_paged {
-        json["cursor"] = paging.encode(next)?.into();
+    let mut json = Http.sql_page(&page);
+    if statement.paging != SqlPaging::Off {
+        json["cursor"] = paging.encode(page.next)?.into();
     }
     Ok(json.into())
 }

@@ -109,3 +109,23 @@ async fn a_refused_query_is_invalid_input() {
     let store = Canned { answer: Err(error), asked: Mutex::default() };
     assert_eq!(aspen(&store, &["ATTACH 'x' AS y"]).await, (String::new(), 2));
 }
+
+#[tokio::test]
+async fn parameters_are_typed_and_never_dropped_for_an_old_node() {
+    let values = ["-7", "07", "\"7\"", "null", "a=b", "123456789012345678901"];
+    let flags = values.into_iter().flat_map(|value| ["--param", value]);
+    let cli = Cli::try_parse_from(["aspen", "sql", "q"].into_iter().chain(flags)).unwrap();
+    let Command::Sql(args) = cli.command else { panic!("only sql here") };
+    let expected = [
+        SqlValue::Integer(-7),
+        "07".into(),
+        "7".into(),
+        SqlValue::Null,
+        "a=b".into(),
+        values[5].into(),
+    ];
+    assert_eq!(args.param, expected);
+    let store = one_of_each();
+    assert_eq!(aspen(&store, &["SELECT :a", "--bind", "a=1"]).await.1, 2);
+    assert_eq!(store.asked.lock().unwrap().take(), None);
+}

@@ -1,0 +1,89 @@
+//! Warnings, clashing names, and columns that a table does not list.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn comparing_text_with_a_number_warns() {
+    let db = open(1).await;
+    collection(&db, "a", Placement::Global, [(1, json!({"zip": "01", "n": 1}))]).await;
+    collection(&db, "b", Placement::Global, [(1, json!({"zip": 1}))]).await;
+    for (query, warns) in [
+        ("1 FROM a WHERE zip >= 11", true),
+        ("sum(-1.5 < \"ZIP\") FROM a", true),
+        ("1 FROM a AS t WHERE t.zip NOT IN (-1, 2)", true),
+        ("1 FROM a GROUP BY n HAVING zip BETWEEN 1 AND 2", true),
+        ("1 FROM a JOIN b USING (zip)", true),
+        ("1 FROM a JOIN b ON b.zip = a.id", true),
+        ("1 FROM a WHERE n = '1'", true),
+        ("1 FROM a WHERE id > 1", true),
+        ("1 FROM a WHERE id = 1 AND zip = '01' AND n = 1", false),
+        ("1 FROM a WHERE CAST(zip AS INT) > 0 AND 0 + zip = 1 AND zip = 0 || 1", false),
+        ("a.zip, 'zip > 1' FROM a, b WHERE b.zip = 1", false),
+    ] {
+        let found = db.sql(format!("SELECT {query}")).await.unwrap();
+        assert_eq!(found.warnings().len(), usize::from(warns), "{query}: {found:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_with_two_meanings_warns() {
+    let db = open(1).await;
+    let document = json!({"Name": 1, "name": 2, "_id": "k", "n": 3});
+    for (name, id) in [("c", "other"), ("C", "k")] {
+        collection(&db, name, Placement::Global, [(id, document.clone())]).await;
+    }
+    for (query, value, warning) in [
+        ("Name FROM c", 1, Some("_doc ->> 'name'")),
+        ("name FROM c", 2, Some("_doc ->> 'Name'")),
+        ("count(*) FROM c WHERE _id = 'k'", 0, Some("hides the field `_id`")),
+        ("count(*) FROM c, C", 1, Some("`C` means `c`")),
+        ("n FROM C WHERE _id = 'k'", 3, None),
+    ] {
+        let found = db.sql(format!("SELECT {query}")).await.unwrap();
+        assert_eq!(found.rows(), [[SqlValue::Integer(value)]], "{query}");
+        let text = found.warnings().concat();
+        assert!(warning.map_or(text.is_empty(), |part| text.contains(part)), "{query}: {text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_table_has_every_column() {
+    let db = open(1).await;
+    collection(&db, "e", Placement::Global, Vec::<(u8, Json)>::new()).await;
+    collection(&db, "c", Placement::Global, [(1, json!({"n": 1}))]).await;
+    for query in [
+        "SELECT total, \"a.b\", e.[c d] FROM e WHERE x > 1",
+        "SELECT x FROM (SELECT * FROM e) UNION SELECT x FROM [table:t]",
+        "SELECT x, t.y FROM e JOIN [table:t] t USING (z)",
+        "SELECT n, x FROM c JOIN e ON e.owner = c.id",
+    ] {
+        assert!(db.sql(query).await.expect(query).rows().is_empty());
+    }
+    fails(&db, "SELECT c.typo FROM c, e", "no such column").await;
+    fails(&db, "SELECT * FROM t", "\"table:t\"").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fields_after_the_sample_become_columns() {
+    let db = open(1).await;
+    let table = db.table::<i64, Json>("t");
+    db.transact(async |tx| {
+        (0..120_i64).try_for_each(|key| tx.table(&table).put(key, &json!({"n": 1})))?;
+        tx.table(&table).put(120, &json!({"n": 1, "tax": 2}))
+    })
+    .await
+    .unwrap();
+    let last = db.sql("SELECT * FROM t WHERE key = 120").await.unwrap();
+    assert_eq!(last.rows(), [[120.into(), 1.into(), 2.into()]]);
+    assert_eq!(db.sql("SELECT sum(TAX) FROM t").await.unwrap().rows(), [[2.into()]]);
+    fails(&db, "SELECT typo FROM t", "no such column").await;
+    let narrow = db.sql("SELECT * FROM t UNION SELECT 1, 2").await.unwrap();
+    assert!(narrow.warnings()[0].contains("`tax`"));
+
+    let first = statements::page(&db, "SELECT * FROM t", &None).await.unwrap();
+    // The second request finds no paused query.
+    for _ in 0..2 {
+        let second = statements::page(&db, "SELECT * FROM t", &first.next).await.unwrap();
+        assert_eq!(second.reply.columns, ["key", "n", "tax"]);
+    }
+}

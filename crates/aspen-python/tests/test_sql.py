@@ -1,0 +1,55 @@
+"""Parameters, pages and warnings of SQL, and the DB-API connection."""
+
+from datetime import datetime, timezone
+
+import pytest
+
+from aspen_db import InvalidError, SqlWarning, aio, dbapi
+
+COUNT_TO = "WITH c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < ?) SELECT n FROM c"
+
+
+def test_parameters_keep_their_types(db):
+    values = (None, -(2**63), 0.5, "'; --\0", b"\xff")
+    assert db.sql("SELECT ?, ?, ?, ?, ?", values) == [values]
+    row = {"at": datetime.now(timezone.utc), "tags": ["é", 1], "paid": True}
+    db.table("t")[1] = row
+    assert db.sql("SELECT key FROM t WHERE (at, tags, paid) = (:at, :tags, :paid)", row) == [(1,)]
+    for params, error in [("a", TypeError), ([object()], TypeError), ([2**63], InvalidError)]:
+        with pytest.raises(error):
+            db.sql("SELECT ?", params)
+
+
+def test_a_warning_points_at_the_caller(db):
+    db.table("t")[1] = {"month": "02"}
+    with pytest.warns(SqlWarning, match="`month` of `t` holds text") as caught:
+        rows = db.sql("SELECT key FROM t WHERE month >= ?", [11])
+    assert (caught[0].filename, [str(caught[0].message)]) == (__file__, rows.warnings)
+
+
+async def test_pages_in_asyncio():
+    async with aio.memory() as db:
+        assert await db.sql("SELECT :a", {"a": 1}) == [(1,)]
+        assert [len(page) async for page in db.sql_pages(COUNT_TO, [10_001])] == [10_000, 1]
+
+
+def test_a_cursor_reads_across_pages(db):
+    with dbapi.connect(db) as connection:
+        cursor = connection.execute(COUNT_TO, [10_005])
+        assert (cursor.fetchone(), cursor.fetchmany(2)) == ((1,), [(2,), (3,)])
+        assert cursor.fetchall() == [(n,) for n in range(4, 10_006)]
+        assert cursor.fetchone() is None
+        assert cursor.execute("SELECT key FROM kv").fetchall() == []
+        assert cursor.description[0][0] == "key"
+        with pytest.raises(dbapi.ProgrammingError):
+            cursor.execute("DELETE FROM kv")
+    with pytest.raises(dbapi.InterfaceError):
+        cursor.fetchone()
+    assert db.sql("SELECT 1") == [(1,)]
+
+
+def test_a_failed_cursor_does_not_look_complete(db):
+    cursor = dbapi.connect(db).execute(COUNT_TO + " WHERE json(iif(n < 10005, 1, '{'))", [10_009])
+    for message in ["malformed JSON", "no result"]:
+        with pytest.raises(dbapi.Error, match=message):
+            cursor.fetchall()
