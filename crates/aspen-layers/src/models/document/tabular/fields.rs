@@ -102,7 +102,7 @@ impl SurveyedField {
         self.ids += u64::from(cell == id.as_str());
         self.evidence.add(&cell);
         // Floats would round its long integers.
-        if self.kind == Some(Float) && self.evidence.is_lossy {
+        if self.kind == Some(Float) && (self.evidence.is_lossy || self.evidence.has_long_integer) {
             self.kind = Some(ColumnType::Json);
         }
     }

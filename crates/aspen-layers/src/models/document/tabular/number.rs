@@ -3,6 +3,9 @@
 /// Separators of thousands that never mark the fraction.
 const GROUP_MARKS: [char; 5] = [' ', '\u{a0}', '\u{202f}', '\'', '’'];
 
+/// Floats hold every whole number below this one.
+pub(super) const EXACT_FLOATS_END: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+
 /// Parses a number with this decimal mark, whose thousands may be grouped.
 pub fn parse_number(cell: &str, mark: char) -> Option<f64> {
     let other = if mark == '.' { ',' } else { '.' };
@@ -38,6 +41,12 @@ pub(super) fn is_ambiguous(cell: &str) -> bool {
     cell.contains(' ') || (cell.contains(['.', ',']) && differ())
 }
 
+/// Returns whether a cell is a signed 64-bit integer, written as it would be printed. SQL would
+/// round a larger one.
+pub(super) fn is_plain_integer(cell: &str) -> bool {
+    cell.parse::<i64>().is_ok_and(|number| number.to_string() == cell)
+}
+
 /// Returns whether storing a cell as `number` would lose something: the leading zero of a postal
 /// code, the plus of a phone number, or digits.
 pub(super) fn is_lossy(cell: &str, number: f64) -> bool {
@@ -49,7 +58,7 @@ pub(super) fn is_lossy(cell: &str, number: f64) -> bool {
         return true;
     }
     if !cell.contains(['.', ',', 'e', 'E']) {
-        return count > f64::DIGITS as usize || (cell.starts_with('+') && count > 6);
+        return number.abs() >= EXACT_FLOATS_END || (cell.starts_with('+') && count > 6);
     }
     if count <= f64::DIGITS as usize {
         return false;

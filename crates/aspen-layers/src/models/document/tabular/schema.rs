@@ -6,7 +6,7 @@ use std::str::FromStr;
 use aspen_core::InvalidRequest;
 use serde_json::{Map, Value as Json};
 
-use super::number::{finite, is_ambiguous, is_lossy};
+use super::number::{EXACT_FLOATS_END, finite, is_ambiguous, is_lossy, is_plain_integer};
 use super::{ColumnError, ColumnProblem};
 
 /// The type of a column. An empty cell is null in each of them.
@@ -61,6 +61,7 @@ pub(super) struct TypedColumn {
     pub(super) name: String,
     pub(super) kind: ColumnType,
     pub(super) mark: char,
+    pub(super) nulls: Vec<String>,
     /// The marks whose meaning neither the caller nor a sampled cell has settled.
     pub(super) unknown_marks: Vec<char>,
     pub(super) is_empty: bool,
@@ -96,8 +97,11 @@ impl TableSchema {
         let mut document = Map::with_capacity(self.columns.len());
         for (index, column) in self.columns.iter().enumerate() {
             let cell = cell(index);
-            let value =
-                if is_null(cell, &self.nulls) { Some(Json::Null) } else { column.value(cell) };
+            let value = if is_null(cell, &self.nulls) || is_null(cell, &column.nulls) {
+                Some(Json::Null)
+            } else {
+                column.value(cell)
+            };
             let misfit = || ColumnProblem::Misfit(column.kind).at(&column.name, cell);
             document.insert(column.name.clone(), value.ok_or_else(misfit)?);
         }
@@ -108,9 +112,10 @@ impl TableSchema {
 impl TypedColumn {
     fn value(&self, cell: &str) -> Option<Json> {
         let trimmed = cell.trim();
+        let is_exact = || self.kind == ColumnType::Integer && is_plain_integer(trimmed);
         let number = || {
             finite(trimmed, self.mark)
-                .filter(|number| self.is_chosen || !is_lossy(trimmed, *number))
+                .filter(|number| self.is_chosen || !is_lossy(trimmed, *number) || is_exact())
                 .filter(|_| !(trimmed.contains(&self.unknown_marks[..]) && is_ambiguous(trimmed)))
         };
         match self.kind {
@@ -127,7 +132,9 @@ impl TypedColumn {
                     .parse::<i64>()
                     .map(Json::from)
                     .or_else(|_| trimmed.parse::<u64>().map(Json::from));
-                let is_whole = number.fract() == 0.0 && number.abs() < 1e15;
+                // A large float may have lost the cell's fraction.
+                let end = if trimmed.contains(self.mark) { 1e15 } else { EXACT_FLOATS_END };
+                let is_whole = number.fract() == 0.0 && number.abs() < end;
                 exact.ok().or_else(|| is_whole.then(|| (number as i64).into()))
             }
         }

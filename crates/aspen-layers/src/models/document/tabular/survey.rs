@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::InvalidRequest;
 
-use super::number::{finite, is_decorated, is_lossy};
+use super::number::{finite, is_decorated, is_lossy, is_plain_integer};
 use super::schema::{TypedColumn, boolean, is_null};
 use super::{ColumnError, ColumnProblem, ColumnType, TABLE_COLUMNS_MAX, TableSchema, excerpt};
 
@@ -27,6 +27,8 @@ pub struct TypeOptions {
     pub types: BTreeMap<usize, ColumnType>,
     /// Cells that are null, in addition to the empty one.
     pub nulls: Vec<String>,
+    /// Further cells that are null, by column index.
+    pub column_nulls: BTreeMap<usize, Vec<String>>,
     /// The decimal mark, `.` or `,`.
     pub decimal_mark: Option<char>,
     /// Whether the table shows signs of a locale with decimal commas, such as semicolons.
@@ -61,6 +63,8 @@ pub(super) struct Evidence {
     /// `555 123 456` or `10.100.200`, which need not be numbers at all.
     grouped: Option<String>,
     pub(super) is_lossy: bool,
+    /// An integer that a float may round.
+    pub(super) has_long_integer: bool,
     has_point: bool,
     has_comma: bool,
     has_space: bool,
@@ -86,8 +90,9 @@ impl TypeSurvey {
 
     /// Adds a row to the sample.
     pub fn add<'a>(&mut self, cells: impl Iterator<Item = &'a str>) {
-        for ((_, evidence), cell) in self.columns.iter_mut().zip(cells) {
-            if !is_null(cell, &self.options.nulls) {
+        for (index, ((_, evidence), cell)) in self.columns.iter_mut().zip(cells).enumerate() {
+            let own = self.options.column_nulls.get(&index);
+            if !is_null(cell, &self.options.nulls) && !own.is_some_and(|own| is_null(cell, own)) {
                 evidence.add(cell);
             }
         }
@@ -126,7 +131,7 @@ impl TypeSurvey {
                 notes.push(format!("column {name:?} is text, because {word:?} is not a number"));
             }
             if chosen.is_none()
-                && let Some(doubt) = evidence.doubt(name, self.options.decimal_mark.or(usual))
+                && let Some(doubt) = evidence.doubt(name, kind, self.options.decimal_mark.or(usual))
             {
                 notes.push(format!("column {name:?} {doubt}"));
             }
@@ -135,12 +140,18 @@ impl TypeSurvey {
                 name: name.clone(),
                 kind,
                 mark,
+                nulls: self.options.column_nulls.get(&index).cloned().unwrap_or_default(),
                 unknown_marks: if is_mark_chosen { Vec::new() } else { evidence.unseen_marks() },
                 is_empty: evidence.is_empty(),
                 is_chosen: chosen.is_some(),
             });
         }
         Ok(TableSchema { columns, nulls: self.options.nulls, notes })
+    }
+
+    /// Returns the indexes of the columns that hold numbers, apart from missing values.
+    pub fn numeric_columns(&self) -> BTreeSet<usize> {
+        (0..self.columns.len()).filter(|index| self.is_numeric(*index)).collect()
     }
 
     fn is_numeric(&self, index: usize) -> bool {
@@ -191,7 +202,11 @@ impl Evidence {
         let has_comma = cell.contains(',');
         self.numbers += 1;
         self.serials += u64::from(SERIAL_DATES.contains(&number));
-        self.is_lossy |= is_lossy(cell, number);
+        if is_lossy(cell, number) {
+            let is_integer = is_plain_integer(cell);
+            self.has_long_integer |= is_integer;
+            self.is_lossy |= !is_integer;
+        }
         self.has_point |= cell.contains('.');
         self.has_comma |= has_comma;
         self.has_space |= cell.contains(' ');
@@ -218,12 +233,13 @@ impl Evidence {
     }
 
     /// Describes how a column of numbers may not be what it was meant to be.
-    fn doubt(&self, name: &str, mark: Option<char>) -> Option<&'static str> {
+    fn doubt(&self, name: &str, kind: ColumnType, mark: Option<char>) -> Option<&'static str> {
         let has_fraction = self.has_point || self.has_comma;
         if self.numbers == 0 || self.words + self.booleans > 0 {
             None
-        } else if self.is_lossy {
-            has_fraction.then_some("is text, because floats would lose digits of its numbers")
+        } else if kind == ColumnType::Text {
+            (has_fraction || self.has_exponent)
+                .then_some("is text, because floats would lose digits of its numbers")
         } else if self.has_serial_dates(name) {
             Some(
                 "seems to hold a spreadsheet's day numbers; to keep the dates, format it as dates \
@@ -246,10 +262,11 @@ impl Evidence {
 
     pub(super) fn kind(&self, mark: char) -> ColumnType {
         let has_fraction = if mark == ',' { self.has_comma } else { self.has_point };
+        let is_float = has_fraction || self.has_exponent;
         match (self.numbers, self.booleans, self.words) {
             (0, 1.., 0) if self.missing.is_none() => ColumnType::Boolean,
-            _ if self.is_lossy => ColumnType::Text,
-            (1.., 0, 0) if has_fraction || self.has_exponent => ColumnType::Float,
+            _ if self.is_lossy || (is_float && self.has_long_integer) => ColumnType::Text,
+            (1.., 0, 0) if is_float => ColumnType::Float,
             (1.., 0, 0) => ColumnType::Integer,
             _ => ColumnType::Text,
         }
@@ -286,6 +303,8 @@ mod tests {
     fn a_cell_after_the_sample_needs_a_form_that_the_sample_settles() {
         for (sampled, cell, fits) in [
             ("5", "12E3", false),
+            ("5", "9007199254740993", true),
+            ("2.5", "9007199254740993", false),
             ("2.5", "1e-7", true),
             ("2.5", "1.250", true),
             ("2.5", "1,250", false),
