@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::ImportError;
 use crate::format::Format;
 use crate::reader::Input;
+use crate::{ImportError, ReadOptions};
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,11 +34,15 @@ impl FileFormat {
     }
 
     /// Opens an input, and resolves `auto` by its name or else its content.
-    pub(crate) fn open(self, path: &Path) -> Result<(Self, Input), ImportError> {
+    pub(crate) fn open(
+        self,
+        path: &Path,
+        options: &ReadOptions,
+    ) -> Result<(Self, Input), ImportError> {
         if self.records().is_ok_and(Format::is_raw) {
             return Ok((self, Input::bytes(path)?));
         }
-        let input = Input::text(path)?;
+        let input = Input::text(path, options.chosen_encoding()?)?;
         let is_gzip = path.extension().is_some_and(|extension| extension == "gz");
         let name = if is_gzip { &path.with_extension("") } else { path };
         let format = match (self.or_named(name), input.start.trim_ascii_start().first()) {

@@ -1,11 +1,13 @@
 //! Imports a file as keys or documents: survey, check, write, and build the indexes.
 
+mod column_advice;
 mod documents;
 mod open;
 mod prepared;
 mod preview;
 mod resume;
 mod settings;
+mod survey;
 
 use std::path::Path;
 
@@ -95,7 +97,8 @@ fn check(
     }
     if input.file_bytes.is_some() {
         observer.start(ImportStage::Check, input.file_bytes);
-        let first = std::mem::replace(input, settings.format.open(&settings.file)?.1);
+        let first =
+            std::mem::replace(input, settings.format.open(&settings.file, &settings.reading)?.1);
         let checked = import::check(first.source, options, None, &mut |event| {
             if let Event::Done(part) = event {
                 observer.advance(part.end.bytes, part.end.records);

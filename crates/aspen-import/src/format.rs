@@ -75,17 +75,17 @@ impl Format {
         self,
         input: &Input,
         separator: Option<u8>,
-        is_trimmed: bool,
+        style: TableStyle,
     ) -> Result<Layout, String> {
         let ends = LineEnds::of(&input.start);
-        let table = |separator| Layout::Table(ends, TableStyle { separator, is_trimmed });
+        let table = |separator| Layout::Table(ends, TableStyle { separator, ..style });
         Ok(match (self, separator) {
             (Self::Jsonl, _) => Layout::Lines(ends),
             (Self::TsvRaw, _) => Layout::RawTsv,
             (Self::CsvRaw, _) => Layout::RawCsv,
             (_, Some(separator)) => table(separator),
             (Self::Tsv, None) => table(b'\t'),
-            (Self::Csv, None) => table(find_separator(input, is_trimmed)?),
+            (Self::Csv, None) => table(find_separator(input, style)?),
         })
     }
 

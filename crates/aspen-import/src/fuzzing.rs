@@ -8,7 +8,7 @@ use aspen_core::MemoryStore;
 use crate::ImportError;
 use crate::format::Format;
 use crate::import::{self, Columns, Event, ImportOptions, Position, RowConverter};
-use crate::reader::{Content, Input, RecordReader};
+use crate::reader::{Content, Input, RecordReader, TableStyle};
 
 /// The formats of records, by name.
 pub const FORMATS: [&str; 5] = ["tsv", "csv", "jsonl", "tsv-raw", "csv-raw"];
@@ -33,7 +33,7 @@ fn input(bytes: &[u8]) -> Input {
 pub fn parse_record(name: &str, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), String> {
     let format = format(name);
     let separator = format.separator();
-    let layout = format.layout(&input(text), separator, false)?;
+    let layout = format.layout(&input(text), separator, TableStyle::CSV)?;
     let mut reader = RecordReader::new(text, layout, text.len(), (0, 0));
     let record = reader.next().map_err(|error| error.to_string())?;
     let content = record.ok_or("there is no record")?.content;
@@ -53,13 +53,13 @@ pub async fn import(name: &str, file: &[u8]) -> Result<u64, String> {
     let format = format(name);
     let input = match format.is_raw() {
         true => Ok(input(file)),
-        false => input(file).decoded(),
+        false => input(file).decoded(None),
     };
     let input = input.map_err(|error: ImportError| error.to_string())?;
-    let layout = format.layout(&input, None, false);
+    let layout = format.layout(&input, None, TableStyle::CSV);
     let options = ImportOptions {
         format,
-        layout: layout.or_else(|_| format.layout(&input, COMMA, false))?,
+        layout: layout.or_else(|_| format.layout(&input, COMMA, TableStyle::CSV))?,
         has_header: false,
         columns: Columns::default(),
         prefix: Vec::new(),

@@ -4,6 +4,7 @@ mod cell_formats;
 mod column_choice;
 mod numbers;
 mod point_columns;
+mod point_rules;
 mod points;
 mod settings;
 

@@ -10,6 +10,7 @@
 //! of `aspen-core`.
 #![allow(clippy::result_large_err, reason = "an error ends the import; its size does not matter")]
 
+mod dialect;
 mod duplicates;
 mod error;
 #[doc(hidden)]
@@ -21,11 +22,13 @@ mod format;
 pub mod fuzzing;
 mod import;
 mod ingest;
+mod nulls;
 mod observer;
 mod reader;
 mod text;
 mod time;
 
+pub use dialect::ReadOptions;
 pub use error::ImportError;
 pub use file_format::FileFormat;
 pub use file_import::{ImportPreview, ImportSettings, ImportTotals, import_file, preview_file};

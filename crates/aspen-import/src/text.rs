@@ -8,12 +8,15 @@ pub(crate) fn json_problem(error: &serde_json::Error, line: &[u8]) -> String {
     let place = format!(" at line {} column {}", error.line(), error.column());
     let problem = text.strip_suffix(&place).unwrap_or(&text);
     let hint = match line.trim_ascii() {
-        [b'[', ..] => "; to convert an array to one element per line, use jq -c '.[]'",
-        _ if error.is_eof() => "; each object must be on one line: convert the input with jq -c .",
+        [b'[', ..] => "; for an array, pass --format json or use jq -c '.[]'",
+        _ if error.is_eof() => "; if the object is complete, convert the input with jq -c .",
         _ => "",
     };
     match error.column() {
         0 => format!("{problem}{hint}"),
+        column if error.line() > 1 => {
+            format!("{problem} in column {column} of the object's line {}{hint}", error.line())
+        }
         column => format!("{problem} in column {column}{hint}"),
     }
 }

@@ -1,5 +1,7 @@
 //! Arguments of `aspen import` and `aspen export`.
 
+mod reading;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -8,6 +10,8 @@ use aspen_layers::document::tabular::ColumnType;
 use clap::Args;
 
 use super::kv::{KeyArgs, RangeArgs};
+
+pub(crate) use reading::ReadingArgs;
 
 const FORMATS: &str = "\
 Formats (by default, the first column is the key):
@@ -24,8 +28,8 @@ Formats (by default, the first column is the key):
          rest of the line, verbatim. In tsv-raw, it continues on following lines that start with a
          space and contain no tab.
 In jsonl, export writes JSON objects and arrays as JSON, and all other values as strings.
-Input is UTF-8 or UTF-16, and may be compressed with gzip. Blank lines are skipped. Duplicate keys
-are reported; the last one wins.
+Input is UTF-8 or UTF-16 unless you pass --encoding, and may be compressed with gzip. JSON objects
+may be indented. Blank lines are skipped. Duplicate keys are reported; the last one wins.
 
 With --collection, each row or JSON object is a document. A table's first row names the fields.";
 
@@ -49,9 +53,12 @@ pub(crate) struct ImportArgs {
     /// anything.
     #[arg(long, conflicts_with = "resume")]
     pub(crate) dry_run: bool,
-    /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
-    #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
+    /// The field separator for csv: a character, `tab`, or `none` for a single column (default:
+    /// detected from the first rows).
+    #[arg(long, value_name = "CHARACTER", value_parser = parse_optional_separator)]
     pub(crate) separator: Option<u8>,
+    #[command(flatten)]
+    pub(crate) reading: ReadingArgs,
     /// Trim spaces around fields (tsv, csv).
     #[arg(long)]
     pub(crate) trim: bool,
@@ -133,7 +140,8 @@ pub(crate) struct TypingArgs {
     #[arg(long = "type", value_name = "COLUMN=TYPE", requires = "collection")]
     #[arg(value_parser = parse_column_type)]
     pub(crate) types: Vec<(String, ColumnType)>,
-    /// Store cells with this text, such as NA, as null. Can be repeated.
+    /// Store cells with this text, such as NA, as null. COLUMN=TEXT applies to one column. Can be
+    /// repeated.
     #[arg(long = "null", value_name = "TEXT", requires = "collection", allow_hyphen_values = true)]
     pub(crate) nulls: Vec<String>,
     /// Numbers have a decimal comma, such as 21,5 and 1.250,5.
@@ -198,6 +206,10 @@ pub(crate) struct ExportArgs {
     pub(crate) at: Option<u64>,
     #[command(flatten)]
     pub(crate) key: KeyArgs,
+}
+
+fn parse_optional_separator(text: &str) -> Result<u8, String> {
+    if text == "none" { Ok(b'\n') } else { parse_separator(text) }
 }
 
 /// Parses the character between two cells.

@@ -120,6 +120,12 @@ pub(crate) struct IngestArgs {
     /// The field separator for csv: a character, or `tab` (default: detected from the first rows).
     #[arg(long, value_name = "CHARACTER", value_parser = parse_separator)]
     pub(crate) separator: Option<u8>,
+    #[command(flatten)]
+    pub(crate) reading: super::data::ReadingArgs,
+    /// Skip values with this text, such as NA. COLUMN=TEXT applies to one column of values or tags.
+    /// Can be repeated.
+    #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
+    pub(crate) nulls: Vec<String>,
     /// Values have a decimal comma, such as 21,5 and 1.250,5.
     #[arg(long)]
     pub(crate) decimal_comma: bool,

@@ -54,6 +54,7 @@ fn settings(
     settings.types = args.typing.types;
     settings.nulls = args.typing.nulls;
     settings.format = args.format;
+    settings.reading = args.reading.options();
     settings.separator = args.separator;
     settings.skip_bad = args.skip_bad;
     settings.trim = args.trim;

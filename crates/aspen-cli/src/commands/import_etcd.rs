@@ -61,8 +61,9 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
         ("--skip-bad", args.skip_bad > 0),
         ("--hex-keys", args.key.hex_keys),
     ];
-    match for_records.iter().find(|(_, is_set)| *is_set) {
-        Some((flag, _)) if args.format == FileFormat::EtcdSnapshot => {
+    let flag = for_records.iter().find(|(_, is_set)| *is_set).map(|(flag, _)| (*flag).to_owned());
+    match flag.or_else(|| args.reading.options().flags().pop()) {
+        Some(flag) if args.format == FileFormat::EtcdSnapshot => {
             Err(CliError::Invalid(format!("{flag} does not apply to --format etcd-snapshot")))
         }
         _ => Ok(()),

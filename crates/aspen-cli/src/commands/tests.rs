@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod inspection;
+mod ordinary_files;
 mod series;
 mod tables;
 

@@ -5,7 +5,7 @@ use aspen_layers::document::{DocumentIndex, FieldPath};
 use aspen_txn::Database;
 
 use super::open::open;
-use super::{documents, resume};
+use super::{documents, resume, survey};
 use crate::import::{Checkpoint, DocumentCheckpoint, DocumentImport, ImportOptions, LineIds};
 use crate::reader::{Input, blocking};
 use crate::{ImportError, ImportObserver, ImportSettings};
@@ -25,7 +25,8 @@ pub(super) async fn prepare(
 ) -> Result<PreparedImport, ImportError> {
     settings.validate()?;
     let (format, input) =
-        blocking(&*settings, |settings| settings.format.open(&settings.file)).await?;
+        blocking(&*settings, |settings| settings.format.open(&settings.file, &settings.reading))
+            .await?;
     settings.format = format;
     let checkpoint = blocking(&*settings, resume::checkpoint).await?;
     let is_table = format.records()?.is_table();
@@ -39,18 +40,16 @@ pub(super) async fn prepare(
     };
     let observer = observer.clone();
     let read = move |settings: &ImportSettings| {
-        let (input, mut options, mut warnings) = open(settings, input, import, checkpoint.done)?;
+        let (input, mut options, dialect) = open(settings, input, import, checkpoint.done)?;
+        observer.warn(&dialect.warnings);
         let mut indexes = Vec::new();
         if let Some(import) = &mut options.documents {
             if let Some(existing) = existing {
-                let (table, notes) =
-                    documents::survey(settings, &input, options.layout, &existing, &observer)?;
-                import.table = Some(table);
-                warnings.extend(notes);
+                import.table =
+                    Some(survey::survey(settings, &input, &dialect, &existing, &observer)?);
             }
             indexes = documents::indexes(settings, &import.collection, import.table.as_ref())?;
         }
-        observer.warn(&warnings);
         Ok(PreparedImport { input, options, checkpoint, indexes })
     };
     blocking(&*settings, read).await

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use aspen_core::{Consistency, Key, KeyValueStore, ReadError, ReadRequest};
 use aspen_layers::document::DocumentId;
 
-use super::open::chosen_columns;
 use crate::import::{Checkpoint, ChosenColumns, DocumentCheckpoint, DocumentImport, LineIds};
 use crate::{ImportError, ImportSettings, text};
 
@@ -17,12 +16,12 @@ const SHOWN_CHARS: usize = 80;
 pub(super) fn checkpoint(settings: &ImportSettings) -> Result<Checkpoint, ImportError> {
     let new =
         Checkpoint::new(settings.format.records()?, &settings.prefix).of_cluster(settings.cluster);
-    let new = match &settings.collection {
-        Some(collection) => new
-            .of_documents(document_checkpoint(collection, settings)?)
-            .of_columns(ChosenColumns { key: None, values: &settings.type_flags() }),
-        None => new.of_columns(chosen_columns(settings)),
-    };
+    let values =
+        &[settings.value_column.clone(), settings.type_flags(), settings.reading.flags()].concat();
+    let mut new = new.of_columns(ChosenColumns { key: settings.key_column.as_deref(), values });
+    if let Some(collection) = &settings.collection {
+        new = new.of_documents(document_checkpoint(collection, settings)?);
+    }
     match &settings.resume {
         Some(path) => Checkpoint::load(path, new),
         None => Ok(new),

@@ -7,7 +7,7 @@ use aspen_layers::Namespace;
 use aspen_layers::document::tabular::ColumnType;
 
 use crate::error::{check_count, check_decimal_mark};
-use crate::{FileFormat, ImportError};
+use crate::{FileFormat, ImportError, ReadOptions};
 
 /// The settings of [`crate::import_file`]. Columns are given by name, or by number from 1.
 #[derive(Clone, Debug)]
@@ -17,7 +17,9 @@ pub struct ImportSettings {
     pub file: PathBuf,
     /// Its format.
     pub format: FileFormat,
-    /// The separator between cells. It is detected by default.
+    /// Its encoding, and the form of a table.
+    pub reading: ReadOptions,
+    /// The separator between cells, or a line feed for a single column. It is detected by default.
     pub separator: Option<u8>,
     /// The decimal mark, `.` or `,`. It is detected by default.
     pub decimal_mark: Option<char>,
@@ -29,17 +31,18 @@ pub struct ImportSettings {
     pub collection: Option<String>,
     /// The collection's namespace. For keys, use `prefix`.
     pub namespace: Namespace,
-    /// The column or field of the document ids. By default it is `_id`, or ids are generated.
+    /// The column or field of the document ids. By default it is a table's column `_id`, or ids
+    /// are generated.
     pub id_field: Option<String>,
     /// The fields to index after the import.
     pub index: Vec<String>,
     /// Column types that override detection.
     pub types: Vec<(String, ColumnType)>,
-    /// Cells that are null, in addition to the empty one.
+    /// Cells that are null, in addition to the empty one. `COLUMN=TEXT` applies to one column.
     pub nulls: Vec<String>,
     /// The prefix for every key.
     pub prefix: Vec<u8>,
-    /// Whether a table of keys has a header. A table of documents always has one.
+    /// Whether a table of keys has a header. A table of documents has one by default.
     pub header: bool,
     /// The column of keys. The default is the first.
     pub key_column: Option<String>,
@@ -70,6 +73,7 @@ impl ImportSettings {
         Self {
             file: file.into(),
             format: FileFormat::Auto,
+            reading: ReadOptions::default(),
             separator: None,
             decimal_mark: None,
             skip_bad: 0,
@@ -109,6 +113,9 @@ impl ImportSettings {
             || !self.type_flags().is_empty()
             || self.namespace != Namespace::default();
         let problem = match self.collection {
+            _ if self.header && self.reading.denies_header() => {
+                "--header conflicts with --no-header and --columns"
+            }
             Some(_) if is_for_keys => "a collection takes no prefix, key_column or value_column",
             None if is_for_documents => {
                 "namespace, id_field, index, types, nulls and decimal_mark require a collection"

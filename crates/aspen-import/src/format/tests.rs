@@ -19,8 +19,8 @@ fn options(format: Format) -> TableOptions {
 fn records(format: Format, file: &[u8]) -> Vec<Result<Record, String>> {
     let source = Box::new(Cursor::new(file.to_vec()));
     let input = Input { source, start: Vec::new(), is_whole: false, file_bytes: Some(1) };
-    let input = if format.is_raw() { input } else { input.decoded().unwrap() };
-    let layout = format.layout(&input, None, false).unwrap();
+    let input = if format.is_raw() { input } else { input.decoded(None).unwrap() };
+    let layout = format.layout(&input, None, TableStyle::CSV).unwrap();
     let mut reader = RecordReader::new(input.source, layout, 10_000, (0, 0));
     let next = || reader.next().unwrap();
     let mut rows = RowConverter::new(Columns::default());
@@ -128,7 +128,7 @@ fn jsonl_errors_name_the_field() {
         assert!(error.contains(expected), "{line}: {error}");
     }
     let latin = one(Format::Jsonl, b"{\"key\":\"gr\xfcn\"}").unwrap_err();
-    assert!(latin.contains("0xfc") && latin.contains("iconv"), "{latin}");
+    assert!(latin.contains("0xfc") && latin.contains("--encoding"), "{latin}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::io::BufRead;
 
 use aspen_core::{Key, Value};
 
+use super::document_warnings::DocumentWarnings;
 use super::rows::{RAW, RowConverter};
 use super::{DocumentImport, ImportOptions, Item, Position};
 use crate::ImportError;
@@ -70,6 +71,7 @@ pub(super) fn read(
         options,
         rows: RowConverter::new(options.columns.clone()),
         duplicates: finds_duplicates.then(Duplicates::default),
+        fields: finds_duplicates.then(DocumentWarnings::default),
         done: options.done,
         tail: Tail::default(),
         batch: Batch::default(),
@@ -80,6 +82,7 @@ pub(super) fn read(
             Ok(None) => Ok(false),
             Err(error) => Err(unreadable(error)),
         };
+        builder.batch.warnings.extend(reader.take_warnings());
         let goes_on = matches!(result, Ok(true));
         if goes_on {
             reader.skip_rest().map_err(unreadable)?;
@@ -98,6 +101,7 @@ struct BatchBuilder<'a> {
     options: &'a ImportOptions,
     rows: RowConverter,
     duplicates: Option<Duplicates>,
+    fields: Option<DocumentWarnings>,
     done: Position,
     /// The input's last bytes before that. A last batch without records ends there too.
     tail: Tail,
@@ -111,6 +115,10 @@ impl BatchBuilder<'_> {
         match self.parse(record, is_unterminated) {
             Ok((item, bytes)) => {
                 self.note_duplicate(&item, line);
+                if let (Some(fields), Some(import)) = (&mut self.fields, &self.options.documents) {
+                    fields.check_names(&item, import.id_field.is_some() || import.table.is_some());
+                    self.batch.warnings.append(&mut fields.warnings);
+                }
                 self.batch.bytes += bytes;
                 self.batch.items.push(item);
                 self.batch.lines.push(line);
@@ -140,7 +148,7 @@ impl BatchBuilder<'_> {
                 return Ok((documents.item(&text, line, &mut self.batch.warnings)?, text.len()));
             }
             (Content::Row(row), Some(documents @ DocumentImport { table: Some(table), .. })) => {
-                if table.is_short(&row, is_unterminated)?
+                if table.is_short(&row, &mut self.rows.cells_min, is_unterminated)?
                     && !std::mem::replace(&mut self.rows.has_short_rows, true)
                 {
                     self.batch.warnings.push(format!(
@@ -148,6 +156,9 @@ impl BatchBuilder<'_> {
                     ));
                 }
                 let (id, document) = table.document(&row)?;
+                if let Some(fields) = &mut self.fields {
+                    fields.check_numbers(&table.schema, &row, &document, line);
+                }
                 return Ok((documents.checked(id, document, line)?, table.document_bytes(&row)));
             }
             (Content::Text(text), None) => {

@@ -28,7 +28,7 @@ pub(crate) struct Checkpoint {
     version: u32,
     format: Format,
     prefix_hex: String,
-    /// The arguments of `--key-column` and `--value-column`.
+    /// The arguments of `--key-column` and `--value-column`, then the flags for types and reading.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     columns: Option<(Option<String>, Vec<String>)>,
     /// The collection, for an import of documents.
@@ -145,7 +145,7 @@ impl Checkpoint {
             true => Ok(Self { cluster: fresh.cluster, ..found }),
             false => {
                 let what = "different version, --format, --prefix, columns, --namespace, \
-                            --collection or --id-field";
+                            --collection, --id-field or flags for reading";
                 Err(damaged(what.to_owned()))
             }
         }

@@ -37,9 +37,9 @@ impl Columns {
             && chosen.values.is_empty()
         {
             return Err(format!(
-                "--header reads column names from the first row, but it has only {title:?}; remove \
-                 any lines above the header, or check --separator; if the other columns are \
-                 unnamed, choose the value with --value-column"
+                "--header reads column names from the first row, but it has only {title:?}; pass \
+                 --skip-lines N for lines above the header, or check --separator; if the other \
+                 columns are unnamed, choose the value with --value-column"
             ));
         }
         let mut columns = Self::choose(&names, header.width(), chosen)?;

@@ -3,6 +3,7 @@
 use aspen_layers::document::tabular::{ColumnError, ColumnProblem, TableSchema};
 use serde_json::Value as Json;
 
+use crate::dialect::WIDE_ROW;
 use crate::reader::Row;
 use crate::text::shell_word;
 
@@ -12,6 +13,7 @@ pub(crate) const ID_COLUMN: &str = "_id";
 #[derive(Clone, Debug)]
 pub(crate) struct DocumentRows {
     pub(crate) schema: TableSchema,
+    /// The header as it is written. It is empty if there is none.
     pub(crate) header: Row,
     /// The name of the column that holds the ids.
     pub(crate) id: Option<String>,
@@ -19,21 +21,29 @@ pub(crate) struct DocumentRows {
 }
 
 impl DocumentRows {
-    /// Returns whether a row lacks cells. Fails if the input seems to be cut off.
-    pub(super) fn is_short(&self, row: &Row, is_unterminated: bool) -> Result<bool, String> {
+    /// Returns whether a row lacks cells. Fails if the input seems to be cut off. `cells_min` is
+    /// the length of the shortest earlier row.
+    pub(super) fn is_short(
+        &self,
+        row: &Row,
+        cells_min: &mut Option<usize>,
+        is_unterminated: bool,
+    ) -> Result<bool, String> {
         let (cells, width) = (row.len(), self.schema.columns().len());
-        if cells < width && is_unterminated {
+        let usual = cells_min.unwrap_or(width);
+        if cells < usual && is_unterminated {
             return Err(format!(
                 "the last row has {cells} of {width} cells and no line end, so the input seems to \
-                 be cut off; if it is complete, end it with a line break"
+                 be cut off; if it is complete, end it with a line break (--skip-bad 1 skips it)"
             ));
         }
+        *cells_min = Some(usual.min(cells));
         Ok(cells < width)
     }
 
     /// Returns the id and the document of a row.
     pub(super) fn document(&self, row: &Row) -> Result<(Option<String>, Json), String> {
-        Self::check(&self.header, row)?;
+        Self::check(&self.header, self.schema.columns().len(), row)?;
         let mut fields = self.schema.document(|column| row.cell(column)).map_err(explain_column)?;
         let Some(name) = &self.id else { return Ok((None, fields.into())) };
         let id =
@@ -42,18 +52,18 @@ impl DocumentRows {
             Some(Json::String(id)) => Ok((Some(id), fields.into())),
             Some(Json::Number(id)) if !id.is_f64() => Ok((Some(id.to_string()), fields.into())),
             Some(Json::Null) | None => Err(format!("the id column {name:?} is empty")),
-            Some(_) => Err(format!("an id is text or an integer; pass {}", as_text(name))),
+            Some(_) => {
+                Err(format!("an id is text or an integer; pass {}", type_flag(name, "text")))
+            }
         }
     }
 
     /// Checks that a row is data that belongs under this header.
-    pub(crate) fn check(header: &Row, row: &Row) -> Result<(), String> {
-        let (cells, width) = (row.width(), header.width());
+    pub(crate) fn check(header: &Row, width: usize, row: &Row) -> Result<(), String> {
+        let cells = row.filled_width();
         if cells > width {
-            return Err(format!(
-                "{cells} cells, but the first row names {width} columns; remove any lines above \
-                 the header, name every column, and quote cells that contain the separator"
-            ));
+            let single = if width == 1 { "; for one column, pass --separator none" } else { "" };
+            return Err(format!("{cells} cells, but {width} named columns{single}; {WIDE_ROW}"));
         }
         if width > 1
             && row.cells().map(|cell| cell.trim_start_matches('\u{feff}')).eq(header.cells())
@@ -65,7 +75,12 @@ impl DocumentRows {
 
     /// Estimates the size of a row's document, which repeats the names.
     pub(super) fn document_bytes(&self, row: &Row) -> usize {
-        self.header.cells().chain(row.cells()).map(|text| text.len() + 3).sum()
+        self.schema
+            .columns()
+            .map(|(name, _)| name)
+            .chain(row.cells())
+            .map(|text| text.len() + 3)
+            .sum()
     }
 }
 
@@ -76,9 +91,9 @@ pub(crate) fn explain_column(error: ColumnError) -> String {
         ColumnProblem::MissingValue => format!("--null {}", shell_word(&error.cell)),
         _ => "a --type and a decimal mark that fit,".to_owned(),
     };
-    format!("{error}; pass {flags} or {}", as_text(&error.column))
+    format!("{error}; pass {flags} or {}", type_flag(&error.column, "text"))
 }
 
-fn as_text(column: &str) -> String {
-    format!("--type {}", shell_word(&format!("{column}=text")))
+pub(crate) fn type_flag(column: &str, kind: &str) -> String {
+    format!("--type {}", shell_word(&format!("{column}={kind}")))
 }

@@ -1,6 +1,7 @@
 //! Converts the rows of a table to keys and values.
 
 use super::columns::Columns;
+use crate::dialect::WIDE_ROW;
 use crate::duplicates::{Duplicates, Seen};
 use crate::format::{Record, csv_record};
 use crate::reader::Row;
@@ -18,7 +19,7 @@ const COMPARED_VALUES_MAX: usize = 100_000;
 pub(crate) struct RowConverter {
     columns: Columns,
     /// The fewest cells that an earlier row had.
-    cells_min: Option<usize>,
+    pub(super) cells_min: Option<usize>,
     pub(super) has_short_rows: bool,
     /// The first column of which an empty cell was left out, and the line of that cell.
     left_out: Option<(usize, u64)>,
@@ -85,16 +86,15 @@ impl RowConverter {
             let hint = if cell.starts_with(' ') { RAW } else { "" };
             return Err(format!(
                 "missing column: the row has only one cell, {cell:?} (--separator sets the \
-                 separator, --skip-bad N skips such lines){hint}"
+                 separator; --skip-lines N, --comment or --skip-bad N skips such lines){hint}"
             ));
         }
-        if is_named && row.width() > width {
-            let problem = match row.width() <= header.len() {
-                true => {
-                    "to import an unnamed column, pass its number to --value-column; a cell that \
-                     contains the separator must be quoted"
-                }
-                false => "a cell that contains the separator must be quoted",
+        if is_named && row.filled_width() > width {
+            let problem = if row.width() <= header.len() {
+                "to import an unnamed column, pass --extra-columns, or pass its number to \
+                 --value-column; a cell that contains the separator must be quoted"
+            } else {
+                WIDE_ROW
             };
             return Err(format!(
                 "{} cells, but {width} named columns: {problem}{RAW}",

@@ -20,7 +20,7 @@ use crate::reader::{LineEnds, TableStyle};
 
 fn layout(format: Format) -> Layout {
     let table =
-        |separator| Layout::Table(LineEnds::Feed, TableStyle { separator, is_trimmed: false });
+        |separator| Layout::Table(LineEnds::Feed, TableStyle { separator, ..TableStyle::CSV });
     match format {
         Format::Tsv => table(b'\t'),
         Format::Csv => table(b','),

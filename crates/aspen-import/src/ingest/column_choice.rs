@@ -4,15 +4,17 @@ use aspen_layers::document::tabular::{is_missing, parse_number};
 
 use super::point_columns::{PointColumns, is_annotation};
 use crate::IngestSettings;
+use crate::dialect::Dialect;
 use crate::import::find_column;
-use crate::reader::{Content, Input, Layout, Row};
+use crate::nulls::NullMarkers;
+use crate::reader::{Input, Row};
 use crate::time::dates;
 
 /// Names that mark a time column even if its cells are numbers.
 const TIME_NAMES: [&str; 7] = ["time", "timestamp", "ts", "date", "datetime", "epoch", "year"];
 
 /// Returns whether the columns follow from their names alone.
-pub(super) fn is_standard(input: &Input, layout: Layout, settings: &IngestSettings) -> bool {
+pub(super) fn is_standard(names: Option<&Row>, settings: &IngestSettings) -> bool {
     let has_flags = settings.time_column.is_some()
         || !settings.value_column.is_empty()
         || !settings.tag_column.is_empty()
@@ -21,27 +23,24 @@ pub(super) fn is_standard(input: &Input, layout: Layout, settings: &IngestSettin
         row.cells().any(|cell| cell.trim_start_matches('_').eq_ignore_ascii_case(name))
     };
     !has_flags
-        && rows(input, layout).next().is_none_or(|first| {
-            is_annotation(&first) || has(&first, "time") && has(&first, "value")
-        })
-}
-
-fn rows(input: &Input, layout: Layout) -> impl Iterator<Item = Row> {
-    input.sample(layout).filter_map(|record| match record.content {
-        Ok(Content::Row(row)) => Some(row),
-        _ => None,
-    })
+        && names
+            .is_none_or(|names| is_annotation(names) || has(names, "time") && has(names, "value"))
 }
 
 /// Returns the columns that the flags and the first rows determine, and a note that names them.
 pub(super) fn choose(
     input: &Input,
-    layout: Layout,
+    dialect: &Dialect,
+    names: Option<&Row>,
+    nulls: &NullMarkers,
     settings: &IngestSettings,
 ) -> Result<(PointColumns, String), String> {
-    let rows: Vec<Row> = rows(input, layout).collect();
-    let Some((header, rows)) = rows.split_first().filter(|(header, _)| !is_annotation(header))
-    else {
+    let without_nulls = |row: Row| -> Row {
+        let cells = row.cells().enumerate();
+        cells.map(|(column, cell)| if nulls.contains(column, cell) { "" } else { cell }).collect()
+    };
+    let rows: &[Row] = &dialect.rows(input).map(without_nulls).collect::<Vec<_>>();
+    let Some(header) = names.filter(|header| !is_annotation(header)) else {
         return Err("columns can be chosen only in a table whose first row names them".to_owned());
     };
     let table = SampledTable { names: header.cells().collect(), rows };
@@ -68,18 +67,22 @@ pub(super) fn choose(
         let is_unclear = |column: &&usize| !is_long && table.is_sparse(**column, input.is_whole);
         if let Some(column) = tags.iter().find(is_unclear) {
             return Err(format!(
-                "column {:?} is mostly missing in the first rows; name the columns with \
-                 --value-column, and --tag-column or --no-tags",
+                "column {:?} is mostly missing in the first rows; pass --null TEXT, or name the \
+                 columns with --value-column, and --tag-column or --no-tags",
                 table.names[*column]
             ));
         }
     }
-    let unused = table.others(&[&[time], &values, &metric, &tags]);
+    let mut unused = table.others(&[&[time], &values, &metric, &tags]);
+    let unnamed = (0..header.len()).filter(|at| header.cell(*at).is_empty() && *at != time);
+    let unnamed: Vec<_> = unnamed.filter(|at| !values.contains(at) && !tags.contains(at)).collect();
+    unused.extend(table.mostly(&unnamed, |_| true));
     let roles = [("time", &vec![time]), ("values", &values), ("tags", &tags), ("unused", &unused)];
     let roles = roles.iter().filter(|(_, columns)| !columns.is_empty());
-    let note: Vec<_> =
+    let mut note: Vec<_> =
         roles.map(|(role, columns)| format!("{role}: {}", table.list(columns))).collect();
-    Ok((PointColumns::chosen(header, time, &values, metric, &tags)?, note.join("; ")))
+    let columns = PointColumns::chosen(header, time, &values, metric, &tags, &mut note)?;
+    Ok((columns, note.join("; ")))
 }
 
 struct SampledTable<'a> {
@@ -148,13 +151,17 @@ impl SampledTable<'_> {
     }
 
     fn list(&self, columns: &[usize]) -> String {
-        columns.iter().map(|at| self.names[*at]).collect::<Vec<_>>().join(", ")
+        let name = |at: &usize| match self.names[*at] {
+            "" => format!("column {}", at + 1),
+            name => name.to_owned(),
+        };
+        columns.iter().map(name).collect::<Vec<_>>().join(", ")
     }
 
     fn missing(&self, role: &str) -> String {
         let all = self.list(&self.others(&[]));
         let is_title = self.others(&[]).len() == 1;
-        let hint = if is_title { ", or remove any lines above the header" } else { "" };
+        let hint = if is_title { ", or --skip-lines N for lines above the header" } else { "" };
         format!("there is no column {role:?}; the first row has {all}; pass --{role}-column{hint}")
     }
 }

@@ -1,6 +1,8 @@
 //! Numbers with a decimal point or a decimal comma, decided once for a whole column.
 
-use aspen_layers::document::tabular::parse_number as parse;
+use aspen_layers::document::tabular::{is_missing, parse_number as parse};
+
+use crate::text::shell_word;
 
 /// How a column writes its numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +62,12 @@ impl NumberFormat {
 
     fn problem(self, cell: &str, point: Option<f64>, comma: Option<f64>) -> String {
         let problem = match (self, point, comma) {
-            _ if cell.is_empty() => return "the value is missing".to_owned(),
+            _ if cell.is_empty() => {
+                return "the value is missing; --null '' skips such values".to_owned();
+            }
+            _ if is_missing(cell) => {
+                format!("is not a number; --null {} skips such values", shell_word(cell))
+            }
             (_, None, None) => "is not a number".to_owned(),
             (Self::CommaAndPoint, Some(point), Some(comma)) => format!(
                 "is {comma} with --decimal-comma, but other values have a decimal point; for \

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use crate::dialect::{WIDE_ROW, unique_names};
+use crate::nulls::NullMarkers;
 use crate::reader::Row;
 
 /// The columns of InfluxDB's annotated CSV that say nothing about a point.
 const INFLUX_COLUMNS: [&str; 5] = ["", "result", "table", "_start", "_stop"];
 
 /// The annotations above the names in InfluxDB's annotated CSV.
-const INFLUX_ANNOTATIONS: [&str; 3] = ["#group", "#datatype", "#default"];
+pub(super) const INFLUX_ANNOTATIONS: [&str; 3] = ["#group", "#datatype", "#default"];
 
 /// The places of a table's columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +57,8 @@ impl PointColumns {
         let tags: Vec<_> = tags.map(|(at, name)| (name.to_owned(), at)).collect();
         let is_repeated = |at: &usize| tags.iter().any(|(name, _)| name == names.cell(*at));
         if let Some(at) = [time, value].iter().chain(&metric).find(|at| is_repeated(at)) {
-            return Err(format!("two columns are named {:?}", names.cell(*at)));
+            let advice = "choose by number with --time-column and --value-column";
+            return Err(format!("two columns are named {:?}; {advice}", names.cell(*at)));
         }
         Ok(Self { time, values: vec![(None, value)], metric, tags, width: names.len() })
     }
@@ -67,13 +70,17 @@ impl PointColumns {
         values: &[usize],
         metric: Vec<usize>,
         tags: &[usize],
+        notes: &mut Vec<String>,
     ) -> Result<Self, String> {
         let (mut seen, used) = (BTreeSet::new(), [&[time], values, tags].concat());
-        if let Some(name) = used.iter().map(|at| names.cell(*at)).find(|name| !seen.insert(*name)) {
-            return Err(format!("two columns are named {name:?}, or it is chosen twice"));
+        if let Some(at) = used.iter().find(|at| !seen.insert(**at)) {
+            return Err(format!("column {:?} is chosen twice", names.cell(*at)));
         }
-        let values = values.iter().map(|at| (Some(names.cell(*at).to_owned()), *at)).collect();
-        let tags = tags.iter().map(|at| (names.cell(*at).to_owned(), *at)).collect();
+        let named: Vec<_> = used[1..].iter().map(|at| (*at, names.cell(*at))).collect();
+        let (mut unique, renamed) = unique_names(&named);
+        notes.extend(renamed);
+        let tags = unique.split_off(values.len()).into_iter().zip(tags.iter().copied()).collect();
+        let values = unique.into_iter().map(Some).zip(values.iter().copied()).collect();
         Ok(Self { time, values, metric, tags, width: names.len() })
     }
 
@@ -83,10 +90,13 @@ impl PointColumns {
         &self,
         row: &'a Row,
         default_metric: Option<&str>,
+        nulls: &NullMarkers,
     ) -> Vec<(Option<String>, &'a str)> {
         let own = Some(self.metric(row)).filter(|metric| !metric.is_empty());
         let (metric, is_single) = (own.as_deref().or(default_metric), self.values.len() == 1);
-        let values = self.values.iter().map(|(name, at)| {
+        let present =
+            self.values.iter().filter(|(_, at)| !nulls.contains(*at, row.cell(*at).trim()));
+        let values = present.map(|(name, at)| {
             let metric = match (metric, name) {
                 (Some(metric), Some(name)) if !is_single => Some(format!("{metric}_{name}")),
                 _ => metric.or(name.as_deref()).map(str::to_owned),
@@ -97,17 +107,21 @@ impl PointColumns {
     }
 
     /// Checks that a row has the cells that are named.
-    pub(super) fn check(&self, row: &Row) -> Result<(), String> {
+    pub(super) fn check(&self, row: &Row, may_be_short: bool) -> Result<(), String> {
         let is_unnamed =
             |(name, at): &&(String, usize)| name.is_empty() && !row.cell(*at).is_empty();
         if let Some((_, at)) = self.tags.iter().find(is_unnamed) {
-            let advice = "name it or remove it (in pandas, pass index=False)";
+            let advice = "to leave it out, pass --value-column value";
             return Err(format!("column {} has no name; {advice}", at + 1));
         }
-        match row.len() == self.width || (row.len() > self.width && row.width() <= self.width) {
-            true => Ok(()),
-            false => Err(format!("{} fields instead of {}", row.len(), self.width)),
+        let problem = || format!("{} fields instead of {}", row.len(), self.width);
+        if row.width() > self.width {
+            return Err(format!("{}; {WIDE_ROW}", problem()));
         }
+        if row.len() < self.width && !may_be_short {
+            return Err(format!("{} (--comment or --skip-bad N skips such lines)", problem()));
+        }
+        Ok(())
     }
 
     /// Returns whether a row has more cells than the header, which an unquoted comma also causes.
@@ -126,8 +140,13 @@ impl PointColumns {
     }
 
     /// The tags of a row. An empty cell is no tag.
-    pub(super) fn tags<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let tags = self.tags.iter().map(|(name, at)| (name.as_str(), row.cell(*at)));
+    pub(super) fn tags<'a>(
+        &'a self,
+        row: &'a Row,
+        nulls: &'a NullMarkers,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let present = self.tags.iter().filter(|(_, at)| !nulls.is_own(*at, row.cell(*at)));
+        let tags = present.map(|(name, at)| (name.as_str(), row.cell(*at)));
         tags.filter(|(_, value)| !value.is_empty())
     }
 }

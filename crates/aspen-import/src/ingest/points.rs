@@ -6,11 +6,11 @@ use serde_json::value::RawValue;
 
 use super::IngestSettings;
 use super::cell_formats::{CellFormats, Sample};
-use super::column_choice;
 use super::numbers::is_rounded_integer;
 use super::point_columns::{PointColumns, is_annotation};
+use super::point_rules::PointRules;
 use crate::ImportError;
-use crate::format::{Format, json_fields};
+use crate::format::json_fields;
 use crate::reader::{Content, FoundRecord, Input, Layout, RecordReader, Source, unreadable};
 use crate::text;
 
@@ -29,9 +29,7 @@ pub(super) struct PointReader {
     is_table: bool,
     /// The columns of a table, once a row has named them.
     columns: Option<PointColumns>,
-    /// The columns, unless they follow from their names.
-    chosen: Option<PointColumns>,
-    metric: Option<String>,
+    rules: PointRules,
     has_padded_rows: bool,
     has_rounded_integers: bool,
     pub(super) formats: CellFormats,
@@ -48,19 +46,15 @@ struct RawPoint {
 }
 
 /// Decides the formats of the time and value columns from the beginning of the input.
-fn detect_formats(
-    input: &Input,
-    layout: Layout,
-    chosen: Option<&PointColumns>,
-    settings: &IngestSettings,
-) -> CellFormats {
-    let separator = match layout {
+fn detect_formats(input: &Input, rules: &PointRules, settings: &IngestSettings) -> CellFormats {
+    let separator = match rules.layout {
         Layout::Table(_, style) => Some(style.separator),
         _ => None,
     };
-    let (mut sample, mut columns) = (Sample { separator, ..Sample::default() }, None);
-    for record in input.sample(layout) {
-        let points = raw_points(record, &mut columns, chosen, settings.metric.as_deref());
+    let (mut sample, mut columns) =
+        (Sample { separator, ..Sample::default() }, rules.first_columns());
+    for record in input.sample(rules.layout) {
+        let points = raw_points(record, &mut columns, rules);
         for point in points.ok().flatten().and_then(Result::ok).unwrap_or_default() {
             sample.times.push(point.time);
             sample.values.extend((!point.is_json_number).then_some(point.value));
@@ -72,24 +66,14 @@ fn detect_formats(
 impl PointReader {
     /// Opens the input and detects how it is written. Also returns its size if it is a file.
     pub(super) fn open(settings: &IngestSettings) -> Result<(Self, Option<u64>), ImportError> {
-        let (format, mut input) = settings.format.open(&settings.file)?;
-        let format = if format.records()?.is_table() { Format::Csv } else { Format::Jsonl };
-        let unclear = |what| ImportError::Invalid(format!("{}: {what}", settings.file.display()));
-        let layout = format.layout(&input, settings.separator, true).map_err(unclear)?;
-        let (mut chosen, mut note) = (None, None);
-        if !column_choice::is_standard(&input, layout, settings) {
-            input = input.with_full_sample()?;
-            (chosen, note) =
-                Some(column_choice::choose(&input, layout, settings).map_err(unclear)?).unzip();
-        }
-        let mut formats = detect_formats(&input, layout, chosen.as_ref(), settings);
-        formats.warnings.extend(note);
+        let (input, rules, warnings) = PointRules::open(settings)?;
+        let mut formats = detect_formats(&input, &rules, settings);
+        formats.warnings.extend(warnings);
         let reader = Self {
-            records: RecordReader::new(input.source, layout, POINT_RECORD_BYTES_MAX, (0, 0)),
-            chosen,
-            is_table: matches!(layout, Layout::Table(..)),
-            columns: None,
-            metric: settings.metric.clone(),
+            records: RecordReader::new(input.source, rules.layout, POINT_RECORD_BYTES_MAX, (0, 0)),
+            is_table: matches!(rules.layout, Layout::Table(..)),
+            columns: rules.first_columns(),
+            rules,
             has_padded_rows: false,
             has_rounded_integers: false,
             formats,
@@ -106,12 +90,12 @@ impl PointReader {
     pub(super) fn next(&mut self) -> Result<Option<PointLine>, ImportError> {
         while let Some(record) = self.records.next().map_err(unreadable)? {
             let line = record.line;
+            self.formats.warnings.extend(self.records.take_warnings());
             let at = |problem| ImportError::invalid_line(line, problem);
             if let Ok(Content::Row(row)) = &record.content {
                 self.formats.warnings.extend(row.byte_order_mark_warning(line));
             }
-            let raw =
-                raw_points(record, &mut self.columns, self.chosen.as_ref(), self.metric.as_deref());
+            let raw = raw_points(record, &mut self.columns, &self.rules);
             let Some(raw) = raw.map_err(at)? else { continue };
             let parse = |raw| Ok((self.point(&raw)?, raw));
             let points: Result<Vec<_>, _> =
@@ -160,9 +144,9 @@ impl PointReader {
 fn raw_points(
     record: FoundRecord,
     columns: &mut Option<PointColumns>,
-    chosen: Option<&PointColumns>,
-    default_metric: Option<&str>,
+    rules: &PointRules,
 ) -> Result<Option<Result<Vec<RawPoint>, String>>, String> {
+    let (default_metric, nulls) = (rules.metric.as_deref(), &rules.nulls);
     Ok(Some(match (record.content, &*columns) {
         (Err(problem), _) => Err(problem.to_string()),
         (Ok(Content::Text(line)), _) => json_point(&line, default_metric).map(|point| vec![point]),
@@ -171,21 +155,25 @@ fn raw_points(
             return Ok(None);
         }
         (Ok(Content::Row(row)), None) => {
-            *columns = Some(chosen.cloned().map_or_else(|| PointColumns::of(&row), Ok)?);
+            *columns = Some(rules.columns.clone().map_or_else(|| PointColumns::of(&row), Ok)?);
             return Ok(None);
         }
-        (Ok(Content::Row(row)), Some(columns)) => columns.check(&row).and_then(|()| {
-            let points = columns.values(&row, default_metric).into_iter().map(|(metric, value)| {
-                Ok(RawPoint {
-                    series: series(metric.as_deref(), columns.tags(&row))?,
-                    time: row.cell(columns.time).trim().to_owned(),
-                    value: value.to_owned(),
-                    is_json_number: false,
-                    is_padded: columns.is_padded(&row),
-                })
-            });
-            points.collect()
-        }),
+        (Ok(Content::Row(row)), Some(columns)) => {
+            columns.check(&row, rules.has_extra_columns).and_then(|()| {
+                let points = columns.values(&row, default_metric, nulls).into_iter().map(
+                    |(metric, value)| {
+                        Ok(RawPoint {
+                            series: series(metric.as_deref(), columns.tags(&row, nulls))?,
+                            time: row.cell(columns.time).trim().to_owned(),
+                            value: value.to_owned(),
+                            is_json_number: false,
+                            is_padded: columns.is_padded(&row),
+                        })
+                    },
+                );
+                points.collect()
+            })
+        }
     }))
 }
 

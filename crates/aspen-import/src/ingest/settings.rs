@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use aspen_layers::time_series::BATCH_POINTS_MAX;
 
 use crate::error::{check_count, check_decimal_mark};
-use crate::{DateOrder, FileFormat, ImportError, TimeUnit};
+use crate::{DateOrder, FileFormat, ImportError, ReadOptions, TimeUnit};
 
 /// The settings of [`crate::ingest_file`]. Columns are given by name, or by number from 1.
 #[derive(Clone, Debug)]
@@ -15,6 +15,10 @@ pub struct IngestSettings {
     pub file: PathBuf,
     /// Its format.
     pub format: FileFormat,
+    /// Its encoding, and the form of a table.
+    pub reading: ReadOptions,
+    /// Values of a table that are missing. `COLUMN=TEXT` applies to one column of values or tags.
+    pub nulls: Vec<String>,
     /// The separator between cells. It is detected by default.
     pub separator: Option<u8>,
     /// The decimal mark, `.` or `,`. It is detected by default.
@@ -48,6 +52,8 @@ impl IngestSettings {
         Self {
             file: file.into(),
             format: FileFormat::Auto,
+            reading: ReadOptions::default(),
+            nulls: Vec::new(),
             separator: None,
             decimal_mark: None,
             skip_bad: 0,

@@ -4,11 +4,13 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
 use flate2::bufread::MultiGzDecoder;
 
-use super::encoding::{self, Encoding, Utf16Reader};
+use super::encoding::{self, DecodingReader};
 use super::json_array::JsonArrayLines;
-use super::record_reader::{FoundRecord, Layout, RecordReader};
+use super::record_reader::{Content, FoundRecord, Layout, RecordReader};
+use super::row::Row;
 use crate::ImportError;
 
 /// How much is read at a time, and how much of a file is looked at before its first record.
@@ -52,13 +54,16 @@ impl Input {
     ///
     /// # Errors
     /// When it cannot be read, or is no text.
-    pub(crate) fn text(path: &Path) -> Result<Self, ImportError> {
-        Self::bytes(path)?.decoded().map_err(|error| error.at(name_of(path)))
+    pub(crate) fn text(
+        path: &Path,
+        encoding: Option<&'static Encoding>,
+    ) -> Result<Self, ImportError> {
+        Self::bytes(path)?.decoded(encoding).map_err(|error| error.at(name_of(path)))
     }
 
     /// The input as UTF-8 without a byte order mark, unless it is in an encoding that cannot be
     /// recognised.
-    pub(crate) fn decoded(self) -> Result<Self, ImportError> {
+    pub(crate) fn decoded(self, chosen: Option<&'static Encoding>) -> Result<Self, ImportError> {
         let Self { mut source, mut file_bytes, .. } = self;
         let is_file = file_bytes.is_some();
         let (mut bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
@@ -68,15 +73,14 @@ impl Input {
             file_bytes = file_bytes.and(Some(0));
             (bytes, _) = beginning(&mut source, is_file).map_err(unreadable)?;
         }
-        let (encoding, mark_bytes) = encoding::detect(&bytes)
+        let (encoding, mark_bytes) = encoding::detect(&bytes, chosen)
             .map_err(|what| ImportError::Invalid(format!("the input is not text but {what}")))?;
         let without_mark = Cursor::new(bytes[mark_bytes..].to_vec()).chain(source);
-        let source: Source = match encoding {
-            Encoding::Utf8 => Box::new(without_mark),
-            Encoding::Utf16Little | Encoding::Utf16Big => {
-                let text = Utf16Reader::new(without_mark, encoding);
-                Box::new(BufReader::with_capacity(READ_BYTES, text))
-            }
+        let source: Source = if encoding == UTF_8 {
+            Box::new(without_mark)
+        } else {
+            let text = DecodingReader::new(without_mark, encoding);
+            Box::new(BufReader::with_capacity(READ_BYTES, text))
         };
         Self::sampled(source, file_bytes, is_file)
     }
@@ -100,6 +104,20 @@ impl Input {
         let (start, is_whole) = beginning(&mut source, is_full).map_err(unreadable)?;
         let source = Box::new(Cursor::new(start.clone()).chain(source));
         Ok(Self { source, start, is_whole, file_bytes })
+    }
+
+    /// Returns the beginning alone, as valid UTF-8, so that a wrong encoding hides no row of it.
+    pub(crate) fn lossy_sample(&self) -> Self {
+        let start = String::from_utf8_lossy(&self.start).into_owned().into_bytes();
+        Self { source: Box::new(io::empty()), start, is_whole: self.is_whole, file_bytes: None }
+    }
+
+    /// Returns the valid rows at the beginning of a table.
+    pub(crate) fn rows(&self, layout: Layout) -> impl Iterator<Item = Row> {
+        self.sample(layout).filter_map(|record| match record.content {
+            Ok(Content::Row(row)) => Some(row),
+            _ => None,
+        })
     }
 
     /// Returns the complete records at the beginning of the input.
@@ -171,7 +189,7 @@ pub(crate) fn unreadable(error: io::Error) -> ImportError {
 /// When it cannot be read, is no text, or is longer than `bytes_max`.
 pub fn text_from(path: &Path, bytes_max: usize) -> Result<Vec<u8>, ImportError> {
     let mut text = Vec::new();
-    let source = Input::text(path)?.source;
+    let source = Input::text(path, None)?.source;
     source.take(bytes_max as u64 + 1).read_to_end(&mut text).map_err(unreadable)?;
     if text.len() > bytes_max {
         let detail = format!("{} is longer than {bytes_max} bytes", name_of(path));

@@ -99,7 +99,7 @@ impl<R: BufRead> RecordReader<R> {
     }
 
     /// Two lines of a record; `None` when they are longer than any record may be.
-    fn joined(&self, text: Option<Vec<u8>>, next: Option<Vec<u8>>) -> Option<Vec<u8>> {
+    pub(super) fn joined(&self, text: Option<Vec<u8>>, next: Option<Vec<u8>>) -> Option<Vec<u8>> {
         let (mut text, next) = text.zip(next)?;
         text.push(b'\n');
         text.extend_from_slice(&next);

@@ -5,6 +5,7 @@ use std::io::{self, BufRead};
 
 use super::line_reader::{Line, LineEnds, LineReader};
 use super::row::{Row, TableStyle};
+use super::row_losses::RowLosses;
 use super::row_parser::{RowParser, TextError, not_utf8};
 use super::separator;
 use super::tail::Tail;
@@ -12,7 +13,7 @@ use super::tail::Tail;
 /// The way in which an input holds its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
-    /// One on each line, in UTF-8.
+    /// One JSON value on each line, or an indented object on several, in UTF-8.
     Lines(LineEnds),
     /// The rows of a table.
     Table(LineEnds, TableStyle),
@@ -62,6 +63,7 @@ pub(crate) struct RecordReader<R> {
     tail: Tail,
     /// The last line that was read in vain in search of a closing quote.
     searched_line: u64,
+    losses: RowLosses,
 }
 
 impl<R: BufRead> RecordReader<R> {
@@ -74,7 +76,17 @@ impl<R: BufRead> RecordReader<R> {
     ) -> Self {
         let source = LineReader::new(source, layout.line_ends(), record_bytes_max);
         let (ahead, tail) = (VecDeque::new(), Tail::default());
-        Self { source, layout, record_bytes_max, ahead, bytes, lines, tail, searched_line: 0 }
+        Self {
+            source,
+            layout,
+            record_bytes_max,
+            ahead,
+            bytes,
+            lines,
+            tail,
+            searched_line: 0,
+            losses: RowLosses::default(),
+        }
     }
 
     /// The same, and quotes in cells without quotes are errors in every row.
@@ -95,6 +107,11 @@ impl<R: BufRead> RecordReader<R> {
     /// The last of these bytes.
     pub(crate) fn tail(&self) -> Tail {
         self.tail
+    }
+
+    /// Takes the warnings about rows that were skipped or joined.
+    pub(crate) fn take_warnings(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.losses.warnings)
     }
 
     /// Returns whether the last record has no line end, so that the input may have been cut off.
@@ -159,12 +176,14 @@ impl<R: BufRead> RecordReader<R> {
         while let Some(line) = self.read_line()? {
             self.count(&line);
             if line.text.as_deref().is_none_or(|text| !text.trim_ascii().is_empty()) {
-                let text = line.text.ok_or_else(|| self.too_long());
+                let first_line = self.lines;
+                let text = line.text.map(|text| self.whole_object(text)).transpose()?;
+                let text = text.flatten().ok_or_else(|| self.too_long());
                 let content = text.and_then(|text| match std::str::from_utf8(&text) {
                     Ok(_) => Ok(Content::Text(text)),
                     Err(error) => Err(not_utf8(&text, error)),
                 });
-                return Ok(Some(FoundRecord { line: self.lines, content }));
+                return Ok(Some(FoundRecord { line: first_line, content }));
             }
         }
         Ok(None)
@@ -174,11 +193,21 @@ impl<R: BufRead> RecordReader<R> {
         while let Some(first) = self.read_line()? {
             let line = self.lines + 1;
             let is_hint = line == 1 && first.text.as_deref().is_some_and(separator::is_hint);
-            match self.row(first, style)? {
-                Ok(_) if is_hint => {}
-                Ok(row) if row.is_blank() => {}
-                row => return Ok(Some(FoundRecord { line, content: row.map(Content::Row) })),
+            let start = first.text.as_deref().and_then(|text| text.first().copied());
+            if is_hint || line <= style.skipped_lines || (start.is_some() && start == style.comment)
+            {
+                self.count(&first);
+                self.skip_rest()?;
+                continue;
             }
+            let row = self.row(first, style)?;
+            if let Ok(row) = &row {
+                self.losses.add(row, (line, self.lines), style.separator);
+                if row.is_blank() {
+                    continue;
+                }
+            }
+            return Ok(Some(FoundRecord { line, content: row.map(Content::Row) }));
         }
         Ok(None)
     }
@@ -256,7 +285,7 @@ mod tests {
     }
 
     fn csv() -> Layout {
-        Layout::Table(LineEnds::Feed, TableStyle { separator: b',', is_trimmed: false })
+        Layout::Table(LineEnds::Feed, TableStyle::CSV)
     }
 
     #[test]
@@ -271,8 +300,7 @@ mod tests {
     fn rows_go_on_while_a_quote_is_open() {
         let input = b"a,\"1\r\n\n2\"\r\nb,3\r\n";
         assert_eq!(records(csv(), input), [ok(1, "a|1\r\n\n2"), ok(4, "b|3")]);
-        let mac =
-            Layout::Table(LineEnds::Return, TableStyle { separator: b',', is_trimmed: false });
+        let mac = Layout::Table(LineEnds::Return, TableStyle::CSV);
         assert_eq!(records(mac, b"a,\"1\r\n2\"\rb,3"), [ok(1, "a|1\r\n2"), ok(4, "b|3")]);
     }
 
@@ -312,7 +340,7 @@ mod tests {
 
     #[test]
     fn a_hint_for_spreadsheets_is_no_record() {
-        let style = TableStyle { separator: b';', is_trimmed: false };
+        let style = TableStyle { separator: b';', ..TableStyle::CSV };
         let layout = Layout::Table(LineEnds::Feed, style);
         assert_eq!(records(layout, b"sep=;\r\na;1\r\n"), [ok(2, "a|1")]);
     }

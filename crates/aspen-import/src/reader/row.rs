@@ -7,6 +7,23 @@ pub(crate) struct TableStyle {
     pub(crate) separator: u8,
     /// Spaces around a cell do not belong to it.
     pub(crate) is_trimmed: bool,
+    /// Whether quotes enclose cells. Otherwise they are ordinary characters.
+    pub(crate) has_quotes: bool,
+    /// The first character of lines that are not rows.
+    pub(crate) comment: Option<u8>,
+    /// The number of lines above the table.
+    pub(crate) skipped_lines: u64,
+}
+
+impl TableStyle {
+    /// The style of RFC 4180.
+    pub(crate) const CSV: Self = Self {
+        separator: b',',
+        is_trimmed: false,
+        has_quotes: true,
+        comment: None,
+        skipped_lines: 0,
+    };
 }
 
 /// A row of a table.
@@ -43,6 +60,28 @@ impl Row {
         last.map_or(0, |last| last + 1)
     }
 
+    /// Returns the width without the cells at the end that hold only white space.
+    pub(crate) fn filled_width(&self) -> usize {
+        (0..self.len()).rfind(|at| !self.cell(*at).trim().is_empty()).map_or(0, |last| last + 1)
+    }
+
+    /// Returns the cells that hold more than white space, trimmed.
+    pub(crate) fn filled(&self) -> impl Iterator<Item = &str> {
+        self.cells().map(str::trim).filter(|cell| !cell.is_empty())
+    }
+
+    /// Returns whether a cell seems to hold other rows, as it does between two stray quotes.
+    pub(super) fn holds_rows(&self, separator: u8) -> bool {
+        self.cells().any(|cell| {
+            let breaks = cell.replace("\r\n", "\n").matches(['\r', '\n']).count();
+            let separators = cell.matches(char::from(separator)).count();
+            // Commas are common in prose, so they must match the columns.
+            breaks > 0
+                && (separators == breaks * (self.len() - 1)
+                    || (separator != b',' && separators > 0))
+        })
+    }
+
     /// A cell; an empty one behind the last.
     pub(crate) fn cell(&self, at: usize) -> &str {
         let start = at.checked_sub(1).map_or(Some(0), |before| self.ends.get(before).copied());
@@ -58,5 +97,16 @@ impl Row {
     /// Whether it holds nothing: a blank line, or separators alone.
     pub(super) fn is_blank(&self) -> bool {
         self.text.is_empty() || (self.len() == 1 && self.text.trim().is_empty())
+    }
+}
+
+impl<S: AsRef<str>> FromIterator<S> for Row {
+    fn from_iter<I: IntoIterator<Item = S>>(cells: I) -> Self {
+        let mut row = Self::default();
+        for cell in cells {
+            row.text.push_str(cell.as_ref());
+            row.ends.push(row.text.len());
+        }
+        row
     }
 }

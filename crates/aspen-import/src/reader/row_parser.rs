@@ -4,6 +4,8 @@ use std::str::Utf8Error;
 
 use super::row::{Row, TableStyle};
 
+const NO_QUOTES: &str = "if the file does not quote its cells, pass --no-quotes";
+
 /// The reason why a text is no record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TextError {
@@ -14,19 +16,23 @@ pub(crate) enum TextError {
         bytes_max: usize,
     },
     /// A quote is open at the end of the input, or beyond the limit.
-    #[error("a quote that opens here is still not closed at line {last_line}")]
+    #[error("a quote that opens here is still not closed at line {last_line}; {}", NO_QUOTES)]
     UnclosedQuote {
         /// The last line that was read in search of it.
         last_line: u64,
     },
     /// A cell goes on behind its closing quote.
-    #[error("a closing quote is followed by {found:?} instead of the next cell")]
+    #[error(
+        "a closing quote is followed by {found:?} instead of the next cell; {}, or --trim if it \
+         pads them",
+        NO_QUOTES
+    )]
     AfterQuote {
         /// What follows.
         found: char,
     },
     /// It cannot be told whether the quote belongs to the cell.
-    #[error("a quote is preceded by spaces: remove the spaces, or ignore them with --trim")]
+    #[error("a quote is preceded by spaces: ignore them with --trim; {}", NO_QUOTES)]
     SpaceBeforeQuote,
     /// A quote in a cell without quotes, among lines that an open quote has mixed up.
     #[error("a quote in the middle of a cell, after an unclosed quote on an earlier line")]
@@ -35,16 +41,18 @@ pub(crate) enum TextError {
     #[error("a bare carriage return, although other lines end in line feeds")]
     LoneReturn,
     /// Binary data, or UTF-16 that is not marked.
-    #[error("it has a zero byte; if the file is UTF-16, save it as UTF-8")]
+    #[error("it has a zero byte; if the file is UTF-16, pass --encoding utf-16le or utf-16be")]
     ZeroByte,
     /// Another encoding.
     #[error(
-        "not UTF-8 text (byte 0x{byte:02x}): save the file as UTF-8, or convert it, for instance \
-         with iconv -f WINDOWS-1252 -t UTF-8"
+        "not UTF-8 text (byte 0x{byte:02x}): pass --encoding windows-1252 if it should read \
+         {western:?}, or name another encoding, such as windows-1251, macintosh or shift_jis"
     )]
     NotUtf8 {
         /// The first byte that is wrong.
         byte: u8,
+        /// The text around it, read as Windows-1252.
+        western: String,
     },
 }
 
@@ -60,7 +68,10 @@ impl TextError {
 
 /// The error for a text that is not UTF-8.
 pub(super) fn not_utf8(text: &[u8], error: Utf8Error) -> TextError {
-    TextError::NotUtf8 { byte: text.get(error.valid_up_to()).copied().unwrap_or_default() }
+    let at = error.valid_up_to();
+    let around = &text[at.saturating_sub(20)..text.len().min(at + 20)];
+    let western = encoding_rs::WINDOWS_1252.decode_without_bom_handling(around).0.into_owned();
+    TextError::NotUtf8 { byte: text.get(at).copied().unwrap_or_default(), western }
 }
 
 /// A place in a row.
@@ -120,6 +131,7 @@ impl RowParser {
             (Quoted, b'"') => QuoteInQuotes,
             (Quoted, _) | (QuoteInQuotes, b'"') => self.push(byte, Quoted),
             (_, byte) if byte == self.style.separator => self.end_cell(),
+            (_, b'"') if !self.style.has_quotes => self.push(byte, Plain),
             (Start, b'"') => self.open(),
             (Spaces, b'"') if is_trimmed => self.open(),
             (Spaces, b'"') => return Err(TextError::SpaceBeforeQuote),
@@ -162,8 +174,12 @@ impl RowParser {
     /// The row, at the end of its last line.
     pub(super) fn finish(mut self) -> Result<Row, TextError> {
         self.end_cell();
-        let text = String::from_utf8(self.text);
-        let text = text.map_err(|error| not_utf8(error.as_bytes(), error.utf8_error()))?;
+        // Cells are checked one by one: two invalid ones can be valid when they are joined.
+        let mut text = String::with_capacity(self.text.len());
+        for end in &self.ends {
+            let cell = &self.text[text.len()..*end];
+            text.push_str(std::str::from_utf8(cell).map_err(|error| not_utf8(cell, error))?);
+        }
         Ok(Row::new(text, self.ends))
     }
 }
@@ -174,7 +190,7 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str, is_trimmed: bool) -> Result<Vec<String>, TextError> {
-        let mut parser = RowParser::new(TableStyle { separator: b',', is_trimmed }, false);
+        let mut parser = RowParser::new(TableStyle { is_trimmed, ..TableStyle::CSV }, false);
         parser.feed(text.as_bytes())?;
         assert!(!parser.is_open(), "{text}");
         Ok(parser.finish()?.cells().map(str::to_owned).collect())
@@ -204,8 +220,8 @@ mod tests {
         assert_eq!(parsed("\"a\"b,c", false), Err(TextError::AfterQuote { found: 'b' }));
         assert_eq!(parsed("a\rb,c", false), Err(TextError::LoneReturn));
         assert_eq!(parsed("a,b\0", false), Err(TextError::ZeroByte));
-        let mut latin = RowParser::new(TableStyle { separator: b',', is_trimmed: false }, false);
+        let mut latin = RowParser::new(TableStyle::CSV, false);
         latin.feed(b"gr\xfcn,1").unwrap();
-        assert_eq!(latin.finish(), Err(TextError::NotUtf8 { byte: 0xfc }));
+        assert_eq!(latin.finish(), Err(TextError::NotUtf8 { byte: 0xfc, western: "grün".into() }));
     }
 }

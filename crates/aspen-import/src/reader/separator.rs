@@ -41,7 +41,7 @@ struct Candidate {
 ///
 /// # Errors
 /// Says what was seen when that does not decide.
-pub(crate) fn find_separator(input: &Input, is_trimmed: bool) -> Result<u8, String> {
+pub(crate) fn find_separator(input: &Input, style: TableStyle) -> Result<u8, String> {
     let ends = LineEnds::of(&input.start);
     let first = input.start.split(|byte| matches!(byte, b'\n' | b'\r')).next();
     if let Some(separator) = first.and_then(hint) {
@@ -49,7 +49,7 @@ pub(crate) fn find_separator(input: &Input, is_trimmed: bool) -> Result<u8, Stri
     }
     let candidates = |is_strict| {
         SEPARATORS.map(|(separator, name)| {
-            let layout = Layout::Table(ends, TableStyle { separator, is_trimmed });
+            let layout = Layout::Table(ends, TableStyle { separator, ..style });
             candidate(separator, name, &widths(input, layout, is_strict))
         })
     };
@@ -71,10 +71,26 @@ pub(crate) fn find_separator(input: &Input, is_trimmed: bool) -> Result<u8, Stri
     match candidates.iter().find(|it| it.per_mille > found.per_mille) {
         None => Ok(found.separator),
         Some(other) => Err(format!(
-            "its first row has {}, but more rows have {}: {SAY_WHICH}",
+            "its first row has {}, but more rows have {}: {SAY_WHICH}; --skip-lines N skips \
+             lines above the table",
             found.name, other.name
         )),
     }
+}
+
+/// Returns the separator of most rows, unless the first two rows agree on one.
+pub(crate) fn likely_separator(input: &Input, style: TableStyle) -> u8 {
+    let ends = LineEnds::of(&input.start);
+    let widths =
+        |separator| widths(input, Layout::Table(ends, TableStyle { separator, ..style }), false);
+    let found = find_separator(input, style).ok();
+    let agreed = found.filter(|found| widths(*found).iter().take(2).all(|width| *width > 1));
+    let commonest = || {
+        // Ties go to the last, because commas also occur in numbers.
+        let all = found.into_iter().chain(SEPARATORS.map(|(separator, _)| separator));
+        all.max_by_key(|separator| candidate(*separator, "", &widths(*separator)).per_mille)
+    };
+    agreed.or_else(commonest).unwrap_or(style.separator)
 }
 
 /// Whether every cell behind a separator begins with a space: a habit of writing, not a part of the
@@ -139,7 +155,7 @@ mod tests {
     fn found(text: &str) -> Result<u8, String> {
         let start = text.as_bytes().to_vec();
         let source = Box::new(std::io::empty());
-        find_separator(&Input { source, start, is_whole: true, file_bytes: None }, false)
+        find_separator(&Input { source, start, is_whole: true, file_bytes: None }, TableStyle::CSV)
     }
 
     #[test]
@@ -165,7 +181,7 @@ mod tests {
     fn spaces_behind_every_separator_are_a_habit() {
         let is_spaced = |text: &str| {
             let (start, source) = (text.as_bytes().to_vec(), Box::new(std::io::empty()));
-            let style = TableStyle { separator: b',', is_trimmed: false };
+            let style = TableStyle::CSV;
             let input = Input { source, start, is_whole: true, file_bytes: None };
             is_spaced(&input, Layout::Table(LineEnds::Feed, style))
         };

@@ -82,11 +82,7 @@ async fn what_cannot_be_told_is_refused_before_anything_is_written() {
         ),
         (b"PK\x03\x04", "--format csv", "save the table as CSV"),
         (b"a,{\"x\":1,\"y\":2}\n", "--format csv", "--format csv-raw"),
-        (
-            b"Stock in March\nkey,value\na,1\n",
-            "--format csv --header",
-            "has only \"Stock in March\"",
-        ),
+        (b"Stock in March\nkey,value\na,b\n", "--format csv --header", "--skip-lines 1"),
         (b"a,1\n", "--format jsonl --trim", "require --format csv"),
     ] {
         let store = Arc::new(MemoryStore::new());

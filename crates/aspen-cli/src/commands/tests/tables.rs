@@ -37,7 +37,11 @@ async fn every_format_gives_the_same_documents() {
 #[tokio::test]
 async fn a_column_has_one_type() {
     for (cells, flags, expected) in [
-        (["1", "1234567890123456789"], "", json!(["1", "1234567890123456789"])),
+        (["1", "1234567890123456789"], "", json!([1, 1_234_567_890_123_456_789_i64])),
+        (["1", "-9223372036854775808"], "", json!([1, i64::MIN])),
+        (["1", "9223372036854775808"], "", json!(["1", "9223372036854775808"])),
+        (["1.5", "9007199254740993"], "", json!(["1.5", "9007199254740993"])),
+        (["1.5", "2089234800000000"], "", json!([1.5, 2_089_234_800_000_000.0])),
         (["1", "+4930123456"], "", json!(["1", "+4930123456"])),
         (["1", "0.1234567890123456789"], "", json!(["1", "0.1234567890123456789"])),
         (["1e3", "0.30000000000000004"], "", json!([1000.0, 0.1 + 0.2])),
@@ -79,11 +83,15 @@ async fn a_refused_file_names_the_cause_and_creates_nothing() {
         ("a;b\n1;1.250\n", "", "--decimal-comma"),
         ("a,b\n1,555 123 456\n", "", "--type b=text"),
         ("a,b\n1,2\n1,2.5\n", "--type b=integer", "line 3: column \"b\": \"2.5\" does not fit"),
-        ("Title\na;b\n1;2\n", "", "lines above the header"),
+        ("Title\na;b\nx;y\n", "", "lines above the header"),
         ("a,b\n1,2,3\n", "", "line 2: 3 cells"),
+        ("a,b\nx,y,z\nx,1\nx,2\nx,3\n", "", "line 2: 3 cells"),
         ("a,b\n1,2\na,b\n", "", "header is repeated"),
         ("a,b\n1,2\n3", "", "cut off"),
-        ("a,a\n1,2\n", "", "two columns"),
+        ("a,b\n1,2\n", "--encoding klingon", "is unknown"),
+        ("a,b\n1,2\n", "--header --no-header", "conflicts"),
+        ("{}", "--skip-lines 1", "requires --format csv"),
+        ("{\n \"a\": 1\n}\n{\n \"a\": x\n}\n", "", "line 4: not JSON"),
         ("a,b\n,2\n", "--id-column a", "is empty"),
         ("a,b\n1,2\n", "--index c", "--index"),
         ("{}", "--null NA", "require --format csv"),
@@ -140,7 +148,7 @@ async fn doubtful_tables_get_a_message_that_names_the_cause() {
     }
     shell.write("a.csv", "Report\ndate,n\n2020-01-01,1\n2020-01-02,1\n");
     shell.ok("ts create t").await;
-    shell.fails("ts ingest t ~/a.csv", "lines above the header").await;
+    shell.fails("ts ingest t ~/a.csv --skip-lines 0", "lines above the header").await;
     shell.write("a.csv", "year,n,rare\n2020,1,NA\n2021,1,NA\n2022,1,5\n");
     shell.fails("ts ingest t ~/a.csv", "\"rare\" is mostly missing").await;
 }

@@ -27,6 +27,8 @@ fn settings(args: IngestArgs) -> IngestSettings {
         None => FileFormat::Auto,
     };
     settings.decimal_mark = args.decimal_comma.then_some(',').or(args.decimal_point.then_some('.'));
+    settings.reading = args.reading.options();
+    settings.nulls = args.nulls;
     settings.separator = args.separator;
     settings.skip_bad = args.skip_bad;
     settings.metric = args.metric;

@@ -1,0 +1,75 @@
+//! Tells column names from data, and makes them unique.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aspen_layers::document::tabular::is_missing;
+
+use crate::reader::Row;
+
+/// Returns whether a cell looks like a number, an amount or a date.
+pub(crate) fn is_value(cell: &str) -> bool {
+    let characters = cell.chars().filter(|character| character.is_alphanumeric());
+    let digits = characters.clone().filter(char::is_ascii_digit).count();
+    let starts_with_digit = characters.clone().next().is_some_and(|first| first.is_ascii_digit());
+    starts_with_digit && 2 * digits >= characters.count()
+}
+
+/// Returns whether a row has only words, and one of them stands above a column of values.
+pub(super) fn is_header(row: &Row, below: &[Row]) -> bool {
+    let is_present = |cell: &&str| !cell.is_empty() && !is_missing(cell);
+    let heads_values = |column: usize| {
+        let cells = below.iter().map(|row| row.cell(column).trim()).filter(is_present);
+        is_present(&row.cell(column).trim())
+            && 5 * cells.clone().filter(|cell| is_value(cell)).count() > 4 * cells.count()
+    };
+    !row.filled().any(is_value) && (0..row.width()).any(heads_values)
+}
+
+pub(super) fn positional_name(column: usize) -> String {
+    format!("column{}", column + 1)
+}
+
+/// Names empty columns by position, and numbers repeated names. Also returns a warning for each
+/// repetition. The first column with a name always keeps it.
+pub(crate) fn unique_names(columns: &[(usize, &str)]) -> (Vec<String>, Vec<String>) {
+    // SQL ignores case, so a numbered name must differ from the others in more than that.
+    let mut taken: BTreeSet<_> =
+        columns.iter().map(|(_, name)| name.to_ascii_lowercase()).collect();
+    let written: BTreeSet<_> = columns.iter().map(|(_, name)| *name).collect();
+    let (mut counts, mut names, mut warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
+    for &(column, name) in columns {
+        let base = if name.is_empty() { positional_name(column) } else { name.to_owned() };
+        let is_reserved = name.is_empty() && written.contains(base.as_str());
+        let count = counts.entry((name, base.clone())).or_insert(usize::from(is_reserved));
+        let unique = loop {
+            *count += 1;
+            if *count == 1 {
+                break base;
+            }
+            let numbered = format!("{base}_{count}");
+            if taken.insert(numbered.to_ascii_lowercase()) {
+                let number = column + 1;
+                warnings.push(format!(
+                    "column {number} repeats the name {base:?}, and becomes {numbered:?}"
+                ));
+                break numbered;
+            }
+        };
+        names.push(unique);
+    }
+    (names, warnings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_generated_name_never_takes_that_of_another_column() {
+        let columns: Vec<_> =
+            ["", "a", "a", "A_2", "column1", "", "a"].into_iter().enumerate().collect();
+        let (names, warnings) = unique_names(&columns);
+        assert_eq!(names, ["column1_2", "a", "a_3", "A_2", "column1", "column6", "a_4"]);
+        assert_eq!(warnings.len(), 3);
+    }
+}
