@@ -13,7 +13,7 @@ const LOSS_PERCENT_MAX: u64 = 2;
 const BURST_BYTES_MAX: u64 = 32_000;
 
 /// With a longer queue, a loss is taken for its overflow.
-const QUEUE_DELAY_MAX: Duration = Duration::from_millis(15);
+const CLEAR_DELAY_MAX: Duration = Duration::from_millis(15);
 
 /// On a shorter path, the window recovers quickly anyway.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(5);
@@ -33,7 +33,7 @@ impl RandomLoss {
         self.allowed_bytes =
             BURST_BYTES_MAX.min(self.allowed_bytes + bytes * LOSS_PERCENT_MAX / 100);
         self.is_long_and_clear =
-            shortest >= ROUND_TRIP_MIN && round_trip < shortest + QUEUE_DELAY_MAX;
+            shortest >= ROUND_TRIP_MIN && round_trip < shortest + CLEAR_DELAY_MAX;
     }
 
     /// Counts a loss, and returns whether the window may keep its size.

@@ -13,10 +13,10 @@ use crate::state::{Entry, EntryPayload};
 
 /// Bound the work on an async worker.
 const DECODED_BYTES_MAX: usize = 2 * 1024 * 1024;
-const KEYS_MAX: usize = 4_096;
+const PREFETCH_KEYS_MAX: usize = 4_096;
 
 /// Fewer keys are not worth the handoff.
-const KEYS_MIN: usize = 3;
+const PREFETCH_KEYS_MIN: usize = 3;
 
 /// Caches the summaries that `entries` need. Errors are left for the apply thread to find.
 pub(crate) async fn prefetch(core: &StateCore, pool: &ReadPool, entries: &[Entry]) {
@@ -26,7 +26,7 @@ pub(crate) async fn prefetch(core: &StateCore, pool: &ReadPool, entries: &[Entry
         keys.retain(|key| head.summary(key).is_none());
         (head.generation, head.flushed.clone())
     };
-    if keys.len() < KEYS_MIN {
+    if keys.len() < PREFETCH_KEYS_MIN {
         return;
     }
     // Neighbours go to the same reader.
@@ -49,13 +49,13 @@ fn written_keys(entries: &[Entry]) -> Vec<Key> {
     for entry in entries {
         let EntryPayload::Batch(bytes) = &entry.payload else { continue };
         decoded_bytes += bytes.len();
-        if decoded_bytes > DECODED_BYTES_MAX || keys.len() == KEYS_MAX {
+        if decoded_bytes > DECODED_BYTES_MAX || keys.len() == PREFETCH_KEYS_MAX {
             break;
         }
         let Ok(LogBatch { batch, extended }) = LogBatch::decode(bytes) else { break };
         let native = batch.proposals.iter().flat_map(|proposal| native_keys(&proposal.command));
         let etcd = extended.0.iter().flat_map(|proposal| etcd_keys(&proposal.command));
-        keys.extend(native.chain(etcd).take(KEYS_MAX - keys.len()).cloned());
+        keys.extend(native.chain(etcd).take(PREFETCH_KEYS_MAX - keys.len()).cloned());
     }
     keys
 }

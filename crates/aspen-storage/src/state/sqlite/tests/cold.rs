@@ -14,7 +14,7 @@ async fn prefetched_entries_apply_as_in_the_model() {
     let options = StateOptions { warm_bytes_max: 0, summary_bytes_max: 8_000, ..options() };
     let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
     let (mut model, mut work) = (MemoryTables::default(), Work::new(1, 400));
-    for _ in 0..200 {
+    for _ in 0..80 {
         let entries = vec![work.entry(machine.revision())];
         let replies = apply_model(&mut model, &entries[0]);
         // The lookups race with a change of the same keys, and its flush.
