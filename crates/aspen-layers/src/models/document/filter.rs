@@ -12,6 +12,9 @@ use crate::tuple::Element;
 /// The longest filter, in bytes.
 pub const FILTER_BYTES_MAX: usize = 4 * 1024;
 
+/// The size in JSON of the parameters, counting each use.
+const FILTER_PARAMS_BYTES_MAX: usize = 64 * 1024;
+
 /// The deepest nesting of parentheses and `not`.
 const DEPTH_MAX: usize = 32;
 
@@ -34,7 +37,20 @@ const DEPTH_MAX: usize = 32;
 /// # Errors
 /// [`DocumentError::InvalidFilter`] says what was expected, and where.
 pub fn filter(text: &str) -> Result<Predicate, DocumentError> {
-    let mut parser = Parser { rest: text, depth: 0 };
+    parse(text, None)
+}
+
+/// Parses a [`filter`] with placeholders for values: `?` takes the next item if `params` is an
+/// array, and `:name` a field if it is an object. After `in`, a placeholder stands for the array.
+///
+/// # Errors
+/// As [`filter`], also if a parameter is missing or an array has unused items.
+pub fn filter_with(text: &str, params: &Value) -> Result<Predicate, DocumentError> {
+    parse(text, Some(params))
+}
+
+fn parse(text: &str, params: Option<&Value>) -> Result<Predicate, DocumentError> {
+    let mut parser = Parser { rest: text, depth: 0, params, bound: 0, bound_bytes: 0 };
     let parsed = match text.len() {
         len if len > FILTER_BYTES_MAX => {
             Err(format!("no more than {FILTER_BYTES_MAX} bytes (FILTER_BYTES_MAX)"))
@@ -54,13 +70,19 @@ type Expected = String;
 struct Parser<'a> {
     rest: &'a str,
     depth: usize,
+    params: Option<&'a Value>,
+    /// The placeholders so far, and the size of their values.
+    bound: usize,
+    bound_bytes: usize,
 }
 
 impl<'a> Parser<'a> {
     fn complete(&mut self) -> Result<Predicate, Expected> {
         let predicate = self.disjunction()?;
         self.skip_space();
+        let given = self.params.and_then(Value::as_array).map_or(0, Vec::len);
         match self.rest.is_empty() {
+            true if self.bound < given => Err(format!("a `?` for each of {given} parameters")),
             true => Ok(predicate),
             false => Err("`and`, `or` or the end".to_owned()),
         }
@@ -180,9 +202,31 @@ impl<'a> Parser<'a> {
         Ok(elements)
     }
 
-    /// Parses a JSON value.
+    fn parameter(&mut self, params: &Value) -> Result<Value, Expected> {
+        let (sign, after) = self.rest.split_at(1);
+        let (value, rest) = if sign == "?" {
+            (params.get(self.bound), after)
+        } else {
+            let rest = after.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_');
+            (params.get(&after[..after.len() - rest.len()]), rest)
+        };
+        let value = value.ok_or("a parameter for this placeholder")?;
+        self.bound_bytes += value.to_string().len();
+        if self.bound_bytes > FILTER_PARAMS_BYTES_MAX {
+            return Err(format!(
+                "parameters of at most {FILTER_PARAMS_BYTES_MAX} bytes (FILTER_PARAMS_BYTES_MAX)"
+            ));
+        }
+        (self.rest, self.bound) = (rest, self.bound + 1);
+        Ok(value.clone())
+    }
+
+    /// Parses a JSON value or a placeholder.
     fn value(&mut self) -> Result<Value, Expected> {
         self.skip_space();
+        if let Some(params) = self.params.filter(|_| self.rest.starts_with(['?', ':'])) {
+            return self.parameter(params);
+        }
         let (text, rest) = self.rest.split_at(value_len(self.rest.as_bytes()));
         let value = shape::parse(text.as_bytes()).map_err(|error| match error {
             DocumentError::NotJson { .. } => "a value in JSON".to_owned(),
