@@ -21,6 +21,8 @@ function build(element, attributes, children) {
     if (typeof value === "function") element.addEventListener(name.slice("on".length), value);
     else if (value !== undefined && value !== false) element.setAttribute(name, String(value));
   }
+  // Without the focus, the keyboard cannot scroll it.
+  if (element.matches(".scroll:not(.items)")) element.setAttribute("tabindex", "0");
   element.append(...nodes(children));
   return element;
 }

@@ -24,8 +24,19 @@ function visible(signal) {
   });
 }
 
-function loading() {
-  return el("p", { class: "loading" }, "Loading…");
+function waiting() {
+  return el(
+    "p",
+    { class: "notice warning", role: "status" },
+    "Waiting for a response… The cluster may be busy, or have lost its majority.",
+  );
+}
+
+/** Returns a placeholder, which explains a long wait. */
+export function loading() {
+  const element = el("div", {}, el("p", { class: "loading" }, "Loading…"));
+  setTimeout(() => fill(element, waiting()), PATIENCE_MS);
+  return element;
 }
 
 class Region {
@@ -45,8 +56,7 @@ class Region {
   /** @param {unknown} [error] Without one, an earlier error stays. */
   markStale(error) {
     if (!error && this.status.hasChildNodes()) return;
-    const waiting = el("p", { class: "notice warning", role: "status" }, "Waiting for a response…");
-    const notice = error ? failure(error) : waiting;
+    const notice = error ? failure(error) : waiting();
     if (this.loadedAt)
       notice.prepend(el("strong", {}, `Not updated since ${clock(this.loadedAt)}. `));
     else fill(this.content);

@@ -2,7 +2,8 @@
 
 import { Problem, request, signIn } from "./api.js";
 import { bytesOf, escaped, unescaped } from "./bytes.js";
-import { badge, el, empty, failure, field, fill, form, input, select, svg } from "./dom.js";
+import { badge, button, el, empty, failure, field, fill, form, input, select, svg } from "./dom.js";
+import { loading } from "./live.js";
 import { currentRoute, navigate } from "./route.js";
 import { clusterView } from "./views/cluster.js";
 import { documentsView } from "./views/documents.js";
@@ -11,6 +12,7 @@ import { locksView } from "./views/locks.js";
 import { queuesView } from "./views/queues.js";
 import { seriesView } from "./views/series.js";
 import { sqlView } from "./views/sql.js";
+import { tablesView } from "./views/tables.js";
 
 /** @typedef {{cluster_id: string, rights: string, scoped: boolean, etcd: boolean}} Ticket */
 /**
@@ -44,6 +46,12 @@ const VIEWS = [
   { id: "queues", title: "Queues", render: queuesView, icon: "M2 3v10M6 3v10M9 8h6M12 5l3 3-3 3" },
   { id: "locks", title: "Locks", render: locksView, icon: "M3 7h10v8H3zM5 7V4a3 3 0 0 1 6 0v3" },
   { id: "sql", title: "SQL", render: sqlView, icon: "M2 4l4 4-4 4M8 13h6" },
+  {
+    id: "tables",
+    title: "Tables",
+    render: tablesView,
+    icon: "M1 2h14v12H1zM1 6h14M1 10h14M6 2v12",
+  },
 ];
 
 const RETRY_MS = 2000;
@@ -70,15 +78,23 @@ async function show(ticket) {
     menu,
     VIEWS.map((item, index) => menuItem(item, index + 1, item === view)),
   );
-  main.replaceChildren(el("h1", {}, view.title));
+  const placeholder = loading();
+  main.replaceChildren(el("h1", {}, view.title), placeholder);
   main.focus({ preventScroll: true });
   try {
     const content = await view.render({ ticket, params, signal, namespace: namespaceOf(ticket) });
     if (signal.aborted) return;
-    main.append(...content);
+    placeholder.replaceWith(...content);
     if (control) focus(`[aria-label="${CSS.escape(control)}"]`);
   } catch (error) {
-    if (!signal.aborted) main.append(failure(error));
+    placeholder.replaceWith(
+      failure(error),
+      el(
+        "div",
+        {},
+        button("Try again", () => show(ticket)),
+      ),
+    );
   }
 }
 
@@ -146,7 +162,10 @@ function onShortcut(event) {
 
 /** @param {string} title @param {string} advice */
 function splash(title, advice) {
-  fill(document.body, el("main", { class: "splash" }, logo(), empty(title, advice)));
+  fill(
+    document.body,
+    el("main", { class: "splash" }, logo(), el("h1", {}, "Aspen"), empty(title, advice)),
+  );
 }
 
 async function start() {
@@ -172,5 +191,5 @@ async function start() {
 
 // Pasting a new link into an open tab changes only the fragment.
 addEventListener("hashchange", () => location.hash.startsWith("#secret=") && location.reload());
-splash("Connecting…", "");
+splash("Connecting…", "This takes longer while nodes are down.");
 await start();

@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = files![
     "format.js",
     "live.js",
     "main.js",
+    "pages.js",
     "route.js",
     "views/activity.js",
     "views/cluster.js",
@@ -45,6 +46,7 @@ const FILES: &[(&str, &str)] = files![
     "views/series.js",
     "views/shard-map.js",
     "views/sql.js",
+    "views/tables.js",
 ];
 
 pub(crate) struct Console {

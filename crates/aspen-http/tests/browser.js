@@ -1,5 +1,6 @@
 // The console in Chromium.
 
+import axe from "axe-core";
 import { chromium } from "playwright-core";
 import { lines, PATIENCE_MS, run } from "./cluster.js";
 
@@ -25,4 +26,17 @@ export async function startConsole(browser, cluster, ...flags) {
     (request) => request.url().startsWith(link.split("#")[0]) || faults.push(request.url()),
   );
   return { page, link, child, faults };
+}
+
+/** Returns axe-core's findings for the page, in both themes. */
+export async function audit(page) {
+  const findings = [];
+  await page.evaluate(axe.source);
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme });
+    const { violations } = await page.evaluate("axe.run({ preload: false })");
+    for (const { id, nodes } of violations)
+      findings.push(...nodes.map(({ html }) => `${colorScheme} ${id}: ${html.slice(0, 120)}`));
+  }
+  return findings;
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { after, test } from "node:test";
-import { launch, startConsole } from "./browser.js";
+import { audit, launch, startConsole } from "./browser.js";
 import { Cluster, eventually, numbered } from "./cluster.js";
 
 const MARKUP = `<b id="injected">'&amp;<img src=x onerror=alert(1)>`;
@@ -17,6 +17,7 @@ after(() => browser.close().then(() => cluster.stop()));
 async function open(t, view, flags = [], target = cluster) {
   const { page, link, child, faults } = await startConsole(browser, target, ...flags);
   t.after(async () => {
+    faults.push(...(await audit(page)));
     await page.close();
     child.kill("SIGKILL");
     assert.deepEqual(faults, []);
@@ -49,6 +50,7 @@ test("empty views say what to do, and have shortcuts", async (t) => {
     "aspen queue send",
     "aspen lock",
     "kv_history",
+    "No tables yet",
   ];
   for (const [index, hint] of hints.entries()) {
     await page.keyboard.press(`${index + 1}`);
@@ -193,6 +195,48 @@ test("time series, queues and locks", async (t) => {
   await see("No locks are held");
 });
 
+test("tables and documents are paged, and their keys carry a warning", async (t) => {
+  await api.ok("PUT collections/paged?namespace=p/");
+  const writes = numbered("k", 60).flatMap((key) => [
+    { put_entry: { table: MARKUP, key: [key, 1], value: "<b id=injected>" } },
+    { put_document: { collection: "paged", id: key, document: {} } },
+  ]);
+  for (const first of [0, 40, 80])
+    await api.ok("POST commit?namespace=p/", {
+      tokens: [],
+      writes: writes.slice(first, first + 40),
+    });
+  const { page, go, press, enter, see } = await open(t, "Locks", ["--namespace", "p/"]);
+  for (const [view, noun] of [
+    ["Documents", "documents"],
+    ["Tables", "rows"],
+  ]) {
+    await go(view);
+    await see("k000", `1–50 of more than 50 ${noun}`);
+    assert.deepEqual(await audit(page), []);
+    await press("Next page");
+    await see("k059", `51–60 of 60 ${noun}`);
+  }
+  await enter("From key", '["k058"]');
+  await see('["k059",1]', "2 rows");
+  await go("Keys");
+  await enter("Prefix", "p/\\xfe\\x01p/");
+  await page.locator(".items button").first().click();
+  await press("Delete");
+  await see("appears to belong to a collection");
+});
+
+test("a dead letter is retried", async (t) => {
+  const call = (action, body) => api.ok(`POST queues/jobs${action}?namespace=d/`, body);
+  const receive = async () => (await call("/receive", { attempts_max: 1 })).message;
+  const { id } = await call("", "failing job");
+  await call("/extend", { receipt: (await receive()).receipt, visibility_ms: 0 });
+  assert.equal(await receive(), null);
+  const { press, see } = await open(t, "Queues", ["--namespace", "d/"]);
+  await press(`Retry message ${id}`);
+  await see("failing job", "Next in jobs");
+});
+
 test("a scoped ticket with read rights", async (t) => {
   const ticket = await cluster.aspen("ticket --name app --rights read --prefix app/");
   await api.ok("PUT kv/app/own", "visible");
@@ -267,6 +311,11 @@ test("leaders leave a lost node, and old data is marked", async (t) => {
   // The console must also open during an outage.
   await page.reload();
   await see(/^Unavailable$/);
+  const late = await open(t, "Documents");
+  await late.see("may be busy, or have lost its majority");
+  await late.see("Try again");
+  await late.go("Cluster");
+  await late.see(/^Unavailable$/);
   child.kill("SIGSTOP");
   await eventually(async () => assert.equal(await page.locator(".stale").count(), 3));
   await see("Not updated since");

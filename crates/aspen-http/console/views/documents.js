@@ -14,13 +14,13 @@ import {
   table,
   viewer,
 } from "../dom.js";
-import { plural, shortened } from "../format.js";
+import { shortened } from "../format.js";
 import { once } from "../live.js";
+import { FIRST_PAGE, PAGE_SIZE, pageCard } from "../pages.js";
 import { navigate } from "../route.js";
 
 /** @typedef {{id: string, document: Record<string, unknown>}} Found */
 
-const PAGE_SIZE = 50;
 const COLUMNS_MAX = 8;
 
 /** @param {import("../main.js").Context} context */
@@ -38,12 +38,10 @@ export async function documentsView({ namespace, params, signal }) {
   const filter = input(params.filter ?? "", 'state = "open" and total >= 10');
   const order = input(params.order ?? "", "total:desc");
   const toolbar = form(
-    () => navigate({ filter: filter.value, order: order.value, cursor: undefined }),
+    () => navigate({ filter: filter.value, order: order.value, ...FIRST_PAGE }),
     field(
       "Collection",
-      select(collections, name, (name) =>
-        navigate({ name, filter: "", order: "", cursor: undefined }),
-      ),
+      select(collections, name, (name) => navigate({ name, filter: "", order: "", ...FIRST_PAGE })),
     ),
     field("Filter", filter, "wide"),
     field("Order by", order),
@@ -61,18 +59,19 @@ export async function documentsView({ namespace, params, signal }) {
       request(`${path}/explain`, { ...options, body }),
     ]);
     const access = plan.access.scan ? badge("note", "full scan") : badge("good", "uses an index");
-    const note = params.cursor && el("p", { class: "muted" }, "Shown as of the first page.");
     return [
       card("Plan", el("div", { class: "plan" }, el("code", {}, plan.text), access)),
-      results(page),
-      note,
+      results(page, params),
     ];
   });
   return [toolbar, result];
 }
 
-/** @param {{documents: Found[], cursor: string | null}} page */
-function results({ documents, cursor }) {
+/**
+ * @param {{documents: Found[], cursor: string | null}} page
+ * @param {import("../route.js").Parameters} params
+ */
+function results({ documents, cursor }, params) {
   if (!documents.length)
     return empty("No matching documents", "Strings in a filter need double quotes.");
   const names = [...new Set(documents.flatMap(({ document }) => Object.keys(document)))].slice(
@@ -91,6 +90,6 @@ function results({ documents, cursor }) {
         el("code", {}, shortened(JSON.stringify(document[name]), 80)),
     ),
   ]);
-  const next = cursor && button("Next page", () => navigate({ cursor }));
-  return card(plural(documents.length, "document"), table(["@id", ...names], rows), next);
+  const content = table(["@id", ...names], rows);
+  return pageCard("document", params, { count: documents.length, cursor }, content);
 }

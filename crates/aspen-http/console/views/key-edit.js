@@ -5,18 +5,39 @@ import { bytesOf, escaped, fromText, toPlainText, unescaped } from "../bytes.js"
 import { button, dialog, el, failure, field, fill, form, input } from "../dom.js";
 
 /** @import { Bytes } from "../bytes.js" */
-/** @import { Entry, History } from "./key-detail.js" */
+/** @import { Entry } from "./key-detail.js" */
 
 const CHANGED =
   "Another client has changed this key, so nothing was written. Close this dialog to see it.";
-const TTL_MS_MIN = 1000;
 
-/** @param {Bytes} key @param {string} revision @param {"put" | "delete"} name @param {object} fields */
-async function writeIf(key, revision, name, fields) {
+/** Any namespace may precede a layer's prefix. @type {[RegExp, string][]} */
+const LAYER_KEYS = [
+  [/coordination\/[^/]+\/[^\0]*\0/, "a lock, queue or other coordination primitive"],
+  [/timeseries\/[^\0]*\0/, "a time series"],
+  [/\xffidempotency\//, "the record of an Idempotency-Key"],
+  [/table\/[^/]+\//, "a table"],
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: directories have binary prefixes
+  [/^[^\0-\x13]*[\x14-\x1c\xfe]/, "a collection of documents, or another directory"],
+];
+
+/** @param {Bytes} key */
+function layerWarning(key) {
+  const [, owner] = LAYER_KEYS.find(([pattern]) => pattern.test(key)) ?? [];
+  if (!owner) return [];
+  const title = el("strong", {}, `This key appears to belong to ${owner}. `);
+  const risk = "Changing it here bypasses that layer, and can corrupt its data.";
+  return [el("p", { class: "notice warning", role: "alert" }, title, risk)];
+}
+
+/** @param {Bytes} key @param {string} revision @param {Record<string, object>} operations */
+async function writeIf(key, revision, operations) {
   const key_base64 = btoa(key);
   const compare = [{ key_base64, target: "mod_revision", value: revision }];
+  const steps = Object.entries(operations).map(([name, fields]) => ({
+    [name]: { key_base64, ...fields },
+  }));
   // biome-ignore lint/suspicious/noThenProperty: the API names this field
-  const body = { compare, then: [{ [name]: { key_base64, ...fields } }] };
+  const body = { compare, then: steps };
   const { succeeded } = await request("/txn", { body }).catch((error) => {
     throw error instanceof Problem
       ? error
@@ -57,7 +78,7 @@ export function createKey(prefix, onCreated) {
   name.required = true;
   ask("New key", "Create", [field("Key", name), field("Value", value)], async () => {
     const key = unescaped(name.value);
-    await writeIf(key, "0", "put", { value: value.value });
+    await writeIf(key, "0", { put: { value: value.value } });
     onCreated(key);
   });
   name.selectionStart = name.value.length;
@@ -69,28 +90,22 @@ export function editKey(entry) {
   const text = toPlainText(bytes);
   const value = editor(text ?? escaped(bytes));
   const label = text === null ? "Value, with bytes as \\xff" : "Value";
-  ask("Edit value", "Save", [el("code", {}, escaped(key)), field(label, value)], async () => {
+  const content = [el("code", {}, escaped(key)), ...layerWarning(key), field(label, value)];
+  ask("Edit value", "Save", content, async () => {
     const value_base64 = btoa((text === null ? unescaped : fromText)(value.value));
-    await writeIf(key, entry.mod_revision, "put", {
-      value_base64,
-      ...(await lifetime(key, entry)),
-    });
+    // Empties the value and fills it again. A put would remove the key's expiry or lease.
+    await writeIf(key, entry.mod_revision, { bit_and: { value: "" }, append: { value_base64 } });
   });
-}
-
-/** A plain put would make the key permanent. @param {Bytes} key @param {Entry} entry */
-async function lifetime(key, { lease }) {
-  if (!lease) return {};
-  /** @type {History} */
-  const { remaining_ms } = await request("/history", { query: { key, limit: 1 } });
-  return remaining_ms === null ? { lease } : { ttl_ms: Math.max(remaining_ms, TTL_MS_MIN) };
 }
 
 /** @param {Entry} entry */
 export function deleteKey(entry) {
   const key = bytesOf(entry, "key");
   const warning = el("p", {}, "This cannot be undone.");
-  ask("Delete this key?", "Delete", [el("pre", {}, escaped(key)), warning], () =>
-    writeIf(key, entry.mod_revision, "delete", {}),
+  ask(
+    "Delete this key?",
+    "Delete",
+    [el("pre", {}, escaped(key)), ...layerWarning(key), warning],
+    () => writeIf(key, entry.mod_revision, { delete: {} }),
   );
 }

@@ -2,16 +2,33 @@
 
 import { request } from "../api.js";
 import { bytesOf, escaped, percentEncoded } from "../bytes.js";
-import { badge, card, el, empty, table } from "../dom.js";
+import { badge, button, card, el, empty, failure, fill, table } from "../dom.js";
 import { duration, plural, shortened } from "../format.js";
 import { live } from "../live.js";
 import { link } from "../route.js";
 
-/** @typedef {{ready: number, in_flight: number, dead: number}} Queue */
-/** @typedef {{id: string, attempts: number, age_s?: number | null}} Message */
+/** @typedef {{ready: number, delayed: number, in_flight: number, dead: number}} Queue */
+/** @typedef {{id: string | null, attempts: number, age_s?: number | null}} Message */
 
 /** @param {import("../main.js").Context} context */
-export function queuesView({ namespace, params, signal }) {
+export function queuesView({ ticket, namespace, params, signal }) {
+  const status = el("div");
+  /** @param {string} name @param {Message} message */
+  const retryButton = (name, { id }) => {
+    const done = el(
+      "p",
+      { class: "notice", role: "status" },
+      `Message ${id} is back in the queue.`,
+    );
+    const retry = () =>
+      request(`/queues/${percentEncoded(name)}/retry`, { query: { namespace }, body: { id } }).then(
+        () => fill(status, done),
+        (error) => fill(status, failure(error)),
+      );
+    const control = button("Retry", retry, "link");
+    control.ariaLabel = control.dataset.id = `Retry message ${id}`;
+    return control;
+  };
   const load = async () => {
     /** @type {{queues: Queue[]}} */
     const { queues } = await request("/queues", { query: { namespace }, signal });
@@ -30,19 +47,20 @@ export function queuesView({ namespace, params, signal }) {
       ),
     );
     const rows = queues.map((queue) => queueRow(queue, queue === chosen));
+    const retry = ticket.rights === "read" ? undefined : retryButton.bind(null, name);
     const lists = [
       messageCard(`Next in ${escaped(name)}`, "Age", ready.messages),
-      messageCard(`Dead letters in ${escaped(name)}`, "Attempts", dead.messages),
+      messageCard(`Dead letters in ${escaped(name)}`, "Attempts", dead.messages, retry),
     ];
     return [
       card(
         plural(queues.length, "queue"),
-        table(["Queue", "Ready", "In flight", "Dead letters"], rows),
+        table(["Queue", "Ready", "Delayed", "In flight", "Dead letters"], rows),
       ),
       el("div", { class: "columns" }, lists),
     ];
   };
-  return [live({ signal, everyMs: 2000 }, load)];
+  return [live({ signal, everyMs: 2000 }, load), status];
 }
 
 /** @param {Queue} queue @param {boolean} isChosen */
@@ -56,15 +74,19 @@ function queueRow(queue, isChosen) {
   return [
     title,
     queue.ready.toLocaleString("en"),
+    queue.delayed.toLocaleString("en"),
     queue.in_flight,
     queue.dead && badge("warning", `${queue.dead}`),
   ];
 }
 
-/** @param {string} title @param {string} detail @param {Message[]} messages */
-function messageCard(title, detail, messages) {
+/**
+ * @param {string} title @param {string} detail @param {Message[]} messages
+ * @param {(message: Message) => Node} [action]
+ */
+function messageCard(title, detail, messages, action) {
   const rows = messages.map((message) => [
-    message.id,
+    el("span", { class: "inline" }, message.id ?? "–", action?.(message)),
     typeof message.age_s === "number" ? duration(message.age_s * 1000) : message.attempts || "–",
     el("code", {}, shortened(escaped(bytesOf(message, "body")))),
   ]);

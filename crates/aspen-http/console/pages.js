@@ -1,0 +1,28 @@
+// One page of a list that has cursors.
+
+import { button, card, el } from "./dom.js";
+import { plural } from "./format.js";
+import { navigate } from "./route.js";
+
+export const PAGE_SIZE = 50;
+export const FIRST_PAGE = { cursor: undefined, skipped: undefined };
+
+/**
+ * The heading gives a total only on the last page, where it is known.
+ * @param {string} noun @param {import("./route.js").Parameters} params
+ * @param {{count: number, cursor: string | null}} page @param {Node} content
+ */
+export function pageCard(noun, params, { count, cursor }, content) {
+  const skipped = Number(params.skipped) || 0;
+  const [first, last] = [skipped + 1, skipped + count];
+  const total = `${cursor ? "more than " : ""}${plural(last, noun)}`;
+  const span = [first, last].map((number) => number.toLocaleString("en")).join("–");
+  const controls = el(
+    "div",
+    { class: "inline" },
+    params.cursor && button("First page", () => navigate(FIRST_PAGE)),
+    cursor && button("Next page", () => navigate({ cursor, skipped: `${last}` })),
+    params.cursor && el("p", { class: "muted" }, "Shown as of the first page."),
+  );
+  return card(cursor || skipped ? `${span} of ${total}` : total, content, controls);
+}
