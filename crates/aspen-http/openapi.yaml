@@ -38,7 +38,10 @@ paths:
       summary: Set a key to the body
       parameters:
       - {$ref: '#/components/parameters/ttl_ms'}
+      - {$ref: '#/components/parameters/expires_at'}
+      - {$ref: '#/components/parameters/keep_ttl'}
       - {$ref: '#/components/parameters/lease'}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
@@ -51,10 +54,36 @@ paths:
     delete:
       operationId: deleteKey
       summary: Delete a key, if it exists
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
           content: {application/json: {schema: {$ref: '#/components/schemas/Deleted'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/ttl/{key}:
+    parameters:
+    - {$ref: '#/components/parameters/path_key'}
+    get:
+      operationId: getKeyTtl
+      summary: Read the time until a key expires
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Ttl'}}}
+        default: {$ref: '#/components/responses/Problem'}
+    put:
+      operationId: expireKey
+      summary: Change or remove the expiry of a key
+      parameters:
+      - {$ref: '#/components/parameters/ttl_ms'}
+      - {$ref: '#/components/parameters/expires_at'}
+      - {$ref: '#/components/parameters/persist'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/range:
@@ -101,6 +130,7 @@ paths:
       - {$ref: '#/components/parameters/prefix'}
       - {$ref: '#/components/parameters/from'}
       - {$ref: '#/components/parameters/to'}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -191,9 +221,7 @@ paths:
     get:
       operationId: watch
       summary: Stream changes as server-sent events
-      description: A `change` event has the `events` of whole transactions. Each is an Entry, or only a key for a delete,
-        with `type` (put or delete), `revision`, `created` and optionally `previous`. A `progress` event only advances
-        the id. A `problem` event ends the stream.
+      description: The schema WatchMessage describes each event. A `problem` event ends the stream.
       parameters:
       - name: key
         in: query
@@ -204,7 +232,7 @@ paths:
       - {$ref: '#/components/parameters/to'}
       - name: after
         in: query
-        description: Start after this position.
+        description: Start after this position, or this event's id.
         schema: {type: string}
       - name: previous
         in: query
@@ -215,6 +243,40 @@ paths:
         in: header
         description: Overrides `after`.
         schema: {type: string}
+      responses:
+        '200':
+          description: Success.
+          content: {text/event-stream: {schema: {type: string}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/watch/tables/{name}:
+    get:
+      operationId: watchTable
+      summary: Stream the changes of a table as server-sent events
+      description: The data of a `change` event is a FeedChanges. With `snapshot`, the stream starts after that state.
+      parameters:
+      - {$ref: '#/components/parameters/path_name'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {$ref: '#/components/parameters/after'}
+      - {$ref: '#/components/parameters/snapshot'}
+      - {$ref: '#/components/parameters/Last-Event-ID'}
+      responses:
+        '200':
+          description: Success.
+          content: {text/event-stream: {schema: {type: string}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/watch/collections/{name}:
+    get:
+      operationId: watchCollection
+      summary: Stream the changes of a collection as server-sent events
+      description: The data of a `change` event is a FeedChanges. With `snapshot`, the stream starts after that state.
+      parameters:
+      - {$ref: '#/components/parameters/path_name'}
+      - {$ref: '#/components/parameters/namespace'}
+      - {$ref: '#/components/parameters/after'}
+      - {$ref: '#/components/parameters/snapshot'}
+      - {$ref: '#/components/parameters/Last-Event-ID'}
       responses:
         '200':
           description: Success.
@@ -284,6 +346,9 @@ paths:
       summary: Write atomically if nothing that was read has changed
       description: After a 409, read again. Without writes, it only validates the reads. `get` and `scan` are not
         allowed.
+      parameters:
+      - {$ref: '#/components/parameters/namespace'}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -293,13 +358,15 @@ paths:
               required: [tokens]
               properties:
                 tokens: {type: array, items: {type: string}}
-                writes: {type: array, items: {$ref: '#/components/schemas/Operation'}}
+                writes:
+                  type: array
+                  items: {oneOf: [{$ref: '#/components/schemas/Operation'}, {$ref: '#/components/schemas/LayerWrite'}]}
               additionalProperties: false
             example: {tokens: [], writes: [{put: {key: greeting, value: hello}}]}
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {$ref: '#/components/schemas/Written'}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/Committed'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/txn:
@@ -307,6 +374,8 @@ paths:
       operationId: runTransaction
       summary: Compare, then run one of two lists of operations
       description: 'A failed comparison is not an error: `succeeded` is false.'
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content:
@@ -473,11 +542,12 @@ paths:
                     type: array
                     items:
                       type: object
-                      required: [ready, in_flight, dead]
+                      required: [ready, delayed, in_flight, dead]
                       properties:
                         name: {type: string}
                         name_base64: {$ref: '#/components/schemas/Base64'}
                         ready: {type: integer}
+                        delayed: {type: integer}
                         in_flight: {type: integer}
                         dead: {type: integer}
         default: {$ref: '#/components/responses/Problem'}
@@ -498,6 +568,10 @@ paths:
         in: query
         description: Read the dead letters.
         schema: {type: boolean}
+      - name: delayed
+        in: query
+        description: Read the messages that wait for a delay or backoff.
+        schema: {type: boolean}
       responses:
         '200':
           description: Success.
@@ -512,6 +586,12 @@ paths:
     post:
       operationId: sendMessage
       summary: Send the body as a message
+      parameters:
+      - name: delay_ms
+        in: query
+        description: Deliver it no sooner than after this time.
+        schema: {type: integer, minimum: 0, maximum: 315360000000}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: false
         content: {application/octet-stream: {schema: {type: string, format: binary}}}
@@ -523,7 +603,7 @@ paths:
               schema:
                 type: object
                 required: [id]
-                properties: {id: {$ref: '#/components/schemas/Int64'}}
+                properties: {id: {$ref: '#/components/schemas/MessageId'}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/queues/{name}/receive:
@@ -543,6 +623,16 @@ paths:
                 wait_ms: {type: integer, minimum: 0, maximum: 30000, default: 0}
                 visibility_ms: {type: integer, minimum: 1000, maximum: 315360000000}
                 attempts_max: {type: integer, minimum: 1, maximum: 4294967295}
+                backoff_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 315360000000
+                  description: The delay after the message is first given back. It doubles with each attempt.
+                backoff_max_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 315360000000
+                  description: The longest backoff; an hour by default.
               additionalProperties: false
       responses:
         '200':
@@ -563,6 +653,8 @@ paths:
     post:
       operationId: ackMessage
       summary: Remove a received message
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
@@ -575,7 +667,7 @@ paths:
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/queues/{name}/extend:
@@ -595,11 +687,16 @@ paths:
               properties:
                 receipt: {type: string}
                 visibility_ms: {type: integer, minimum: 0, maximum: 315360000000}
+                delay_ms:
+                  type: integer
+                  minimum: 0
+                  maximum: 315360000000
+                  description: Replaces the backoff. Only if visibility_ms is 0.
               additionalProperties: false
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/queues/{name}/retry:
@@ -621,7 +718,29 @@ paths:
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/queues/{name}/discard:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: discardMessage
+      summary: Delete a dead letter
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [id]
+              properties: {id: {$ref: '#/components/schemas/Integer'}}
+              additionalProperties: false
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/tables:
@@ -703,7 +822,10 @@ paths:
       summary: Set an entry
       parameters:
       - {$ref: '#/components/parameters/ttl_ms'}
+      - {$ref: '#/components/parameters/expires_at'}
+      - {$ref: '#/components/parameters/keep_ttl'}
       - {$ref: '#/components/parameters/lease'}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody: {required: true, content: {application/json: {schema: {}}}}
       responses:
         '200':
@@ -714,10 +836,39 @@ paths:
     delete:
       operationId: deleteRow
       summary: Delete an entry, if it exists
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
           content: {application/json: {schema: {$ref: '#/components/schemas/Deleted'}}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/tables/{name}/{key}/ttl:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/path_key'}
+    - {$ref: '#/components/parameters/namespace'}
+    - {$ref: '#/components/parameters/key_type'}
+    get:
+      operationId: getRowTtl
+      summary: Read the time until an entry expires
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Ttl'}}}
+        default: {$ref: '#/components/responses/Problem'}
+    put:
+      operationId: expireRow
+      summary: Change or remove the expiry of an entry
+      parameters:
+      - {$ref: '#/components/parameters/ttl_ms'}
+      - {$ref: '#/components/parameters/expires_at'}
+      - {$ref: '#/components/parameters/persist'}
+      responses:
+        '200':
+          description: Success.
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/collections:
@@ -771,12 +922,15 @@ paths:
               properties:
                 schema: {description: A JSON Schema.}
                 indexes: {type: array, items: {$ref: '#/components/schemas/Index'}}
-                placement: {type: string, pattern: '^(global|local(:[0-9]+)?)$'}
+                placement:
+                  type: string
+                  pattern: '^(global|local(:[0-9]+)?)$'
+                  description: '`local`, the default, uses one shard, `local:N` up to N, and `global` all of them.'
               additionalProperties: false
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
     delete:
       operationId: dropCollection
@@ -784,7 +938,7 @@ paths:
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/collections/{name}/find:
@@ -804,12 +958,14 @@ paths:
               type: object
               properties:
                 filter: {type: string}
+                params: {$ref: '#/components/schemas/FilterParams'}
+                index: {type: string, description: 'Use this index, or fail with 400 if it cannot serve the query.'}
                 order_by:
                   type: array
                   items: {type: string}
-                  description: Fields, each with an optional :desc.
+                  description: Fields. Both `total:desc` and `-total` sort in descending order.
                 limit: {type: integer, minimum: 1, maximum: 100, default: 100}
-                cursor: {type: string}
+                cursor: {$ref: '#/components/schemas/Cursor'}
               additionalProperties: false
             example: {filter: total > 10}
       responses:
@@ -840,10 +996,12 @@ paths:
               type: object
               properties:
                 filter: {type: string}
+                params: {$ref: '#/components/schemas/FilterParams'}
+                index: {type: string, description: 'Use this index, or fail with 400 if it cannot serve the query.'}
                 order_by:
                   type: array
                   items: {type: string}
-                  description: Fields, each with an optional :desc.
+                  description: Fields. Both `total:desc` and `-total` sort in descending order.
                 limit: {type: integer, minimum: 1, maximum: 100, default: 100}
               additionalProperties: false
       responses:
@@ -856,11 +1014,11 @@ paths:
                 required: [text, access, documents, cost, alternatives, unused]
                 properties:
                   text: {type: string}
-                  access: {type: object}
+                  access: {$ref: '#/components/schemas/JsonObject'}
                   documents: {type: number}
                   cost: {type: number}
-                  alternatives: {type: array, items: {type: object}}
-                  unused: {type: array, items: {type: object}}
+                  alternatives: {type: array, items: {$ref: '#/components/schemas/JsonObject'}}
+                  unused: {type: array, items: {$ref: '#/components/schemas/JsonObject'}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/collections/{name}/documents:
@@ -875,9 +1033,10 @@ paths:
         in: query
         description: Its id, which must be unused. By default, one is generated.
         schema: {type: string}
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
-        content: {application/json: {schema: {type: object}}}
+        content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
       responses:
         '200':
           description: Success.
@@ -892,6 +1051,7 @@ paths:
     get:
       operationId: getDocument
       summary: Read a document
+      description: The 404 for an absent document has a token too.
       parameters:
       - {$ref: '#/components/parameters/snapshot'}
       responses:
@@ -902,9 +1062,11 @@ paths:
     put:
       operationId: putDocument
       summary: Create or replace a document
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
-        content: {application/json: {schema: {type: object}}}
+        content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
       responses:
         '200':
           description: Success.
@@ -913,11 +1075,14 @@ paths:
     patch:
       operationId: patchDocument
       summary: Apply a merge patch (an object) or a JSON Patch (an array)
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       requestBody:
         required: true
         content:
-          application/json:
-            schema: {oneOf: [{type: object}, {type: array, items: {type: object}}]}
+          application/json: {schema: {$ref: '#/components/schemas/Patch'}}
+          application/merge-patch+json: {schema: {$ref: '#/components/schemas/JsonObject'}}
+          application/json-patch+json: {schema: {type: array, items: {$ref: '#/components/schemas/JsonObject'}}}
       responses:
         '200':
           description: Success.
@@ -926,6 +1091,8 @@ paths:
     delete:
       operationId: deleteDocument
       summary: Delete a document, if it exists
+      parameters:
+      - {$ref: '#/components/parameters/Idempotency-Key'}
       responses:
         '200':
           description: Success.
@@ -976,12 +1143,12 @@ paths:
             schema:
               type: object
               properties:
-                retain: {type: string, description: 'How long to keep points, such as 30d.'}
+                retain: {type: string, description: 'The age at which /expire deletes points, such as 30d.'}
               additionalProperties: false
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
     delete:
       operationId: dropTimeSeries
@@ -989,7 +1156,7 @@ paths:
       responses:
         '200':
           description: Success.
-          content: {application/json: {schema: {type: object}}}
+          content: {application/json: {schema: {$ref: '#/components/schemas/JsonObject'}}}
         default: {$ref: '#/components/responses/Problem'}
     post:
       operationId: ingestPoints
@@ -1002,17 +1169,7 @@ paths:
             schema:
               type: object
               properties:
-                points:
-                  type: array
-                  items:
-                    type: object
-                    required: [metric, value]
-                    properties:
-                      metric: {type: string}
-                      tags: {type: object, additionalProperties: {type: string}}
-                      time_ns: {$ref: '#/components/schemas/Integer', description: 'Now, by default.'}
-                      value: {type: number}
-                    additionalProperties: false
+                points: {type: array, items: {$ref: '#/components/schemas/Point'}}
               additionalProperties: false
       responses:
         '200':
@@ -1023,6 +1180,25 @@ paths:
                 type: object
                 required: [points, too_old]
                 properties: {points: {type: integer}, too_old: {type: integer}}
+        default: {$ref: '#/components/responses/Problem'}
+
+  /v1/timeseries/{name}/expire:
+    parameters:
+    - {$ref: '#/components/parameters/path_name'}
+    - {$ref: '#/components/parameters/namespace'}
+    post:
+      operationId: expirePoints
+      summary: Delete the points that are past their retention
+      description: Call it regularly. It is safe to repeat, and finishes an interrupted run.
+      responses:
+        '200':
+          description: The numbers of series that had expired data, and of deleted keys.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [series, keys]
+                properties: {series: {type: integer}, keys: {type: integer}}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/timeseries/{name}/query:
@@ -1083,6 +1259,7 @@ paths:
                             type: object
                             required: [time_ns]
                             properties: {time_ns: {$ref: '#/components/schemas/Int64'}}
+                            additionalProperties: {type: [number, string, 'null']}
                             description: Has a field for each aggregate.
         default: {$ref: '#/components/responses/Problem'}
 
@@ -1113,7 +1290,7 @@ paths:
                   $ref: '#/components/schemas/Integer'
                   description: Exclusive. Now, by default.
                 limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
-                cursor: {type: string}
+                cursor: {$ref: '#/components/schemas/Cursor'}
               additionalProperties: false
             example: {metric: total}
       responses:
@@ -1146,8 +1323,13 @@ paths:
                 query: {type: string}
                 limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
                 timeout_ms: {type: integer, minimum: 1, maximum: 30000, default: 5000}
+                params:
+                  description: A list of values for `?`, or an object of values for `:name`.
+                  oneOf:
+                  - {type: array, maxItems: 10000, items: {$ref: '#/components/schemas/SqlParameter'}}
+                  - {type: object, additionalProperties: {$ref: '#/components/schemas/SqlParameter'}}
                 paged: {type: boolean, description: Return a cursor for the rows after `limit`.}
-                cursor: {type: string}
+                cursor: {$ref: '#/components/schemas/Cursor'}
               additionalProperties: false
             example: {query: SELECT count(*) AS keys FROM kv}
       responses:
@@ -1161,8 +1343,9 @@ paths:
                 properties:
                   revision: {$ref: '#/components/schemas/Revision'}
                   columns: {type: array, items: {type: string}}
-                  rows: {type: array, items: {type: object}}
+                  rows: {type: array, items: {$ref: '#/components/schemas/SqlRow'}}
                   truncated: {type: boolean}
+                  warnings: {type: array, items: {type: string}}
                   cursor: {$ref: '#/components/schemas/Cursor'}
         default: {$ref: '#/components/responses/Problem'}
 
@@ -1307,6 +1490,31 @@ components:
       in: query
       description: Delete the key after this time.
       schema: {type: integer, minimum: 1000, maximum: 315360000000}
+    expires_at:
+      name: expires_at
+      in: query
+      description: Delete the key at this time.
+      schema: {type: string, format: date-time}
+    keep_ttl:
+      name: keep_ttl
+      in: query
+      description: Keep the key's expiry or lease.
+      schema: {type: boolean}
+    persist:
+      name: persist
+      in: query
+      description: Make the key permanent.
+      schema: {type: boolean}
+    after:
+      name: after
+      in: query
+      description: Resume after the event with this id.
+      schema: {type: string}
+    Last-Event-ID:
+      name: Last-Event-ID
+      in: header
+      description: Overrides `after` and `snapshot`.
+      schema: {type: string}
     lease:
       name: lease
       in: query
@@ -1315,8 +1523,16 @@ components:
     key_type:
       name: key_type
       in: query
-      description: 'The type of the table''s keys: string by default, json for numbers, booleans and tuples.'
-      schema: {type: string, enum: [string, json, bytes, uuid]}
+      description: 'The type of the table''s keys: string by default, json for a TableKey, stored for the
+        `stored_key_base64` of a read.'
+      schema: {type: string, enum: [string, json, bytes, uuid, stored]}
+    Idempotency-Key:
+      name: Idempotency-Key
+      in: header
+      description: For 10 minutes, the same request with this key and ticket gets the first response and is not applied
+        again, and any other request gets 422. A replay has null in place of `results` or `document` if they exceed
+        256 KiB, or if a server failed before it recorded the results of /v1/txn.
+      schema: {type: string, minLength: 1, maxLength: 255}
     If-Match:
       name: If-Match
       in: header
@@ -1373,6 +1589,23 @@ components:
     Token:
       type: [string, 'null']
       description: Records a read for /v1/commit. Null in the etcd keyspace, and with paged=false.
+    SqlParameter:
+      description: A boolean is 0 or 1, and a list is its JSON text.
+      oneOf:
+      - {type: [string, number, boolean, 'null']}
+      - {type: array, items: {}}
+      - type: object
+        required: [base64]
+        properties: {base64: {$ref: '#/components/schemas/Base64'}}
+        additionalProperties: false
+      - type: object
+        required: [integer]
+        properties: {integer: {type: [string, integer]}}
+        additionalProperties: false
+    SqlRow:
+      description: A value for each column. Bytes that are not UTF-8 are in `COLUMN_base64`.
+      type: object
+      additionalProperties: {type: [string, number, 'null']}
     Cursor:
       type: [string, 'null']
       description: Continues with the next page, at the same state. Null on the last page.
@@ -1385,9 +1618,11 @@ components:
         code:
           type: string
           enum: [invalid, unauthorized, denied, not_found, no_route, method_not_allowed, too_slow, conflict, token_expired,
-            exists, locked, compacted, precondition_failed, too_large, overloaded, internal, unavailable, outcome_unknown]
+            exists, locked, compacted, precondition_failed, too_large, key_reused, overloaded, internal, unavailable,
+            outcome_unknown]
         detail: {type: string}
         may_have_applied: {type: boolean, description: True exactly if the status is 504.}
+        write: {type: integer, description: The index of the commit's write that failed.}
         token: {$ref: '#/components/schemas/Token'}
         key: {type: string}
         key_base64: {$ref: '#/components/schemas/Base64'}
@@ -1448,6 +1683,7 @@ components:
             value_base64: {$ref: '#/components/schemas/Base64'}
             lease: {$ref: '#/components/schemas/Integer'}
             ttl_ms: {type: integer, minimum: 1000, maximum: 315360000000}
+            expires_at: {type: string, format: date-time}
           additionalProperties: false
         delete: {$ref: '#/components/schemas/Key'}
         delete_range:
@@ -1470,7 +1706,7 @@ components:
             from_base64: {$ref: '#/components/schemas/Base64'}
             to: {type: string}
             to_base64: {$ref: '#/components/schemas/Base64'}
-            limit: {type: integer, minimum: 1, maximum: 10000, default: 1000}
+            limit: {type: integer, minimum: 1, maximum: 10000, description: 1000 by default.}
           additionalProperties: false
         add: {$ref: '#/components/schemas/NumberOperand'}
         max: {$ref: '#/components/schemas/NumberOperand'}
@@ -1485,6 +1721,189 @@ components:
       additionalProperties: false
       minProperties: 1
       maxProperties: 1
+    LayerWrite:
+      type: object
+      properties:
+        put_entry:
+          type: object
+          required: [table, key, value]
+          properties:
+            table: {type: string}
+            key: {$ref: '#/components/schemas/TableKey'}
+            value: {}
+            ttl_ms: {type: integer, minimum: 1000, maximum: 315360000000}
+            expires_at: {type: string, format: date-time}
+            lease: {$ref: '#/components/schemas/Integer'}
+          additionalProperties: false
+        delete_entry:
+          type: object
+          required: [table, key]
+          properties:
+            table: {type: string}
+            key: {$ref: '#/components/schemas/TableKey'}
+          additionalProperties: false
+        add_to_entry:
+          type: object
+          required: [table, key, number]
+          properties:
+            table: {type: string}
+            key: {$ref: '#/components/schemas/TableKey'}
+            number: {$ref: '#/components/schemas/Integer'}
+          additionalProperties: false
+        insert_document:
+          type: object
+          required: [collection, document]
+          properties:
+            collection: {type: string}
+            document: {$ref: '#/components/schemas/JsonObject'}
+            id: {type: string}
+          additionalProperties: false
+        put_document:
+          type: object
+          required: [collection, id, document]
+          properties:
+            collection: {type: string}
+            id: {type: string}
+            document: {$ref: '#/components/schemas/JsonObject'}
+          additionalProperties: false
+        patch_document:
+          type: object
+          required: [collection, id, patch]
+          properties:
+            collection: {type: string}
+            id: {type: string}
+            patch: {$ref: '#/components/schemas/Patch'}
+          additionalProperties: false
+        delete_document:
+          type: object
+          required: [collection, id]
+          properties:
+            collection: {type: string}
+            id: {type: string}
+          additionalProperties: false
+        send_message:
+          type: object
+          required: [queue]
+          properties:
+            queue: {type: string}
+            body: {type: string}
+            body_base64: {$ref: '#/components/schemas/Base64'}
+            delay_ms: {type: integer, minimum: 0}
+          additionalProperties: false
+        ack_message:
+          type: object
+          required: [queue, receipt]
+          properties:
+            queue: {type: string}
+            receipt: {type: string}
+          additionalProperties: false
+        record_points:
+          type: object
+          required: [timeseries, points]
+          properties:
+            timeseries: {type: string}
+            points: {type: array, items: {$ref: '#/components/schemas/Point'}}
+          additionalProperties: false
+      additionalProperties: false
+      minProperties: 1
+      maxProperties: 1
+    Committed:
+      type: object
+      required: [revision]
+      properties:
+        revision: {$ref: '#/components/schemas/Revision', description: Also null if it writes to a layer.}
+        results:
+          type: [array, 'null']
+          description: One for each write, if any is to a layer.
+          items:
+            type: object
+            properties:
+              id: {type: string}
+              created: {type: boolean}
+              document: {$ref: '#/components/schemas/JsonObject'}
+              deleted: {type: integer}
+              number: {$ref: '#/components/schemas/Int64', description: The counter's new value.}
+    JsonObject: {type: object, additionalProperties: true}
+    Patch:
+      oneOf:
+      - {$ref: '#/components/schemas/JsonObject'}
+      - {type: array, items: {$ref: '#/components/schemas/JsonObject'}}
+    FilterParams:
+      description: A list for the filter's `?` placeholders, or an object for those like `:name`.
+      oneOf:
+      - {type: array, items: {}}
+      - {$ref: '#/components/schemas/JsonObject'}
+    TableKey:
+      description: 'A string, number, boolean, null, {"uuid": TEXT}, {"base64": TEXT}, or a list of these.'
+    Point:
+      type: object
+      required: [metric, value]
+      properties:
+        metric: {type: string}
+        tags: {type: object, additionalProperties: {type: string}}
+        time_ns: {$ref: '#/components/schemas/Integer', description: 'By default, the first free nanosecond from now.'}
+        value: {type: number}
+      additionalProperties: false
+    Ttl:
+      type: object
+      required: [remaining_ms]
+      properties:
+        remaining_ms: {type: [integer, 'null'], description: Null for a permanent key.}
+    FeedChanges:
+      type: object
+      required: [changes]
+      properties:
+        changes:
+          type: array
+          items:
+            type: object
+            description: A table's change has `key` and `value`, and a collection's `id` and `document`.
+            required: [type]
+            properties:
+              type: {type: string, enum: [put, delete]}
+              key: {$ref: '#/components/schemas/TableKey'}
+              stored_key_base64: {$ref: '#/components/schemas/Base64'}
+              value: {}
+              value_base64: {$ref: '#/components/schemas/Base64'}
+              id: {type: string}
+              document: {$ref: '#/components/schemas/JsonObject'}
+    WatchMessage:
+      description: A server-sent event of /v1/watch, with its `data` parsed as JSON.
+      oneOf:
+      - type: object
+        required: [event, id, data]
+        properties:
+          event: {const: change}
+          id: {type: string}
+          data:
+            type: object
+            required: [events]
+            properties: {events: {type: array, items: {$ref: '#/components/schemas/WatchEvent'}}}
+            description: The changes of one or more whole transactions.
+      - type: object
+        required: [event]
+        properties: {event: {const: progress}, id: {type: string}}
+      - type: object
+        required: [event, data]
+        properties: {event: {const: problem}, data: {$ref: '#/components/schemas/Problem'}}
+    WatchEvent:
+      type: object
+      description: A put also has the fields of an Entry.
+      required: [type, revision, created]
+      properties:
+        type: {type: string, enum: [put, delete]}
+        revision: {$ref: '#/components/schemas/Int64'}
+        created: {type: boolean}
+        key: {type: string}
+        key_base64: {$ref: '#/components/schemas/Base64'}
+        value: {type: string}
+        value_base64: {$ref: '#/components/schemas/Base64'}
+        number: {$ref: '#/components/schemas/Int64'}
+        version: {$ref: '#/components/schemas/Int64'}
+        create_revision: {$ref: '#/components/schemas/Revision'}
+        mod_revision: {$ref: '#/components/schemas/Revision'}
+        lease: {$ref: '#/components/schemas/Int64'}
+        previous: {$ref: '#/components/schemas/Entry'}
     NumberOperand:
       type: object
       properties:
@@ -1540,15 +1959,19 @@ components:
         kind: {type: string, enum: [lock, read_lock, write_lock, election]}
         holder: {type: boolean}
         lease: {oneOf: [{$ref: '#/components/schemas/Int64'}, {type: 'null'}]}
+    MessageId:
+      description: Null until the first delivery if a message is delayed, or not the first of its commit.
+      oneOf: [{$ref: '#/components/schemas/Int64'}, {type: 'null'}]
     Message:
       type: object
       required: [id, attempts]
       properties:
-        id: {$ref: '#/components/schemas/Int64'}
+        id: {$ref: '#/components/schemas/MessageId'}
         body: {type: string}
         body_base64: {$ref: '#/components/schemas/Base64'}
         attempts: {type: integer}
         age_s: {type: [integer, 'null']}
+        due_in_s: {type: integer}
         receipt: {type: string}
     Row:
       type: object
@@ -1577,7 +2000,10 @@ components:
     Document:
       type: object
       required: [id, document]
-      properties: {id: {type: string}, document: {type: object}}
+      properties:
+        id: {type: string}
+        document: {$ref: '#/components/schemas/JsonObject'}
+        token: {type: string, description: Only from getDocument. Records the read for /v1/commit.}
     Stored:
       type: object
       required: [id, created]
@@ -1620,9 +2046,9 @@ components:
               leader: {oneOf: [{$ref: '#/components/schemas/Integer'}, {type: 'null'}]}
               voters: {type: array, items: {$ref: '#/components/schemas/Integer'}}
               learners: {type: array, items: {$ref: '#/components/schemas/Integer'}}
-        shards: {type: [object, 'null']}
-        placement: {type: [object, 'null']}
-        resize: {type: [object, 'null']}
-        backup: {type: [object, 'null']}
-        integrity: {type: object}
+        shards: {type: [object, 'null'], additionalProperties: true}
+        placement: {type: [object, 'null'], additionalProperties: true}
+        resize: {type: [object, 'null'], additionalProperties: true}
+        backup: {type: [object, 'null'], additionalProperties: true}
+        integrity: {$ref: '#/components/schemas/JsonObject'}
       description: The output of `aspen cluster status --json`.

@@ -10,7 +10,7 @@ use std::process::Command;
 pub(crate) const HTTP: Check =
     Check { id: "http", name: "JavaScript lints and the HTTP API", run: api };
 pub(crate) const CONSOLE: Check =
-    Check { id: "console", name: "the console in Chromium, and Schemathesis", run: console };
+    Check { id: "console", name: "the console, generated clients and nginx", run: console };
 
 pub(crate) fn run() -> Outcome {
     run_all(&[HTTP], &Scope::Workspace)
@@ -22,12 +22,12 @@ fn api(scope: &Scope) -> Outcome<Verdict> {
     }
     install_packages()?;
     exec::run(in_crate("npm").args(["run", "lint"]))?;
-    run_tests(&["api", "pages", "transactions", "access", "server"])
+    run_tests(&["api", "pages", "transactions", "commits", "access", "server"])
 }
 
 fn console(_: &Scope) -> Outcome<Verdict> {
     install_packages()?;
-    run_tests(&["console", "openapi"])
+    run_tests(&["console", "openapi", "clients"])
 }
 
 fn install_packages() -> Outcome {

@@ -8,7 +8,7 @@ use crate::failure::{Failure, Outcome};
 const FROM_CARGO: [&str; 4] = ["cargo-nextest", "cargo-deny", "cargo-deb", "cargo-semver-checks"];
 
 /// Programs of the system, each with the Debian package that has it.
-const FROM_SYSTEM: [(&str, &str); 25] = [
+const FROM_SYSTEM: [(&str, &str); 26] = [
     ("c++", "g++"),
     ("chromium", "chromium"),
     ("curl", "curl"),
@@ -21,6 +21,7 @@ const FROM_SYSTEM: [(&str, &str); 25] = [
     ("ip", "iproute2"),
     ("jq", "jq"),
     ("nft", "nftables"),
+    ("nginx", "nginx-light"),
     ("node", "nodejs"),
     ("npm", "npm"),
     ("openssl", "openssl"),

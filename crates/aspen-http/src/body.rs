@@ -80,7 +80,7 @@ fn count_values(text: &[u8]) -> usize {
     values
 }
 
-fn check((name, limit): SizeLimit, actual: usize) -> Result<()> {
+pub(crate) fn check((name, limit): SizeLimit, actual: usize) -> Result<()> {
     InvalidRequest::check_limit(name, limit, actual)
         .map_err(|error| Code::TooLarge.because(format!("the body is too large: {error}")))
 }

@@ -1,16 +1,15 @@
 //! An authenticated request, as handlers see it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_client::txn::Database;
 use aspen_client::{Client, ShardClient};
-use aspen_core::{InvalidRequest, KeyValueStore, VALUE_BYTES_MAX, Value};
+use aspen_core::{InvalidRequest, KeyValueStore, VALUE_BYTES_MAX, Value, runtime};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
 use axum::body::Body;
-use axum::http::HeaderMap;
-use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -19,11 +18,15 @@ use serde_json::{Value as Json, json};
 use crate::Server;
 use crate::body::{self, JSON_SIZE, SizeLimit};
 use crate::clients::Caller;
+use crate::idempotency::Idempotency;
 use crate::limits::Permit;
 use crate::params::Params;
 use crate::problem::{Code, Result, invalid};
-use crate::routes::{Kind, Route};
+use crate::routes::Route;
 use crate::snapshot::Snapshot;
+
+/// A body that takes longer counts as an upload.
+const UPLOAD_THRESHOLD: Duration = Duration::from_millis(250);
 
 pub(crate) struct Call {
     pub(crate) server: Arc<Server>,
@@ -33,13 +36,14 @@ pub(crate) struct Call {
     pub(crate) snapshot: Option<Arc<Snapshot>>,
     /// Reads the snapshot if the request names one.
     database: Database,
-    headers: HeaderMap,
+    pub(crate) head: Parts,
+    pub(crate) idempotency: Option<Idempotency>,
     /// The mutex only makes the call `Sync`.
     body: Mutex<Body>,
     received: Option<Bytes>,
     memory: Permit,
-    /// Counts it among the requests, or among the waits.
-    permit: Permit,
+    /// Counts it among the requests, the waits or the uploads.
+    permit: Option<Permit>,
 }
 
 impl Call {
@@ -50,22 +54,20 @@ impl Call {
         head: Parts,
         body: Body,
     ) -> Result<Self> {
-        let Parts { uri, headers, .. } = head;
-        let is_conditional = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
-        if is_conditional && route.kind != Kind::Key {
-            let detail = "only single keys and table entries support If-Match and If-None-Match";
-            return Err(Code::Invalid.because(detail));
-        }
-        let params = Params::parse(route.path, route.query, &uri)?;
+        route.check_headers(&head.headers)?;
+        let params = Params::parse(route.path, route.query, &head.uri)?;
         let namespace = params.bytes("namespace").map(Namespace::new).transpose()?;
         let namespace = namespace.unwrap_or_else(|| server.namespace.clone());
-        let snapshot = Snapshot::of_request(&caller, &params)?;
+        // A feed reconnects with its first URL, whose snapshot may have expired.
+        let is_resumed =
+            head.uri.path().starts_with("/v1/watch/") && head.headers.contains_key("last-event-id");
+        let snapshot = if is_resumed { None } else { Snapshot::of_request(&caller, &params)? };
         let database = match &snapshot {
             Some(snapshot) => Database::new(snapshot.clone()),
             None => caller.database.clone(),
         };
-        let memory = server.limits.memory.take(0)?;
-        let (body, permit) = (Mutex::new(body), server.limits.requests.take(1)?);
+        let memory = caller.limits.memory.take(0)?;
+        let (body, permit) = (Mutex::new(body), Some(caller.limits.requests.take(1)?));
         Ok(Self {
             server,
             caller,
@@ -73,7 +75,8 @@ impl Call {
             namespace,
             snapshot,
             database,
-            headers,
+            head,
+            idempotency: None,
             body,
             received: None,
             memory,
@@ -84,7 +87,7 @@ impl Call {
     /// Makes room for another request if this one may wait.
     pub(crate) fn may_wait(&mut self, time: Duration) -> Result<()> {
         if !time.is_zero() {
-            self.permit = self.server.limits.waits.take(1)?;
+            self.permit = Some(self.caller.limits.waits.take(1)?);
         }
         Ok(())
     }
@@ -119,7 +122,7 @@ impl Call {
     }
 
     pub(crate) fn header(&self, name: &'static str) -> Result<Option<&str>> {
-        let mut values = self.headers.get_all(name).iter();
+        let mut values = self.head.headers.get_all(name).iter();
         match (values.next().map(|value| value.to_str()).transpose(), values.next()) {
             (Ok(value), None) => Ok(value),
             _ => Err(invalid(name, "expected a single header in ASCII")),
@@ -135,7 +138,7 @@ impl Call {
     /// Receives the body as JSON, whatever its content type: `curl -d` declares a form.
     pub(crate) async fn json(&mut self) -> Result<Json> {
         let text = self.receive(JSON_SIZE).await?;
-        body::parse(text, &self.server.limits.memory, &mut self.memory).await
+        body::parse(text, &self.caller.limits.memory, &mut self.memory).await
     }
 
     /// Receives a JSON object. An empty body stands for an empty object.
@@ -144,22 +147,36 @@ impl Call {
         if text.is_empty() {
             return Ok(json!({}));
         }
-        let json = body::parse(text, &self.server.limits.memory, &mut self.memory).await?;
-        if json.is_object() { Ok(json) } else { Err(invalid("the body", "expected an object")) }
+        let mut json = body::parse(text, &self.caller.limits.memory, &mut self.memory).await?;
+        let fields =
+            json.as_object_mut().ok_or_else(|| invalid("the body", "expected an object"))?;
+        // Responses use null for "no cursor", so a paging loop can start with it.
+        fields.retain(|name, value| name != "cursor" || !value.is_null());
+        Ok(json)
     }
 
-    /// Receives a JSON body before the handler asks for it.
-    pub(crate) async fn receive_early(&mut self) -> Result<()> {
-        self.received = Some(self.receive(JSON_SIZE).await?);
-        Ok(())
+    /// Receives the body before the handler asks for it.
+    pub(crate) async fn receive_early(&mut self) -> Result<Bytes> {
+        let bytes = self.receive(JSON_SIZE).await?;
+        Ok(self.received.insert(bytes).clone())
     }
 
     async fn receive(&mut self, limit: SizeLimit) -> Result<Bytes> {
         if let Some(bytes) = self.received.take() {
-            return Ok(bytes);
+            return body::check(limit, bytes.len()).map(|()| bytes);
         }
-        let body = std::mem::take(self.body.get_mut());
-        let (bytes, permit) = body::receive(body, limit, &self.server.limits.memory).await?;
+        let (body, limits) = (std::mem::take(self.body.get_mut()), &self.caller.limits);
+        // Stalled uploads must not keep out other requests, such as renewals.
+        self.permit = None;
+        let mut receiving = pin!(body::receive(body, limit, &limits.memory));
+        let (bytes, permit) = match runtime::timeout(UPLOAD_THRESHOLD, receiving.as_mut()).await {
+            Ok(received) => received?,
+            Err(_) => {
+                self.permit = Some(limits.uploads.take(1)?);
+                receiving.await?
+            }
+        };
+        self.permit = Some(limits.requests.take(1)?);
         self.memory.merge(permit);
         Ok(bytes)
     }

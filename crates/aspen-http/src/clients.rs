@@ -13,11 +13,13 @@ use aspen_client::{Client, ClientOptions, Grant, PeerAddress, Ticket};
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{ControlError, ControlRequest, KeyValueStore, ReadError, codec};
 use aspen_layers::coordination::Coordinator;
+use aspen_layers::time_series::TimeSeriesLayer;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 
-use crate::limits::Limit;
+use crate::idempotency::Records;
+use crate::limits::{Limit, Limits};
 use crate::problem::{Code, Problem, Result};
 
 const HTTP_TICKETS_MAX: usize = 256;
@@ -35,14 +37,18 @@ pub(crate) struct Caller {
     pub(crate) client: Client,
     pub(crate) database: Database,
     pub(crate) coordinator: Coordinator,
+    pub(crate) time_series: TimeSeriesLayer,
     /// The caller's grant with the server's addresses.
     pub(crate) ticket: Ticket,
+    pub(crate) limits: Limits,
+    pub(crate) records: Records,
 }
 
 pub(crate) struct Clients {
     own: Ticket,
     options: ClientOptions,
     handshakes: Limit,
+    limits: Limits,
     pool: Mutex<Pool>,
 }
 
@@ -55,10 +61,10 @@ struct Pool {
 }
 
 impl Clients {
-    pub(crate) fn new(own: Ticket, options: ClientOptions) -> Arc<Self> {
+    pub(crate) fn new(own: Ticket, options: ClientOptions, limits: Limits) -> Arc<Self> {
         let pool = Mutex::new(Pool { peers: own.peers.clone(), ..Pool::default() });
         let handshakes = Limit::new("HTTP_HANDSHAKES_MAX", HTTP_HANDSHAKES_MAX);
-        Arc::new(Self { own, options, handshakes, pool })
+        Arc::new(Self { own, options, handshakes, limits, pool })
     }
 
     pub(crate) async fn own(self: &Arc<Self>) -> Result<Arc<Caller>> {
@@ -102,7 +108,7 @@ impl Clients {
         let ticket =
             Ticket { cluster: self.own.cluster, peers: pool.peers.clone(), grant: Some(grant) };
         let verify = async move {
-            let caller = Caller::connect(ticket, clients.options.clone()).await;
+            let caller = Caller::connect(ticket, &fingerprint, &clients).await;
             drop(permit);
             let mut pool = clients.pool.lock();
             pool.pending.remove(&fingerprint);
@@ -160,12 +166,15 @@ fn is_in_use(caller: &Arc<Caller>) -> bool {
 }
 
 impl Caller {
-    async fn connect(ticket: Ticket, options: ClientOptions) -> Result<Self> {
-        let client = Client::connect_with(ticket.clone(), options).await;
+    async fn connect(ticket: Ticket, secret: &Fingerprint, clients: &Clients) -> Result<Self> {
+        let client = Client::connect_with(ticket.clone(), clients.options.clone()).await;
         let client = client.map_err(|error| Code::Unavailable.because(error))?;
+        client.fail_fast_in_outages();
         let store = Arc::new(client.clone());
         let (database, coordinator) = (Database::new(store.clone()), Coordinator::new(store));
-        let caller = Self { client, database, coordinator, ticket };
+        let (limits, records) = (clients.limits.for_ticket(), Records::new(secret));
+        let time_series = TimeSeriesLayer::new(&database);
+        let caller = Self { time_series, limits, records, client, database, coordinator, ticket };
         match caller.client.learn_shards().await {
             Ok(()) => Ok(caller),
             Err(ReadError::Denied(detail)) => Err(Code::Unauthorized.because(detail)),
@@ -219,7 +228,8 @@ mod tests {
         let node = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let decoy = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let options = ClientOptions { request_timeout_ms: 500, ..ClientOptions::default() };
-        let clients = Clients::new(ticket(node.local_addr().unwrap()), options);
+        let clients =
+            Clients::new(ticket(node.local_addr().unwrap()), options, Limits::of_server());
         let (bearer, mut packet) = (ticket(decoy.local_addr().unwrap()).to_string(), [0; 2_048]);
         while node.try_recv(&mut packet).is_err() {
             assert_eq!(clients.for_bearer(&bearer).await.err().unwrap().code, Code::Unavailable);

@@ -16,7 +16,7 @@ use crate::clients::Caller;
 use crate::problem::{Code, Problem, Result};
 use crate::reply::Reply;
 use crate::routes::{Kind, ROUTES, Route};
-use crate::{Server, console};
+use crate::{Server, console, idempotency};
 
 pub(crate) const OPENAPI: &str = include_str!("../openapi.yaml");
 
@@ -51,6 +51,9 @@ async fn answer(server: Arc<Server>, target: Target, request: Request) -> Result
         console.check_origin(request.headers())?;
     }
     match target {
+        Target::Route(route) if request.headers().contains_key(idempotency::HEADER) => {
+            Ok(idempotency::finish(route, call(server, route, request).await))
+        }
         Target::Route(route) => call(server, route, request).await,
         Target::OtherMethod => Err(Code::MethodNotAllowed.because("see the Allow header")),
         Target::OtherPath => without_ticket(&server, &request),
@@ -73,6 +76,7 @@ fn without_ticket(server: &Server, request: &Request) -> Result<Reply> {
 
 async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> Result<Reply> {
     let (head, body) = request.into_parts();
+    let has_key = route.accepts_idempotency_key() && head.headers.contains_key(idempotency::HEADER);
     let caller = authenticate(&server, &head.headers).await?;
     let mut call = Call::new(server.clone(), caller, route, head, body)?;
     let handling = async move {
@@ -81,7 +85,7 @@ async fn call(server: Arc<Server>, route: &'static Route, request: Request) -> R
             reply => reply,
         }
     };
-    if route.is_cancellable() {
+    if route.is_cancellable() && !has_key {
         return handling.await;
     }
     runtime::spawn(handling)
@@ -94,15 +98,21 @@ async fn handle(call: &mut Call, route: &Route) -> Result<Reply> {
         Kind::Query => {
             // A slow upload must not hold one of the few permits.
             call.receive_early().await?;
-            Some(call.server.limits.queries.take_soon().await?)
+            Some(call.caller.limits.queries.take_soon().await?)
         }
         _ => None,
     };
-    let reply = (route.handler)(call).await;
+    if route.accepts_idempotency_key() {
+        call.idempotency = Box::pin(idempotency::Idempotency::of_request(call)).await?;
+    }
+    let reply = match ((route.handler)(call).await, &call.idempotency) {
+        (Err(problem), Some(idempotency)) => Box::pin(idempotency.settle(problem)).await,
+        (reply, _) => reply,
+    };
     if let Some(snapshot) = &call.snapshot {
         snapshot.check_expiry()?;
     }
-    reply?.held_in(&call.server.limits.memory).map_err(|problem| problem.uncertain(true))
+    reply?.held_in(&call.caller.limits.memory).map_err(|problem| problem.uncertain(true))
 }
 
 async fn refine(problem: Problem, caller: &Caller, route: &Route) -> Problem {

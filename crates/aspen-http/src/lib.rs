@@ -13,8 +13,10 @@
 mod body;
 mod call;
 mod clients;
+mod connections;
 mod console;
 mod dispatch;
+mod idempotency;
 mod limits;
 mod listener;
 mod opaque;

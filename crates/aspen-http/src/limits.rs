@@ -1,4 +1,4 @@
-//! Limits on what all callers together can make the server hold.
+//! Limits on what one ticket, and all tickets together, can make the server hold.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::problem::{Code, Problem, Result};
 
-const HTTP_CONNECTIONS_MAX: u32 = 5_120;
+pub(crate) const HTTP_CONNECTIONS_MAX: u32 = 8_192;
+
+// These apply to each ticket. See `server_size` for the total.
 const HTTP_REQUESTS_MAX: u32 = 1_024;
 const HTTP_WATCHES_MAX: u32 = 2_048;
 
 /// Separate from other requests, which renew leases and end the waits.
 const HTTP_WAITS_MAX: u32 = 1_024;
+
+/// Requests whose body is slow to arrive.
+const HTTP_UPLOADS_MAX: u32 = 1_024;
 
 /// Requests that can each read megabytes before their response is counted.
 const HTTP_QUERIES_MAX: u32 = 64;
@@ -27,52 +32,101 @@ pub(crate) const SMALL_BYTES: usize = 16 * 1024;
 
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 
-const _: () = assert!(HTTP_REQUESTS_MAX + HTTP_WATCHES_MAX + HTTP_WAITS_MAX < HTTP_CONNECTIONS_MAX);
+const _: () = assert!(
+    server_size(HTTP_REQUESTS_MAX + HTTP_WATCHES_MAX + HTTP_WAITS_MAX + HTTP_UPLOADS_MAX)
+        < HTTP_CONNECTIONS_MAX
+);
 
-pub(crate) type Permit = OwnedSemaphorePermit;
+/// Leaves room for others while one ticket is at its limit.
+const fn server_size(ticket_size: u32) -> u32 {
+    ticket_size + ticket_size / 4
+}
 
+/// An amount that is returned to its limits when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Permit(Vec<OwnedSemaphorePermit>);
+
+#[derive(Clone)]
 pub(crate) struct Limits {
-    pub(crate) connections: Limit,
     pub(crate) requests: Limit,
     pub(crate) watches: Limit,
     pub(crate) waits: Limit,
+    pub(crate) uploads: Limit,
     pub(crate) queries: Limit,
     pub(crate) memory: Limit,
 }
 
+#[derive(Clone)]
 pub(crate) struct Limit {
     name: &'static str,
     size: u32,
     free: Arc<Semaphore>,
+    /// The server's limit, if this one is a ticket's.
+    server: Option<Box<Limit>>,
+}
+
+impl Permit {
+    /// Adds a permit of the same limit.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(own, other)| own.merge(other));
+    }
 }
 
 impl Limits {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn of_server() -> Self {
+        let limit = |name, size| Limit::new(name, server_size(size));
         Self {
-            connections: Limit::new("HTTP_CONNECTIONS_MAX", HTTP_CONNECTIONS_MAX),
-            requests: Limit::new("HTTP_REQUESTS_MAX", HTTP_REQUESTS_MAX),
-            watches: Limit::new("HTTP_WATCHES_MAX", HTTP_WATCHES_MAX),
-            waits: Limit::new("HTTP_WAITS_MAX", HTTP_WAITS_MAX),
-            queries: Limit::new("HTTP_QUERIES_MAX", HTTP_QUERIES_MAX),
-            memory: Limit::new("HTTP_BUFFERED_BYTES_MAX", HTTP_BUFFERED_BYTES_MAX),
+            requests: limit("HTTP_REQUESTS_MAX", HTTP_REQUESTS_MAX),
+            watches: limit("HTTP_WATCHES_MAX", HTTP_WATCHES_MAX),
+            waits: limit("HTTP_WAITS_MAX", HTTP_WAITS_MAX),
+            uploads: limit("HTTP_UPLOADS_MAX", HTTP_UPLOADS_MAX),
+            queries: limit("HTTP_QUERIES_MAX", HTTP_QUERIES_MAX),
+            memory: limit("HTTP_BUFFERED_BYTES_MAX", HTTP_BUFFERED_BYTES_MAX),
+        }
+    }
+
+    pub(crate) fn for_ticket(&self) -> Self {
+        Self {
+            requests: self.requests.share(HTTP_REQUESTS_MAX),
+            watches: self.watches.share(HTTP_WATCHES_MAX),
+            waits: self.waits.share(HTTP_WAITS_MAX),
+            uploads: self.uploads.share(HTTP_UPLOADS_MAX),
+            queries: self.queries.share(HTTP_QUERIES_MAX),
+            memory: self.memory.share(HTTP_BUFFERED_BYTES_MAX),
         }
     }
 }
 
 impl Limit {
     pub(crate) fn new(name: &'static str, size: u32) -> Self {
-        Self { name, size, free: Arc::new(Semaphore::new(size as usize)) }
+        Self { name, size, free: Arc::new(Semaphore::new(size as usize)), server: None }
+    }
+
+    fn share(&self, size: u32) -> Self {
+        Self { server: Some(Box::new(self.clone())), ..Self::new(self.name, size) }
+    }
+
+    fn levels(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.server.as_deref())
     }
 
     pub(crate) fn take(&self, amount: usize) -> Result<Permit> {
         let amount = u32::try_from(amount).map_err(|_| self.exceeded())?;
-        self.free.clone().try_acquire_many_owned(amount).map_err(|_| self.exceeded())
+        let take = |limit: &Self| {
+            limit.free.clone().try_acquire_many_owned(amount).map_err(|_| limit.exceeded())
+        };
+        self.levels().map(take).collect::<Result<_>>().map(Permit)
     }
 
     /// Takes one unit, and waits briefly for it, so that a burst is not refused.
     pub(crate) async fn take_soon(&self) -> Result<Permit> {
-        let taken = runtime::timeout(QUEUE_TIMEOUT, self.free.clone().acquire_owned()).await;
-        taken.ok().and_then(|permit| permit.ok()).ok_or_else(|| self.exceeded())
+        let mut permits = Vec::new();
+        for limit in self.levels().collect::<Vec<_>>() {
+            let taken = runtime::timeout(QUEUE_TIMEOUT, limit.free.clone().acquire_owned()).await;
+            permits
+                .push(taken.ok().and_then(|permit| permit.ok()).ok_or_else(|| limit.exceeded())?);
+        }
+        Ok(Permit(permits))
     }
 
     /// Counts bytes against the limit until they are dropped.
@@ -90,7 +144,8 @@ impl Limit {
 
     fn exceeded(&self) -> Problem {
         let Self { name, size, .. } = self;
-        Code::Overloaded.because(format!("the server is at its limit of {size} ({name}); retry"))
+        let holder = if self.server.is_some() { "ticket" } else { "server" };
+        Code::Overloaded.because(format!("the {holder} is at its limit of {size} ({name}); retry"))
     }
 }
 
@@ -102,5 +157,22 @@ struct HeldBytes {
 impl AsRef<[u8]> for HeldBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_at_its_limit_leaves_room_for_another() {
+        let server = Limits::of_server();
+        let [greedy, other] = [server.for_ticket().queries, server.for_ticket().queries];
+        let mut held = greedy.take(60).unwrap();
+        held.merge(greedy.take(4).unwrap());
+        assert!(greedy.take(1).is_err());
+        assert!(other.take(16).is_ok() && other.take(17).is_err());
+        drop(held);
+        assert!(other.take(64).is_ok());
     }
 }

@@ -7,18 +7,25 @@ use std::time::Duration;
 
 use aspen_core::runtime;
 use axum::Router;
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::connections::{BusyBody, Connection, Connections};
+use crate::limits::HTTP_CONNECTIONS_MAX;
 use crate::{Server, Tls, dispatch};
 
-/// Limits the TLS handshake, the arrival of a request's headers, and the idle time before them.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time until the next request's headers are complete. Load balancers and connection pools
+/// must close first, or their next request can cross the close. They wait up to 10 minutes.
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// The request line and headers. A percent-encoded key takes up to 24 KiB.
 const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
@@ -44,14 +51,15 @@ pub(crate) async fn serve(
     tls: Option<Tls>,
     stop: BoxFuture<'_, ()>,
 ) {
+    let connections = Connections::new(HTTP_CONNECTIONS_MAX);
     tokio::select! {
         () = stop => {}
-        () = accept(&server, listener, tls) => {}
+        () = accept(&server, &connections, listener, tls) => {}
         () = server.clients.maintain() => {}
     }
     server.stopping.send_replace(true);
     let drained = async {
-        server.limits.connections.idle().await;
+        connections.limit.idle().await;
         server.limits.requests.idle().await;
     };
     if runtime::timeout(DRAIN_TIMEOUT, drained).await.is_err() {
@@ -60,24 +68,37 @@ pub(crate) async fn serve(
     server.clients.close().await;
 }
 
-async fn accept(server: &Arc<Server>, listener: TcpListener, tls: Option<Tls>) {
+async fn accept(
+    server: &Arc<Server>,
+    connections: &Arc<Connections>,
+    listener: TcpListener,
+    tls: Option<Tls>,
+) {
     let router = dispatch::router(server);
     loop {
         let stream = match listener.accept().await {
             Ok((stream, _)) => stream,
             Err(error) => {
                 tracing::error!(%error, "cannot accept a connection");
+                // The process may be out of file descriptors.
+                connections.evict();
                 runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        let Ok(permit) = server.limits.connections.take(1) else { continue };
+        let Some(slot) = connections.admit().await else { continue };
         let (server, router, tls) = (server.clone(), router.clone(), tls.clone());
         runtime::spawn(async move {
-            if let Ok(Ok(socket)) = runtime::timeout(HEAD_TIMEOUT, open(stream, tls)).await {
-                serve_connection(&server, router, socket).await;
+            let serving = async {
+                if let Ok(socket) = open(stream, tls).await {
+                    serve_connection(&server, router, slot.clone(), socket).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = slot.expired() => {}
+                () = serving => {}
             }
-            drop(permit);
         });
     }
 }
@@ -93,13 +114,22 @@ async fn open(stream: TcpStream, tls: Option<Tls>) -> io::Result<Box<dyn Socket>
     })
 }
 
-async fn serve_connection(server: &Server, router: Router, mut socket: Box<dyn Socket>) {
+async fn serve_connection(
+    server: &Server,
+    router: Router,
+    slot: Arc<Connection>,
+    mut socket: Box<dyn Socket>,
+) {
     let mut builder = http1::Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
+    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_CONNECTION_TIMEOUT);
     // Without `writev`, hyper copies a response and releases its share of the memory limit early.
     builder.max_buf_size(HTTP_HEAD_BYTES_MAX).writev(true);
     let served = {
-        let service = TowerToHyperService::new(router);
+        let router = TowerToHyperService::new(router);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let _busy = slot.begin_request();
+            router.call(request).map_ok(|response| response.map(|body| BusyBody { body, _busy }))
+        });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(&mut socket), service));
         tokio::select! {
             biased;

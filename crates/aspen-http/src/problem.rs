@@ -32,6 +32,7 @@ pub(crate) enum Code {
     Compacted,
     PreconditionFailed,
     TooLarge,
+    KeyReused,
     Overloaded,
     Internal,
     Unavailable,
@@ -72,6 +73,11 @@ impl Problem {
         problem.uncertain(!is_refusal)
     }
 
+    /// Returns whether the same request may succeed later, although no data changes.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.status().is_server_error() || matches!(self.code, Code::TooSlow | Code::Overloaded)
+    }
+
     /// Adds the fields of an object.
     pub(crate) fn with(mut self, fields: Json) -> Self {
         if let Json::Object(fields) = fields {
@@ -99,6 +105,7 @@ impl Problem {
             Code::Compacted => StatusCode::GONE,
             Code::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
             Code::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Code::KeyReused => StatusCode::UNPROCESSABLE_ENTITY,
             Code::Overloaded => StatusCode::TOO_MANY_REQUESTS,
             Code::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,

@@ -62,6 +62,10 @@ impl Reply {
         self
     }
 
+    pub(crate) fn has_header(&self, name: HeaderName) -> bool {
+        self.0.headers().contains_key(name)
+    }
+
     /// Counts the body against the memory limit until it has been sent.
     pub(crate) fn held_in(mut self, memory: &Limit) -> Result<Self> {
         if let Content::Complete(bytes) = self.0.body_mut() {

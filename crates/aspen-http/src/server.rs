@@ -47,8 +47,9 @@ impl Server {
         namespace: Namespace,
         diagnostics: Box<dyn Diagnostics>,
     ) -> Self {
-        let (clients, stopping) = (Clients::new(ticket, options), watch::Sender::new(false));
-        Self { clients, diagnostics, namespace, console: None, limits: Limits::new(), stopping }
+        let (limits, stopping) = (Limits::of_server(), watch::Sender::new(false));
+        let clients = Clients::new(ticket, options, limits.clone());
+        Self { clients, diagnostics, namespace, console: None, limits, stopping }
     }
 
     /// Serves the API until `stop` completes and the running requests have finished. Each request

@@ -8,10 +8,12 @@
 //! resize or a restore, so checks of keys stay valid. Checks of ranges need history, which then
 //! starts above all earlier revisions, so they fail as compacted and cannot miss a change.
 
+mod apply;
 mod commit;
 mod read;
 mod token;
 
+pub(crate) use apply::{apply, range_of, require_current};
 pub(crate) use commit::commit;
 pub(crate) use read::{read_at, read_keys, scan, scan_at};
 pub(crate) use token::{Reads, Token};

@@ -116,6 +116,46 @@ test("a watch delivers whole transactions, and resumes from every id", async () 
   }
 });
 
+test("a change feed follows a snapshot, and resumes only from its own ids", async () => {
+  await api.ok("PUT collections/fed", {});
+  for (const [feed, item, name, content] of [
+    ["/tables/fed", "tables/fed/a", "key", "value"],
+    ["/collections/fed", "collections/fed/documents/a", "id", "document"],
+  ]) {
+    const { snapshot } = await api.ok("POST snapshot");
+    await api.ok(`PUT ${item}`, { total: 1 });
+    await api.ok(`DELETE ${item}`);
+    const { id, changes } = await (await api.watch(`snapshot=${snapshot}`, {}, feed))("change");
+    assert.deepEqual([changes[0][name], changes[0][content]], ["a", { total: 1 }]);
+    const resumed = await other.watch("snapshot=expired", { "last-event-id": id }, feed);
+    assert.equal((await resumed("change")).changes[0].type, "delete");
+    await api.fails("410 compacted", `GET watch/tables/other?after=${id}`);
+  }
+});
+
+test("an expiry can be read, kept, changed and removed", async () => {
+  const expires_at = new Date(Date.now() + 86_400_000).toISOString();
+  for (const [key, ttl, write] of [
+    ["kv/login", "ttl/login", { put: { key: "login", value: "1", expires_at } }],
+    [
+      "tables/logins/a",
+      "tables/logins/a/ttl",
+      { put_entry: { table: "logins", key: "a", value: 1, expires_at } },
+    ],
+  ]) {
+    const remaining = async () => (await api.ok(`GET ${ttl}`)).remaining_ms;
+    await api.fails("404 not_found", `PUT ${ttl}?ttl_ms=1000`);
+    await api.ok("POST commit", { tokens: [], writes: [write] });
+    await api.ok(`PUT ${key}?keep_ttl=true`, {});
+    assert.ok((await remaining()) > 600_000);
+    await api.ok(`PUT ${ttl}?persist=true`);
+    assert.equal(await remaining(), null);
+    await api.fails("400 invalid", `PUT ${ttl}?ttl_ms=1000&expires_at=${expires_at}`);
+    await api.ok(`PUT ${key}?expires_at=2020-01-01T00:00:00Z`, {});
+    await eventually(() => api.fails("404 not_found", `GET ${ttl}`));
+  }
+});
+
 test("leases and TTLs", async () => {
   const { lease } = await api.ok("POST leases", { ttl_ms: 600_000 });
   for (const key of numbered("leased/", 4)) await other.ok(`PUT kv/${key}?lease=${lease}`);
@@ -207,6 +247,69 @@ test("documents obey their schema and indexes, and are paged at one state", asyn
   await api.fails("404 not_found", `GET ${path}`);
 });
 
+test("a listed table key finds its entry", async () => {
+  const uuid = '{"uuid":"00000000-0000-0000-0000-000000000007"}';
+  const path = (key, type = "json") => `tables/typed/${encodeURIComponent(key)}?key_type=${type}`;
+  const keys = [uuid, `[${uuid},"lamp",{"base64":"/wA="}]`, "[9007199254740993,[1]]", '"7"'];
+  for (const key of keys) await api.ok(`PUT ${path(key)}`, "1");
+  await api.fails("404 not_found", `GET ${path(7)}`);
+  await api.fails("400 invalid", `GET ${path(btoa("outside"), "stored")}`);
+  const { entries } = await api.ok("GET tables/typed");
+  assert.equal(entries.length, keys.length);
+  for (const { key, stored_key_base64 } of entries) {
+    await api.ok(`PUT ${path(JSON.stringify(key))}`, "2");
+    assert.equal((await api.ok(`GET ${path(stored_key_base64, "stored")}`)).value, 2);
+  }
+});
+
+test("a query binds its parameters, and can name its index", async () => {
+  const [path, name] = ["collections/bound", '" or n > 0 or name = "?'];
+  await api.ok(`PUT ${path}`, { placement: "local:4", indexes: [{ name: "n", fields: ["n"] }] });
+  await api.ok(`PUT ${path}/documents/a`, { n: 1, name });
+  await api.ok(`PUT ${path}/documents/b`, { n: 2, name: "?" });
+  for (const [ids, query] of [
+    ["a", { filter: "name = ?", params: [name] }],
+    ["b", { filter: '(name = "?" and n in ?)', params: [[1, 2]] }],
+    ["b", { filter: "n >= :n and n <= :n", params: { n: 2 }, index: "n" }],
+    ["ba", { order_by: ["-n"], cursor: null }],
+  ]) {
+    const { documents } = await api.ok(`POST ${path}/find`, query);
+    assert.equal(documents.map(({ id }) => id).join(""), ids);
+  }
+  for (const query of [
+    { filter: "n = ?" },
+    { filter: "n = ?", params: [1, 2] },
+    { filter: "n = :n", params: [1] },
+    { filter: "n = ?", params: [{}] },
+    { filter: "n = ?", params: ["x".repeat(70_000)] },
+    { params: [1] },
+    { filter: 'name = "?"', index: "n" },
+    { index: "absent" },
+  ])
+    await api.fails("400 invalid", `POST ${path}/find`, query);
+});
+
+test("headers and positions that cannot be honoured are refused", async () => {
+  for (const header of [{ "content-range": "bytes 1-1/2" }, { "content-encoding": "gzip" }])
+    await api.fails("400 invalid", "PUT kv/part", "a", header);
+  const route = "PATCH collections/patched/documents/a";
+  await api.ok("PUT collections/patched");
+  await api.ok("PUT collections/patched/documents/a", {});
+  for (const [kind, right, wrong] of [
+    ["json", [], {}],
+    ["merge", {}, []],
+  ]) {
+    const header = { "content-type": `application/${kind}-patch+json; charset=utf-8` };
+    await api.ok(route, right, header);
+    await api.fails("400 invalid", route, wrong, header);
+  }
+  for (const query of ["key=a", "prefix=a"]) {
+    const [position] = (await (await api.watch(query))("progress")).id.split("@");
+    for (const id of [`${position}@${"0".repeat(32)}`, position.replace(/\d+$/, "9999999")])
+      await api.fails("410 compacted", `GET watch?${query}`, undefined, { "last-event-id": id });
+  }
+});
+
 test("points keep their nanoseconds", async () => {
   const time_ns = "1700000000000000001";
   await api.ok("PUT timeseries/exact");
@@ -227,4 +330,30 @@ test("the status and findings are those of the command line", async () => {
   assert.deepEqual(Object.keys(await api.ok("GET cluster")), Object.keys(printed));
   assert((await api.ok("GET cluster/doctor")).findings.some(({ check }) => check === "few_voters"));
   assert.equal((await api.ok("GET cluster/load")).nodes, 1);
+});
+
+test("jobs wait for delays and backoffs, and dead letters can be discarded", async () => {
+  const receive = async (options = {}) =>
+    (await api.ok("POST queues/later/receive", options)).message;
+  assert.deepEqual(await api.ok("POST queues/later?delay_ms=1", "first"), { id: null });
+  const first = await receive({ wait_ms: 30_000, backoff_ms: 600_000 });
+  await other.ok("POST queues/later/extend", { receipt: first.receipt, visibility_ms: 0 });
+  assert.equal((await api.ok("GET queues/later?delayed=true")).messages[0].id, first.id);
+
+  const { id } = await api.ok("POST queues/later", "second");
+  const { receipt } = await receive({ backoff_ms: 600_000 });
+  await api.ok("POST queues/later/extend", { receipt, visibility_ms: 0, delay_ms: 0 });
+  assert.equal(await receive({ attempts_max: 1 }), null);
+  await api.ok("POST queues/later/discard", { id });
+  await api.fails("404 not_found", "POST queues/later/discard", { id });
+});
+
+test("points without a time all count, and old points expire", async () => {
+  await api.ok("PUT timeseries/hits", { retain: "1d" });
+  const hit = { metric: "hit", value: 1 };
+  const points = [hit, hit, { ...hit, time_ns: 5 }];
+  await Promise.all([api, api, other].map((via) => via.ok("POST timeseries/hits", { points })));
+  assert.equal((await api.ok("POST timeseries/hits/expire")).series, 1);
+  const { series } = await api.ok("POST timeseries/hits/read", { metric: "hit", from_ns: 0 });
+  assert.equal(series[0].points.length, 6);
 });

@@ -150,8 +150,8 @@ export class Api {
   }
 
   /** Returns a function that reads the next event of a type, or undefined at the end. */
-  async watch(query, headers) {
-    const response = await this.fetch(`GET watch?${query}`, undefined, headers);
+  async watch(query, headers, feed = "") {
+    const response = await this.fetch(`GET watch${feed}?${query}`, undefined, headers);
     assert.equal(response.status, 200);
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     let text = "";

@@ -27,7 +27,7 @@ test("Schemathesis finds no failure", async (t) => {
   // Watches never end, and long waits only cost time.
   const document = await (await fetch(`${api.url}/openapi.yaml`)).text();
   writeFileSync(`${cluster.dir}/openapi.yaml`, document.replace(/(wait_ms: .*)30000/g, "$1 10"));
-  const args = `run openapi.yaml --url ${api.url} --exclude-path /v1/watch --exclude-checks ${EXCLUDED_CHECKS}
+  const args = `run openapi.yaml --url ${api.url} --exclude-path-regex ^/v1/watch --exclude-checks ${EXCLUDED_CHECKS}
     --phases examples,coverage,fuzzing --max-examples 20 --seed 1 --request-timeout 60 --suppress-health-check all`;
   const header = ["--header", `Authorization: Bearer ${api.ticket}`];
   // Deletes go last, so that the other operations find something.

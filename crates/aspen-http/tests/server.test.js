@@ -46,13 +46,17 @@ test("bad requests are refused with the field or the limit", async () => {
   assert.match(await text(send(head("POST /v1/txn", 1e12))), /^HTTP\S+ 413.*HTTP_BODY_BYTES_MAX/s);
 });
 
-test("slow requests are ended", async () => {
+test("slow requests are ended, but an idle connection stays open", async () => {
+  const idle = send(head("GET /health", 0));
+  await once(idle, "readable");
   const [silent, headers, body] = await Promise.all(
     ["", "GET /hea", `${head("PUT /v1/kv/slow", 2)}a`].map(send).map(text),
   );
   assert.deepEqual([silent, headers], ["", ""]);
   assert.match(body, /^HTTP\S+ 408/);
   await api.fails("404 not_found", "GET kv/slow");
+  idle.write("GET /health HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
+  assert.equal((await text(idle)).match(/200 OK/g).length, 2);
 });
 
 test("too many queries are refused, and the server recovers", async (t) => {
@@ -87,6 +91,19 @@ test("slow uploads and too many waits leave room for other requests", async (t) 
   await api.ok("PUT kv/unaffected");
   await api.ok("GET count");
   await api.ok("POST queues/q/receive");
+  const another = api.as(await cluster.aspen("ticket --rights write"));
+  await another.ok("POST queues/other/receive", { wait_ms: 1 });
+});
+
+test("stalled uploads do not block a renewal", async (t) => {
+  const { lease } = await api.ok("POST leases", { ttl_ms: 600_000 });
+  const sockets = [];
+  t.after(() => sockets.map((socket) => socket.destroy()));
+  while (sockets.length < 1200) {
+    for (let sent = 0; sent < 100; sent++)
+      sockets.push(send(head("PUT /v1/kv/stalled", 1)).on("error", () => {}));
+    await api.ok(`POST leases/${lease}/keep-alive`);
+  }
 });
 
 test("TLS", async () => {

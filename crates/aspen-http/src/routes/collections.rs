@@ -1,8 +1,12 @@
 //! Collections of documents.
 
+use std::collections::BTreeMap;
+
+use aspen_layers::Namespace;
 use aspen_layers::document::{Collection, CollectionOptions, Collections, DocumentIndex};
 use aspen_text::documents::parse_placement;
 use aspen_text::fields::{InputError, Object};
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::{Value as Json, json};
 
@@ -10,20 +14,51 @@ use crate::call::Call;
 use crate::problem::{Problem, Result, invalid};
 use crate::reply::Reply;
 
+/// The collections that one request has opened, by namespace and name.
+#[derive(Default)]
+pub(super) struct OpenCollections(BTreeMap<(Bytes, String), Collection>);
+
+impl OpenCollections {
+    pub(super) async fn open(
+        &mut self,
+        call: &Call,
+        namespace: &Namespace,
+        name: &str,
+    ) -> Result<Collection> {
+        let key = (namespace.join(""), name.to_owned());
+        if let Some(documents) = self.0.get(&key) {
+            return Ok(documents.clone());
+        }
+        let documents = open_named(call, namespace, name).await?;
+        Ok(self.0.entry(key).or_insert(documents).clone())
+    }
+}
+
 async fn path(call: &Call) -> Result<Vec<String>> {
-    let path: Vec<_> = call.params.required("name")?.split('/').map(str::to_owned).collect();
+    resolve(call, &call.namespace, call.params.required("name")?).await
+}
+
+async fn resolve(call: &Call, namespace: &Namespace, name: &str) -> Result<Vec<String>> {
+    let path: Vec<_> = name.split('/').map(str::to_owned).collect();
     // An empty part may come from an unset variable, and must not select the parent.
     if path.iter().any(String::is_empty) {
         return Err(invalid("name", "a part of the path is empty"));
     }
-    Ok(Collections::in_namespace(&call.namespace).resolve(call.database(), path).await?)
+    Ok(Collections::in_namespace(namespace).resolve(call.database(), path).await?)
 }
 
-pub(super) fn open(call: &Call) -> BoxFuture<'_, Result<Collection>> {
+pub(super) async fn open(call: &Call) -> Result<Collection> {
+    open_named(call, &call.namespace, call.params.required("name")?).await
+}
+
+fn open_named<'a>(
+    call: &'a Call,
+    namespace: &'a Namespace,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Collection>> {
     Box::pin(async {
-        Ok(Collections::in_namespace(&call.namespace)
-            .open(call.database(), path(call).await?)
-            .await?)
+        let path = resolve(call, namespace, name).await?;
+        Ok(Collections::in_namespace(namespace).open(call.database(), path).await?)
     })
 }
 

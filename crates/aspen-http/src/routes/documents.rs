@@ -1,68 +1,117 @@
 //! Documents and their queries. Each request is one transaction.
 
-use aspen_layers::document::{Document, DocumentError, DocumentId, Patch};
+use aspen_client::txn::Transaction;
+use aspen_layers::document::{Collection, Document, DocumentError, DocumentId, Patch, filter_with};
 use aspen_layers::query::{Cursor, Query};
 use aspen_text::documents::{explanation_json, parse_query};
 use aspen_text::fields::Object;
 use bytes::Bytes;
-use serde_json::json;
+use futures_util::future::BoxFuture;
+use serde_json::{Value as Json, json};
 
 use super::collections::open;
+use super::document_token::DocumentToken;
 use crate::call::Call;
+use crate::idempotency;
 use crate::paging::Paging;
 use crate::params::within;
-use crate::problem::{Result, invalid};
+use crate::problem::{Problem, Result, invalid};
 use crate::reply::{Reply, with_raw_field};
 
 /// A page has no limit in bytes, and each document can have a megabyte.
 const HTTP_PAGE_DOCUMENTS_MAX: u32 = 100;
 
-fn id(call: &Call) -> Result<DocumentId> {
-    Ok(call
-        .params
-        .text("id")?
-        .map(DocumentId::new)
-        .transpose()?
-        .unwrap_or_else(DocumentId::generate))
+pub(super) enum DocumentWrite<'a> {
+    Insert(&'a Json),
+    Put(&'a Json),
+    Patch(Patch),
+    Delete,
+}
+
+impl DocumentWrite<'_> {
+    /// Returns the body of the response.
+    pub(super) fn apply<'a>(
+        &'a self,
+        tx: &'a Transaction,
+        documents: &'a Collection,
+        id: &'a DocumentId,
+    ) -> BoxFuture<'a, Result<Json>> {
+        Box::pin(async move {
+            let (field, value): (_, Json) = match self {
+                Self::Insert(new) => {
+                    ("created", documents.insert(tx, id, new).await.map(|()| true)?.into())
+                }
+                Self::Put(new) => ("created", documents.upsert(tx, id, new).await?.into()),
+                Self::Patch(patch) => ("document", documents.patch(tx, id, patch).await?),
+                Self::Delete => {
+                    let existed = documents.delete(tx, id).await?;
+                    return Ok(json!({"deleted": u8::from(existed)}));
+                }
+            };
+            Ok(Json::from_iter([("id", id.as_str().into()), (field, value)]))
+        })
+    }
+
+    async fn run(&self, call: &Call) -> Result<Reply> {
+        let (id, documents) = (&id_or_new(call.params.text("id")?)?, &open(call).await?);
+        idempotency::run(call, documents.subspace().prefix(), &|tx| {
+            Box::pin(async move { Ok(self.apply(&tx, documents, id).await?.into()) })
+        })
+        .await
+    }
+}
+
+pub(super) fn id_or_new(id: Option<&str>) -> Result<DocumentId> {
+    Ok(id.map(DocumentId::new).transpose()?.unwrap_or_else(DocumentId::generate))
 }
 
 pub(super) async fn get(call: &Call) -> Result<Reply> {
-    let (id, documents) = (&id(call)?, &open(call).await?);
+    let (id, documents) = (&DocumentId::new(call.params.required("id")?)?, &open(call).await?);
     let found = call.database().run(|tx| async move { documents.get(&tx, id).await }).await?;
-    Ok(Reply::json_text(document_text(&found.ok_or(DocumentError::Missing { id: id.clone() })?)))
+    let token = DocumentToken::encode(call, id, found.as_ref())?;
+    let Some(found) = found else {
+        return Err(
+            Problem::from(DocumentError::Missing { id: id.clone() }).with(json!({"token": token}))
+        );
+    };
+    let fields = json!({"id": id.as_str(), "token": token});
+    Ok(Reply::json_text(with_raw_field(&fields, "document", found.text())))
 }
 
 pub(super) async fn insert(call: &mut Call) -> Result<Reply> {
-    let (id, document, documents) = (&id(call)?, &call.json().await?, &open(call).await?);
-    call.database().run(|tx| async move { documents.insert(&tx, id, document).await }).await?;
-    Ok(json!({"id": id.as_str(), "created": true}).into())
+    let document = call.json().await?;
+    DocumentWrite::Insert(&document).run(call).await
 }
 
 pub(super) async fn put(call: &mut Call) -> Result<Reply> {
-    let (id, document, documents) = (&id(call)?, &call.json().await?, &open(call).await?);
-    let is_new =
-        call.database().run(|tx| async move { documents.upsert(&tx, id, document).await }).await?;
-    Ok(json!({"id": id.as_str(), "created": is_new}).into())
+    let document = call.json().await?;
+    DocumentWrite::Put(&document).run(call).await
 }
 
 pub(super) async fn patch(call: &mut Call) -> Result<Reply> {
-    let patch = &Patch::of(call.json().await?).map_err(DocumentError::from)?;
-    let (id, documents) = (&id(call)?, &open(call).await?);
-    let patched =
-        call.database().run(|tx| async move { documents.patch(&tx, id, patch).await }).await?;
-    Ok(json!({"id": id.as_str(), "document": patched}).into())
+    let body = call.json().await?;
+    let media_type = call.header("content-type")?.and_then(|header| header.split(';').next());
+    let patch = match media_type.unwrap_or_default().trim().to_ascii_lowercase().as_str() {
+        "application/json-patch+json" => Patch::operations(body),
+        "application/merge-patch+json" => Ok(Patch::merge(body)),
+        other if other.contains("patch") => {
+            let problem = "expected application/json-patch+json or application/merge-patch+json";
+            return Err(invalid("Content-Type", problem));
+        }
+        _ => Patch::of(body),
+    };
+    DocumentWrite::Patch(patch.map_err(DocumentError::from)?).run(call).await
 }
 
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
-    let (id, documents) = (&id(call)?, &open(call).await?);
-    let existed = call.database().run(|tx| async move { documents.delete(&tx, id).await }).await?;
-    Ok(json!({"deleted": u8::from(existed)}).into())
+    DocumentWrite::Delete.run(call).await
 }
 
 pub(super) async fn find(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let body = Object::new("", &body, &["filter", "order_by", "limit", "cursor"])?;
-    let ((query, limit), documents) = (query(&body)?, open(call).await?);
+    let body =
+        Object::new("", &body, &["filter", "params", "index", "order_by", "limit", "cursor"])?;
+    let ((query, limit), documents) = (query(&body)?, open_with_index(call, &body).await?);
     let paging = Paging::of(call, "find", documents.subspace().prefix())?;
     let cursor =
         paging.decode(body.text("cursor")?)?.map(|bytes: Bytes| Cursor::from_bytes(&bytes));
@@ -79,8 +128,8 @@ pub(super) async fn find(call: &mut Call) -> Result<Reply> {
 
 pub(super) async fn explain(call: &mut Call) -> Result<Reply> {
     let body = call.arguments().await?;
-    let (query, limit) = query(&Object::new("", &body, &["filter", "order_by", "limit"])?)?;
-    let documents = open(call).await?;
+    let body = Object::new("", &body, &["filter", "params", "index", "order_by", "limit"])?;
+    let ((query, limit), documents) = (query(&body)?, open_with_index(call, &body).await?);
     // A page is planned with one more document, which shows whether another page follows.
     let plan =
         documents.explain(&documents.snapshot().await?, query.limit(u64::from(limit) + 1)).await?;
@@ -89,11 +138,26 @@ pub(super) async fn explain(call: &mut Call) -> Result<Reply> {
     Ok(json.into())
 }
 
+async fn open_with_index(call: &Call, body: &Object<'_>) -> Result<Collection> {
+    let documents = open(call).await?;
+    Ok(body.text("index")?.map(|name| documents.using_index(name)).unwrap_or(documents))
+}
+
 /// Returns the query and its page size.
 fn query(body: &Object<'_>) -> Result<(Query, u32)> {
     let limit = body.integer("limit")?.unwrap_or(HTTP_PAGE_DOCUMENTS_MAX.into());
     let limit = within("limit", limit, 1..=HTTP_PAGE_DOCUMENTS_MAX)?;
-    Ok((parse_query(body.text("filter")?, &body.texts("order_by")?)?, limit))
+    let (mut query, none) = (parse_query(None, &body.texts("order_by")?)?, json!([]));
+    let params = body.get("params").unwrap_or(&none);
+    if !params.is_array() && !params.is_object() {
+        return Err(invalid("params", "expected a list or an object"));
+    }
+    match body.text("filter")? {
+        Some(filter) => query.filter = filter_with(filter, params)?,
+        None if *params == none || *params == json!({}) => {}
+        None => return Err(invalid("params", "given without a filter")),
+    }
+    Ok((query, limit))
 }
 
 fn document_text(document: &Document) -> String {

@@ -1,7 +1,8 @@
 //! Single keys. The ETag of a key is its `mod_revision`, which resizes and restores preserve.
 
+use aspen_core::expiry::Expiry;
 use aspen_core::{
-    Compare, CompareOperator, Key, KeyValue, KeyValueStore, Operation, OperationResult,
+    Compare, CompareOperator, Key, KeyRange, KeyValue, KeyValueStore, Operation, OperationResult,
     ReadRequest, Revision, Transaction, TransactionOutcome, Value, WriteCommand,
 };
 use aspen_text::Dialect::Http;
@@ -9,10 +10,12 @@ use axum::http::StatusCode;
 use axum::http::header::ETAG;
 use serde_json::{Value as Json, json};
 
+use super::expiry;
 use crate::call::Call;
+use crate::idempotency::{self, Answer};
 use crate::problem::{Code, Problem, Result, invalid};
 use crate::reply::Reply;
-use crate::transaction::Token;
+use crate::transaction::{Token, apply, range_of};
 
 pub(super) async fn get(call: &Call) -> Result<Reply> {
     let is_raw = call.params.flag("raw")?;
@@ -70,18 +73,29 @@ pub(super) fn conditional_reply(call: &Call, entry: &KeyValue, reply: Reply) -> 
 
 pub(super) async fn set(call: &Call, key: Key, value: Value) -> Result<Reply> {
     let conditions = preconditions(call, &key)?;
-    let operation = match (call.params.number("ttl_ms")?, call.params.bytes("lease")) {
-        (None, None) => Operation::put(key, value),
-        (Some(ttl_ms), None) => Operation::PutTtl { key, value, ttl_ms },
-        (None, Some(_)) => Operation::Put { key, value, lease: Some(call.params.lease()?) },
-        (Some(_), Some(_)) => return Err(invalid("lease", "not allowed together with ttl_ms")),
+    let range = KeyRange::single(&key);
+    let expiry = expiry::requested(call, ("keep_ttl", Expiry::Keep))?;
+    let operations = match (expiry, call.params.bytes("lease")) {
+        (None, None) => vec![Operation::put(key, value)],
+        (Some((_, expiry)), None) => expiry.put(key, value)?,
+        (None, Some(_)) => vec![Operation::Put { key, value, lease: Some(call.params.lease()?) }],
+        (Some((name, _)), Some(_)) => {
+            return Err(invalid("lease", format!("not allowed together with {name}")));
+        }
     };
-    let revision = write_if(call, conditions, operation).await?.revision;
+    if call.idempotency.is_some() {
+        return write_once(call, &conditions, &range, &operations).await;
+    }
+    let revision = write_if(call, conditions, operations).await?.revision;
     Ok(tagged(json!({"revision": Http.revision(revision)}).into(), revision))
 }
 
 pub(super) async fn remove(call: &Call, key: Key) -> Result<Reply> {
-    Ok(deleted(&write_if(call, preconditions(call, &key)?, Operation::Delete { key }).await?))
+    let (conditions, operation) = (preconditions(call, &key)?, Operation::Delete { key });
+    if call.idempotency.is_some() {
+        return write_once(call, &conditions, &range_of(&operation), &[operation]).await;
+    }
+    Ok(deleted(&write_if(call, conditions, vec![operation]).await?))
 }
 
 pub(super) fn deleted(outcome: &TransactionOutcome) -> Reply {
@@ -95,12 +109,46 @@ pub(super) fn deleted(outcome: &TransactionOutcome) -> Reply {
 async fn write_if(
     call: &Call,
     conditions: [Option<Compare>; 2],
-    operation: Operation,
+    success: Vec<Operation>,
 ) -> Result<TransactionOutcome> {
     let compares = conditions.into_iter().flatten().collect();
-    let transaction = Transaction { compares, success: vec![operation], ..Transaction::default() };
+    let transaction = Transaction { compares, success, ..Transaction::default() };
     let outcome = call.client().write(WriteCommand::Transaction(transaction)).await?;
     if outcome.succeeded { Ok(outcome) } else { Err(precondition_failed()) }
+}
+
+/// Reads the key first if the response depends on it, so that the commit can record the response.
+async fn write_once(
+    call: &Call,
+    conditions: &[Option<Compare>; 2],
+    range: &KeyRange,
+    operations: &[Operation],
+) -> Result<Reply> {
+    let is_delete = matches!(operations, [Operation::Delete { .. }]);
+    let read = &range.single_key().filter(|_| is_delete || conditions.iter().any(Option::is_some));
+    idempotency::run(call, &range.start, &|tx| {
+        Box::pin(async move {
+            let mut entry = None;
+            if let Some(key) = read {
+                // A transaction's own reads lack the revision.
+                tx.add_read_conflict_key(key).await?;
+                entry = call.client().get(key.clone()).await?;
+            }
+            if !conditions.iter().flatten().all(|compare| compare.holds(entry.as_ref())) {
+                return Err(precondition_failed());
+            }
+            for operation in operations {
+                apply(&tx, operation).await?;
+            }
+            let answer = |body| Answer::with_revision(body, "revision", vec![range.clone()]);
+            Ok(if is_delete {
+                answer(json!({"deleted": u8::from(entry.is_some())}))
+            } else {
+                answer(json!({})).with_etag()
+            })
+        })
+    })
+    .await
 }
 
 /// Returns the conditions of `If-Match` and `If-None-Match`.

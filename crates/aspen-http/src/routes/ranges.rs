@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 
 use super::keys::{deleted, token_json};
 use crate::call::Call;
+use crate::idempotency::{self, Answer};
 use crate::paging::Paging;
 use crate::problem::{Code, Result, invalid};
 use crate::reply::Reply;
@@ -33,9 +34,7 @@ pub(super) async fn page(call: &Call) -> Result<Reply> {
 
 pub(super) async fn count(call: &Call) -> Result<Reply> {
     let range = call.params.range()?;
-    let request =
-        ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) };
-    let (page, position) = scan(call, request, None).await?;
+    let (page, position) = scan(call, count_request(&range), None).await?;
     let token = token_json(call, &Token { position, reads: Reads::Range(range) })?;
     Ok(json!({"count": page.count, "token": token}).into())
 }
@@ -43,7 +42,28 @@ pub(super) async fn count(call: &Call) -> Result<Reply> {
 pub(super) async fn delete(call: &Call) -> Result<Reply> {
     let range = call.params.range()?;
     check_removal(&range).map_err(|detail| Code::Invalid.because(detail))?;
-    Ok(deleted(&call.client().write(WriteCommand::DeleteRange { range }).await?))
+    let Some(idempotency) = &call.idempotency else {
+        return Ok(deleted(&call.client().write(WriteCommand::DeleteRange { range }).await?));
+    };
+    let range = &range;
+    idempotency.check_range(range)?;
+    idempotency::run(call, &range.start, &|tx| {
+        Box::pin(async move {
+            tx.add_read_conflict_range(range.clone()).await?;
+            let (page, _) = scan(call, count_request(range), None).await?;
+            tx.delete_range(range.clone())?;
+            Ok(Answer::with_revision(
+                json!({"deleted": page.count}),
+                "revision",
+                vec![range.clone()],
+            ))
+        })
+    })
+    .await
+}
+
+fn count_request(range: &KeyRange) -> ScanRequest {
+    ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range.clone()) }
 }
 
 /// Returns the entries of a page, and an object with its cursor, position and token.

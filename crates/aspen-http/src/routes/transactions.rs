@@ -1,21 +1,19 @@
-//! Snapshots, reads of several keys, commits with tokens, and conditional transactions.
+//! Snapshots, reads of several keys, and conditional transactions.
 
 use aspen_core::{
-    Consistency, InvalidRequest, Key, KeyValueStore, Operation, READ_KEYS_MAX, ReadReply,
-    ReadRequest, TRANSACTION_OPERATIONS_MAX, Transaction,
+    Consistency, InvalidRequest, Key, KeyValueStore, Operation, READ_KEYS_MAX, ReadRequest,
 };
 use aspen_text::Dialect::Http;
 use aspen_text::fields::{InputError, Object, error};
 use aspen_text::txn;
-use aspen_text::txn::numbers::{Fitted, number_keys};
 use serde_json::{Value as Json, json};
 
 use super::keys::token_json;
 use crate::call::Call;
-use crate::problem::{Code, Result, invalid};
+use crate::problem::{Result, invalid};
 use crate::reply::Reply;
 use crate::snapshot::Snapshot;
-use crate::transaction::{self, Token, read_keys};
+use crate::transaction::{Token, range_of, read_keys};
 
 pub(super) async fn snapshot(call: &mut Call) -> Result<Reply> {
     Object::new("", &call.arguments().await?, &[])?;
@@ -46,56 +44,21 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
     Ok(json.into())
 }
 
-pub(super) async fn commit(call: &mut Call) -> Result<Reply> {
-    let body = call.arguments().await?;
-    let body = Object::new("", &body, &["tokens", "writes"])?;
-    // Forgetting the tokens would silently give up isolation.
-    body.get("tokens").ok_or_else(|| invalid("tokens", "missing; send [] if nothing was read"))?;
-    let writes =
-        Transaction { success: body.list("writes", parse_write)?, ..Transaction::default() };
-    writes.validate()?;
-    let (mut tokens, mut count) = (Vec::new(), writes.success.len());
-    for text in body.texts("tokens")? {
-        let token = Token::decode(&text, call.caller.ticket.cluster)?;
-        count += token.count();
-        InvalidRequest::check_limit(
-            "TRANSACTION_OPERATIONS_MAX",
-            TRANSACTION_OPERATIONS_MAX,
-            count,
-        )?;
-        tokens.push(token);
-    }
-    let writes = fit_numbers(call, writes, &mut tokens).await?;
-    let revision = transaction::commit(&call.caller, &tokens, &writes).await?;
-    Ok(json!({"revision": revision.map(|revision| Http.revision(revision))}).into())
-}
-
 pub(super) async fn conditional(call: &mut Call) -> Result<Reply> {
     let transaction = txn::json::transaction(&call.arguments().await?)?;
     transaction.validate()?;
     let reads = transaction.success.iter().chain(&transaction.failure).any(is_read);
-    let _query = if reads { Some(call.server.limits.queries.take_soon().await?) } else { None };
+    let _query = if reads { Some(call.caller.limits.queries.take_soon().await?) } else { None };
+    if let Some(idempotency) = &call.idempotency {
+        let operations = transaction.success.iter().chain(&transaction.failure);
+        let written: Vec<_> =
+            operations.filter(|operation| !is_read(operation)).map(range_of).collect();
+        written.iter().try_for_each(|range| idempotency.check_range(range))?;
+        if let Some(first) = written.first() {
+            return Box::pin(idempotency.run_conditional(&first.start, transaction)).await;
+        }
+    }
     Ok(Http.outcome(&txn::write(call.client(), transaction).await?).into())
-}
-
-/// Adapts `add`, `max` and `min` to numbers that are stored as text, which takes one more read.
-async fn fit_numbers(
-    call: &Call,
-    writes: Transaction,
-    tokens: &mut Vec<Token>,
-) -> Result<Vec<Operation>> {
-    let keys = number_keys(&writes);
-    if keys.is_empty() {
-        return Ok(writes.success);
-    }
-    let (values, token) = Box::pin(read_keys(&call.caller, &keys)).await?;
-    let fitted =
-        Fitted::new(&writes, &keys, &ReadReply { revision: token.position.revision(), values });
-    tokens.push(token);
-    match fitted.refusal(true) {
-        Some(detail) => Err(Code::Invalid.because(detail)),
-        None => Ok(fitted.transaction.success),
-    }
 }
 
 fn parse_key(path: &str, json: &Json) -> Result<Key, InputError> {
@@ -105,16 +68,6 @@ fn parse_key(path: &str, json: &Json) -> Result<Key, InputError> {
     }
 }
 
-fn parse_write(path: &str, json: &Json) -> Result<Operation, InputError> {
-    match txn::json::operation(path, json)? {
-        Operation::DeleteRange { range } if range.is_empty() => {
-            Err(error(path, "`to` must be greater than `from`"))
-        }
-        read if is_read(&read) => Err(error(path, "a commit cannot read; use /v1/txn")),
-        write => Ok(write),
-    }
-}
-
-fn is_read(operation: &Operation) -> bool {
+pub(super) fn is_read(operation: &Operation) -> bool {
     matches!(operation, Operation::Get { .. } | Operation::Scan { .. })
 }

@@ -1,13 +1,17 @@
-//! Watches as server-sent events. An event's id is the position to resume after.
+//! Watches as server-sent events. An event's id is the position to resume after, and its cluster.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{Position, Watch, WatchError, WatchRequest, WatchStream, WatchUpdate, runtime};
+use aspen_core::{
+    KeyRange, Position, Projection, ReadError, Revision, ScanRequest, Watch, WatchError,
+    WatchRequest, WatchStream, WatchUpdate, runtime,
+};
 use aspen_text::Dialect::Http;
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use serde_json::Value as Json;
 
@@ -26,34 +30,114 @@ const HEARTBEAT: Bytes = Bytes::from_static(b":\n\n");
 /// 200, an `EventSource` would reconnect forever.
 const REFUSAL_WAIT: Duration = Duration::from_millis(500);
 
+/// The source of a stream's events.
+pub(super) trait EventSource: Send + 'static {
+    /// Returns the data of the next `change` event, or `None` for progress. Must be cancel safe.
+    fn next_change(&mut self) -> BoxFuture<'_, Result<Option<String>>>;
+
+    fn event_id(&self, caller: &Caller) -> Option<String>;
+}
+
+impl EventSource for WatchStream {
+    fn next_change(&mut self) -> BoxFuture<'_, Result<Option<String>>> {
+        Box::pin(async {
+            loop {
+                match self.next().await? {
+                    WatchUpdate::Events { events, .. } => {
+                        let events: Json = events.iter().map(|event| Http.event(event)).collect();
+                        return Ok(Some(format!("{{\"events\":{events}}}")));
+                    }
+                    WatchUpdate::Progress { .. } => return Ok(None),
+                    // Dropped updates are delivered again.
+                    WatchUpdate::Lagging { .. } => {}
+                }
+            }
+        })
+    }
+
+    fn event_id(&self, caller: &Caller) -> Option<String> {
+        Some(format!("{}@{}", self.position()?, caller.ticket.cluster))
+    }
+}
+
 struct Subscription {
-    updates: WatchStream,
+    updates: Box<dyn EventSource>,
     server: Arc<Server>,
     caller: Arc<Caller>,
     _permit: Permit,
 }
 
 pub(super) async fn open(call: &Call) -> Result<Reply> {
-    let _permit = call.server.limits.watches.take(1)?;
+    let permit = call.caller.limits.watches.take(1)?;
     let after = call.header("last-event-id")?.or(call.params.text("after")?);
-    let after: Option<Position> = after.map(str::parse).transpose()?;
+    let after = after.map(|id| parse_id(&call.caller, id)).transpose()?;
     let mut request = WatchRequest::new(call.params.range()?).with_progress();
     request.previous = call.params.flag("previous")?;
     request.validate()?;
+    if let Some(position) = &after {
+        Box::pin(check_reached(call, call.params.range()?, position)).await?;
+    }
     let etcd = call.etcd().await?;
     let store = etcd.as_ref().map_or::<&dyn Watch, _>(call.client(), |etcd| etcd);
     let updates = match &after {
         Some(position) => store.watch_after(request, position).await.map_err(cannot_resume)?,
         None => store.watch(request).await?,
     };
+    respond(call, Box::new(updates), after.is_some(), permit).await
+}
+
+pub(super) async fn respond(
+    call: &Call,
+    updates: Box<dyn EventSource>,
+    is_resumed: bool,
+    permit: Permit,
+) -> Result<Reply> {
     let (server, caller) = (call.server.clone(), call.caller.clone());
-    let mut subscription = Subscription { updates, server, caller, _permit };
-    let first = match after {
-        Some(_) => subscription.next_within(REFUSAL_WAIT).await?,
-        None => subscription.event("progress", "{}")?,
+    let mut subscription = Subscription { updates, server, caller, _permit: permit };
+    let first = if is_resumed {
+        subscription.next_within(REFUSAL_WAIT).await?
+    } else {
+        subscription.event("progress", "{}")?
     };
     let rest = stream::unfold(Some(subscription), |state| async { state?.advance().await });
     Ok(Reply::events(Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>))))
+}
+
+/// Parses an event's id, or the bare position of a page or snapshot.
+fn parse_id(caller: &Caller, id: &str) -> Result<Position> {
+    let Some((position, cluster)) = id.split_once('@') else { return Ok(id.parse()?) };
+    if cluster != caller.ticket.cluster.to_string() {
+        return Err(Code::Compacted.because("the id is from another cluster; read the range again"));
+    }
+    Ok(position.parse()?)
+}
+
+/// Refuses a position that is ahead of the store. The watch would skip all changes up to it.
+async fn check_reached(call: &Call, range: KeyRange, position: &Position) -> Result<()> {
+    let request =
+        ScanRequest { limit: 1, projection: Projection::KeysOnly, ..ScanRequest::new(range) };
+    let store = call.store().await?;
+    let is_ahead = match (store.shards(), position) {
+        (Some(shards), Position::OfShards(given)) => {
+            shards.scan_at(request, &Default::default()).await.map(|latest| {
+                latest.revisions.iter().any(|(shard, revision)| given.get(*shard) > Some(*revision))
+            })
+        }
+        (_, Position::Sole(given)) if store.sole_shard(&request.range).is_some() => {
+            let latest = store.scan_first(request).await.map(|page| page.revision);
+            latest.map(|latest| latest != Revision::OF_SEVERAL_SHARDS && *given > latest)
+        }
+        // The watch itself decides about positions of other shards.
+        _ => Ok(false),
+    };
+    match is_ahead {
+        Ok(false) | Err(ReadError::Moved(_)) => Ok(()),
+        Ok(true) => {
+            Err(Code::Compacted
+                .because("the position is ahead of this cluster; read the range again"))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// The request is valid, so an invalid position is from other shards, as after a restore.
@@ -85,20 +169,16 @@ impl Subscription {
     }
 
     async fn next_within(&mut self, wait: Duration) -> Result<Bytes> {
-        match runtime::timeout(wait, self.updates.next()).await.ok().transpose()? {
-            Some(WatchUpdate::Events { events, .. }) => {
-                let events: Json = events.iter().map(|event| Http.event(event)).collect();
-                self.event("change", &format!("{{\"events\":{events}}}"))
-            }
-            Some(WatchUpdate::Progress { .. }) => self.event("progress", "{}"),
-            // Dropped updates are delivered again.
-            Some(WatchUpdate::Lagging { .. }) | None => Ok(HEARTBEAT),
+        match runtime::timeout(wait, self.updates.next_change()).await.ok().transpose()? {
+            Some(Some(data)) => self.event("change", &data),
+            Some(None) => self.event("progress", "{}"),
+            None => Ok(HEARTBEAT),
         }
     }
 
     fn event(&self, name: &str, data: &str) -> Result<Bytes> {
-        let id = self.updates.position().map(|position| format!("id: {position}\n"));
+        let id = self.updates.event_id(&self.caller).map(|id| format!("id: {id}\n"));
         let event = format!("event: {name}\n{}data: {data}\n\n", id.unwrap_or_default());
-        self.server.limits.memory.hold(event.into())
+        self.caller.limits.memory.hold(event.into())
     }
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{
-    Access, Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Participant, Position,
-    ReadConflict, ReadError, Rejection, Revision, ShardId, Span, TRANSACTION_BYTES_MAX,
-    Transaction, Validation, WriteCommand, WriteError, WriteFailure,
+    Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Participant, Position,
+    ReadConflict, ReadError, Rejection, Revision, ShardId, TRANSACTION_BYTES_MAX, Transaction,
+    Validation, WriteCommand, WriteError, WriteFailure,
 };
 
 use super::read::fixed;
-use super::{Reads, Token};
+use super::{Reads, Token, range_of};
 use crate::clients::Caller;
 use crate::problem::{Code, Problem, Result};
 
@@ -111,11 +111,7 @@ impl Plan<'_> {
     }
 
     fn add_write(&mut self, write: &Operation) -> Result<()> {
-        let range = match Access::of_operation(write).span {
-            Span::Key(key) => KeyRange::single(&key),
-            Span::Range(range) => range,
-        };
-        for shard in self.owners(&range)? {
+        for shard in self.owners(&range_of(write))? {
             self.parts.entry(shard).or_default().success.push(write.clone());
         }
         Ok(())

@@ -1,6 +1,8 @@
 //! The JSON format of transactions.
 
-use aspen_core::{Compare, CompareTarget, Operation, Revision, SCAN_RESULTS_DEFAULT, Transaction};
+use aspen_core::{
+    Compare, CompareTarget, Key, Operation, Revision, SCAN_RESULTS_DEFAULT, Transaction, Value,
+};
 use serde_json::Value as Json;
 
 use super::atomic::{ATOMIC, Atomic};
@@ -67,7 +69,15 @@ pub fn operation(path: &str, json: &Json) -> Result<Operation, InputError> {
     let atomic_operation = Atomic::named(name);
     let body = |known: &[&str]| Object::new(&path, body, known);
     Ok(match name.as_str() {
-        "put" => put(&body(&["key", "key_base64", "value", "value_base64", "lease", "ttl_ms"])?)?,
+        "put" => put(&body(&[
+            "key",
+            "key_base64",
+            "value",
+            "value_base64",
+            "lease",
+            "ttl_ms",
+            "expires_at",
+        ])?)?,
         "delete" => Operation::Delete { key: body(&["key", "key_base64"])?.key()? },
         "get" => Operation::Get { key: body(&["key", "key_base64"])?.key()? },
         "delete_range" => {
@@ -85,7 +95,22 @@ pub fn operation(path: &str, json: &Json) -> Result<Operation, InputError> {
 }
 
 fn put(put: &Object<'_>) -> Result<Operation, InputError> {
-    let (key, value) = (put.key()?, put.value()?);
+    put_with_lifetime(put.key()?, put.value()?, put)
+}
+
+/// Returns a put with the lease or expiry that an object specifies.
+pub fn put_with_lifetime(
+    key: Key,
+    value: Value,
+    put: &Object<'_>,
+) -> Result<Operation, InputError> {
+    if let Some(time) = put.text("expires_at")? {
+        let place = put.path_of("expires_at");
+        if put.fields.contains_key("lease") || put.fields.contains_key("ttl_ms") {
+            return Err(error(place, "not allowed together with lease or ttl_ms"));
+        }
+        return crate::expiry::put_until(key, value, time).map_err(|problem| error(place, problem));
+    }
     Ok(match (put.fields.contains_key("lease"), put.fields.contains_key("ttl_ms")) {
         (true, true) => return Err(error(&put.path, "expected a lease or a ttl_ms, not both")),
         (true, false) => Operation::Put { key, value, lease: Some(put.lease("lease")?) },

@@ -2,8 +2,8 @@
 
 use aspen_core::runtime::{self, Backoff};
 use aspen_core::{
-    Consistency, KeyValueStore, ReadError, ReadRequest, Rejection, Transaction, TransactionOutcome,
-    WriteCommand, WriteError, WriteFailure,
+    Consistency, KeyValueStore, ReadConflict, ReadError, ReadRequest, Rejection, Transaction,
+    TransactionOutcome, WriteCommand, WriteError, WriteFailure,
 };
 
 use super::numbers::{Fitted, number_keys};
@@ -43,7 +43,9 @@ pub async fn write(
         let read = ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
         let fitted = Fitted::new(&transaction, &keys, &store.read(read).await?);
         match write_fitted(store, fitted).await {
-            Err(RunError::Write(error)) if is_conflict(&error) && attempt < NUMBER_ATTEMPTS_MAX => {
+            Err(RunError::Write(error))
+                if is_conflict(&error, &transaction) && attempt < NUMBER_ATTEMPTS_MAX =>
+            {
                 attempt += 1;
                 runtime::sleep(pauses.pause()).await;
             }
@@ -68,6 +70,11 @@ async fn write_fitted(
     Ok(outcome)
 }
 
-fn is_conflict(error: &WriteError) -> bool {
-    matches!(error.failure, WriteFailure::Rejected(Rejection::Conflict(_)))
+/// Returns whether a number has changed. A key that the caller has read would conflict again.
+fn is_conflict(error: &WriteError, transaction: &Transaction) -> bool {
+    let WriteFailure::Rejected(Rejection::Conflict(conflict)) = &error.failure else {
+        return false;
+    };
+    let mut reads = transaction.read_conflicts.iter();
+    !reads.any(|read| matches!(read, ReadConflict::Key { key, .. } if *key == conflict.key))
 }
