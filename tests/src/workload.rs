@@ -23,6 +23,8 @@ mod contention;
 mod continuous_backup;
 mod coordination;
 mod counter;
+#[cfg(madsim)]
+mod expiry;
 mod guard;
 mod indexes;
 mod key_history;
@@ -48,6 +50,7 @@ mod sharded_lists;
 mod sharded_phantom;
 mod sharded_ring;
 mod sharded_watch;
+mod shop;
 mod sideband;
 mod snapshot;
 mod stop;
@@ -89,6 +92,7 @@ use sharded_lists::ShardedLists;
 use sharded_phantom::ShardedPhantom;
 use sharded_ring::ShardedRing;
 use sharded_watch::ShardedWatch;
+use shop::Shop;
 use sideband::Sideband;
 use transactions::Transactions;
 use watching::WatchWorkload;
@@ -178,6 +182,9 @@ pub fn all() -> Vec<Arc<dyn Workload>> {
     #[cfg(madsim)]
     workloads.push(Arc::new(lifecycle::Lifecycle::new()));
     workloads.push(Arc::new(Contention::new()));
+    #[cfg(madsim)]
+    workloads.push(Arc::new(expiry::ExpiryWorkload::default()));
+    workloads.push(Arc::new(Shop::default()));
     workloads
 }
 

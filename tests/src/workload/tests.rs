@@ -85,6 +85,7 @@ workload_tests! {
     indexes: LostWrites, TornWrites;
     serializability: StaleReads, LostWrites, TornWrites, ForgottenConditions, FalseRevisions,
         FalseFailures, Rollbacks;
+    shop: LostWrites, TornWrites, SkippedEvents;
     mixed: LostWrites;
     contention: LostWrites, RepeatedWrites, TornWrites, ForgottenConditions, FalseFailures;
 }
