@@ -29,7 +29,7 @@ pub struct ClientOptions {
     /// about 1 s to detect if the node has died. A node that was slow lately gets twice as long.
     ///
     /// The timeout restarts while a request or its response is crossing a slow link. A write of
-    /// 32 KiB or more waits for the leader's own timeout instead.
+    /// 4 KiB or more waits for the leader's own timeout instead.
     pub attempt_timeout_ms: u64,
     /// The timeout for a control request that changes the cluster, in milliseconds. Adding a node
     /// waits until it has caught up, so a longer timeout suits large stores; a shorter one reports

@@ -20,7 +20,11 @@ use crate::routes::Affinity;
 
 /// The client cannot see a write cross the links between the nodes, and a retry would queue another
 /// copy on them. From this size on, it leaves the attempt's timeout to the leader, which can.
-const BULK_BYTES: usize = 32 * 1024;
+/// An import has a hundred writes in flight, which fill a slow link for seconds even at this size.
+const BULK_BYTES: usize = 4 * 1024;
+
+/// A restore or resize is large once its steps add up to this size.
+const BULK_LOAD_BYTES: u64 = 32 * 1024;
 
 /// How long the leader may take for a step of a large restore or resize.
 const BULK_LOAD_TIMEOUT: Duration = Duration::from_secs(20 * 60);
@@ -70,7 +74,7 @@ impl<'a> ProposeCall<'a> {
         };
         let is_bulk_load = matches!(command, Command::Load(_))
             && shared.loaded_bytes.fetch_add(bytes as u64, Relaxed) + bytes as u64
-                >= BULK_BYTES as u64;
+                >= BULK_LOAD_BYTES;
         let request = AnyRequest::Native(ClientRequest::Propose { group, session, command });
         Self { shard, attempts, request, bytes, is_bulk_load, sent_before: false }
     }
@@ -128,7 +132,7 @@ impl<'a> ProposeCall<'a> {
     async fn attempt(&mut self, peer: &PeerAddress) -> Result<Option<Reply>, WriteError> {
         let began = runtime::now();
         let call = self.attempts.progress().scope(self.send(peer));
-        match self.shard.unless_deposed(peer, call).await {
+        match self.shard.unless_deposed(peer, None, call).await {
             Ok(ClientResponse::Propose(Ok(Reply::Rejected(
                 rejection @ (Rejection::TooManySessions { limit }
                 | Rejection::TooManyResults { limit }),

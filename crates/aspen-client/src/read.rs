@@ -154,7 +154,7 @@ impl<'a> ReadCall<'a> {
             let call = progress.clone().scope(call);
             let result = match (self.attempts.affinity(), self.attempt) {
                 (Affinity::Leader, AttemptTimeout::Answer { .. }) => {
-                    self.shard.unless_deposed(&peer, call).await
+                    self.shard.unless_deposed(&peer, Some(&progress), call).await
                 }
                 (Affinity::Any, AttemptTimeout::Answer { bytes }) => {
                     let usual = self.attempts.timeout(bytes);

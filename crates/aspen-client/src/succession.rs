@@ -4,8 +4,11 @@
 //! long ask the other replicas who leads, so that they need not wait for their attempt's timeout.
 
 use std::collections::BTreeSet;
+use std::future::pending;
+use std::pin::pin;
 use std::time::Duration;
 
+use aspen_core::progress::Progress;
 use aspen_core::request::health::GetLeader;
 use aspen_core::request::{EncodedRequest, decode_response};
 use aspen_core::runtime::{self, Instant};
@@ -21,6 +24,9 @@ use crate::routes::Affinity;
 const ASK_INTERVAL: Duration = Duration::from_millis(200);
 const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How long an answer from another node than the leader may pause before it is abandoned.
+const ANSWER_PAUSE_MAX: Duration = Duration::from_secs(2);
+
 /// What the other replicas of a group have said about its leader.
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
@@ -32,15 +38,21 @@ pub(crate) struct Succession {
 
 impl ShardClient {
     /// Waits for a call to the presumed leader. It times out early if another node leads.
+    ///
+    /// Followers answer reads too, so a read passes its progress and continues while it makes some.
     pub(crate) async fn unless_deposed<T>(
         &self,
         peer: &PeerAddress,
+        read_progress: Option<&Progress>,
         call: impl Future<Output = Result<T, CallError>>,
     ) -> Result<T, CallError> {
         let deposed = async {
             runtime::sleep(SLOW_ANSWER).await;
             self.shared.routes.slow(peer.endpoint);
             Box::pin(self.wait_for_successor(peer.endpoint)).await;
+            if let Some(progress) = read_progress {
+                let _stalled = progress.extend(ANSWER_PAUSE_MAX, pin!(pending::<()>())).await;
+            }
         };
         tokio::select! {
             biased;

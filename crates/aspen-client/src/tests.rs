@@ -8,5 +8,6 @@ mod outages;
 mod reads;
 mod resizing;
 mod routing;
+mod transfers;
 mod watches;
 mod writes;
