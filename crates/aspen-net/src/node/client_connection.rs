@@ -1,6 +1,7 @@
 //! Connection of an admitted client: its batches, and the messages that answer them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
@@ -28,6 +29,10 @@ use crate::protocol::{ClientMessage, EncodedCall, Numbered, TracedCall};
 const RESPONSE_BYTES_TARGET: usize = 128 * 1024;
 
 const _: () = assert!(RESPONSE_BYTES_TARGET < MESSAGE_BYTES_MAX);
+
+/// The size from which a client can stop the responses to its queries, and for how long.
+const STOPPABLE_BYTES_MIN: usize = 64 * 1024;
+const STOPPABLE_TIME: Duration = Duration::from_secs(30);
 
 /// One client's connection.
 pub(super) struct ClientConnection {
@@ -93,7 +98,10 @@ impl ClientConnection {
             responses = join_all(handling) => responses,
             () = tx.closed(), if only_queries => return,
         };
-        send_responses(&tx, responses, encoded_within_limit).await;
+        let bytes = send_responses(&tx, responses, encoded_within_limit).await;
+        if only_queries {
+            keep_stoppable(&tx, bytes).await;
+        }
     }
 
     async fn handle_encoded(&self, request: EncodedRequest) -> EncodedResponse {
@@ -125,7 +133,10 @@ impl ClientConnection {
             responses = handling => responses,
             () = tx.closed(), if only_queries => return,
         };
-        send_responses(&tx, responses, within_limit).await;
+        let bytes = send_responses(&tx, responses, within_limit).await;
+        if only_queries {
+            keep_stoppable(&tx, bytes).await;
+        }
     }
 
     async fn answer_mixed(
@@ -194,6 +205,7 @@ async fn send_parts<R: RpcMessage>(
         Ok(())
     };
     let sending = async {
+        let mut bytes = 0;
         loop {
             // `closed` locks the sender, so it must not run beside `send`.
             let responses = tokio::select! {
@@ -201,33 +213,48 @@ async fn send_parts<R: RpcMessage>(
                 responses = unsent.recv() => responses,
                 () = tx.closed(), if ends_with_caller => return Err(()),
             };
-            let Some(responses) = responses else { return Ok(()) };
-            send_responses(tx, responses, within_limit).await;
+            let Some(responses) = responses else { break };
+            bytes += send_responses(tx, responses, within_limit).await;
         }
+        if ends_with_caller {
+            keep_stoppable(tx, bytes).await;
+        }
+        Ok(())
     };
     let _ = try_join(running, sending).await;
 }
 
-/// Sends the responses, in as many messages as their sizes need.
+/// Holds the stream of large responses until the client has read or abandoned them. The library
+/// resets a stopped stream when it is dropped, but sends all of one that was dropped before.
+/// Clients count their responses, and do not wait for the stream's end.
+async fn keep_stoppable<T: RpcMessage>(tx: &mpsc::Sender<T>, bytes: usize) {
+    if bytes >= STOPPABLE_BYTES_MIN {
+        let _ = runtime::timeout(STOPPABLE_TIME, tx.closed()).await;
+    }
+}
+
+/// Sends the responses, in as many messages as their sizes need, and returns their size.
 async fn send_responses<R: RpcMessage>(
     tx: &mpsc::Sender<Vec<R>>,
     responses: Vec<R>,
     within_limit: impl Fn(R) -> (R, usize),
-) {
-    let (mut message, mut bytes) = (Vec::with_capacity(responses.len()), 0);
+) -> usize {
+    let (mut message, mut bytes, mut total) = (Vec::with_capacity(responses.len()), 0, 0);
     for response in responses {
         let (response, len) = within_limit(response);
         if bytes + len > RESPONSE_BYTES_TARGET && !message.is_empty() {
             if tx.send(std::mem::take(&mut message)).await.is_err() {
-                return;
+                return total;
             }
             bytes = 0;
         }
         bytes += len;
+        total += len;
         message.push(response);
     }
     // The client may have stopped waiting.
     let _ = tx.send(message).await;
+    total
 }
 
 /// The response and its length, or an error instead when it does not fit in a message.
@@ -270,4 +297,27 @@ fn encoded_within_limit(response: EncodedResponse) -> (EncodedResponse, usize) {
 
 fn too_large(len: usize) -> InvalidRequest {
     InvalidRequest::limit("MESSAGE_BYTES_MAX of the answer", MESSAGE_BYTES_MAX, len)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+    use std::pin::pin;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_stream_of_a_large_response_is_held_until_the_client_stops_it() {
+        for bytes in [10, STOPPABLE_BYTES_MIN] {
+            let (tx, mut rx) = mpsc::channel(1);
+            let parts = FuturesUnordered::new();
+            parts.push(ready(vec![Numbered { number: 0, content: bytes }]));
+            let mut sending = pin!(send_parts(&tx, parts, true, |bytes| (bytes, bytes)));
+            let is_held = runtime::timeout(STOPPABLE_TIME / 3, &mut sending).await.is_err();
+            assert_eq!(is_held, bytes == STOPPABLE_BYTES_MIN);
+            assert!(matches!(rx.recv().await, Ok(Some(_))));
+            drop(rx);
+            assert!(!is_held || runtime::timeout(STOPPABLE_TIME / 3, sending).await.is_ok());
+        }
+    }
 }
