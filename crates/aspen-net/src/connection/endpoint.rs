@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use aspen_core::{EndpointKey, runtime};
 use futures_util::future::BoxFuture;
-use iroh::dns::DnsResolver;
 use iroh::endpoint::{
     BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
 };
@@ -19,6 +18,7 @@ use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::{
     UNAUTHENTICATED_STREAMS_MAX, UNAUTHENTICATED_WINDOW_BYTES,
 };
+use crate::connection::relay_dns;
 use crate::connection::standby::Standby;
 use crate::options::{bind_address, invalid};
 use crate::{
@@ -70,8 +70,7 @@ pub(crate) fn builder(
     };
     let builder = Endpoint::builder(presets::Minimal)
         .relay_mode(relay)
-        // By default, iroh asks public resolvers when those of the system fail.
-        .dns_resolver(DnsResolver::builder().with_system_defaults().disable_fallback().build())
+        .dns_resolver(relay_dns::resolver())
         .ca_tls_config(roots.clone())
         .clear_ip_transports()
         .path_selector(paths)
