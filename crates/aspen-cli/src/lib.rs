@@ -76,16 +76,34 @@ fn run(cli: Cli) -> Result<(), CliError> {
     result
 }
 
+/// iroh's relay transport logs an error when the runtime shuts down, and no other.
+const LOG_DEFAULT: &str = "error,aspen_backup=warn,aspen_s3=warn,\
+    iroh::socket::transports::relay=off,iroh::socket::transports::relay::actor=error";
+
 /// Logs go to standard error, at the level of `ASPEN_LOG` (by default `error`, and the
 /// warnings of backups).
 fn init_tracing() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG").unwrap_or_else(|_| {
-        tracing_subscriber::EnvFilter::new("error,aspen_backup=warn,aspen_s3=warn")
-    });
+    let filter = tracing_subscriber::EnvFilter::try_from_env("ASPEN_LOG")
+        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(LOG_DEFAULT));
     let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     tracing_subscriber::fmt()
         .with_ansi(is_terminal)
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .init();
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing_subscriber::filter::Targets;
+
+    #[test]
+    fn the_default_log_hides_only_the_shutdown_error_of_relays()
+    -> Result<(), Box<dyn std::error::Error>> {
+        let (filter, error) = (super::LOG_DEFAULT.parse::<Targets>()?, "error".parse()?);
+        assert!(!filter.would_enable("iroh::socket::transports::relay", &error));
+        assert!(filter.would_enable("iroh::socket::transports::relay::actor", &error));
+        assert!(filter.would_enable("iroh::socket", &error));
+        Ok(())
+    }
 }
