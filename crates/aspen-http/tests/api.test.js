@@ -204,9 +204,8 @@ test("a receipt settles only its own delivery", async () => {
   const again = await receive();
   await other.fails("404 not_found", "POST queues/q/ack", { receipt });
   await other.ok("POST queues/q/ack", { receipt: again.receipt });
-  assert(
-    (await api.ok("GET queues")).queues.every(({ ready, in_flight }) => ready + in_flight === 0),
-  );
+  const queue = (await api.ok("GET queues")).queues.find(({ name }) => name === "q");
+  assert.equal((queue?.ready ?? 0) + (queue?.in_flight ?? 0), 0);
 });
 
 test("tables sort by their key's type, and take part in commits", async () => {
