@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use aspen_core::{
-    Applied, CommitHints, CommitReply, CommitStep, LockHeld, OperationResult, Participant,
-    Rejection, Resolution, Revision, ShardId, Transaction, TransactionId, WriteError, WriteFailure,
-    runtime, wording,
+    Applied, CommitHints, CommitReply, CommitStep, KeyRange, LOCK_MS_MAX, LockHeld,
+    OperationResult, Participant, Rejection, Resolution, Revision, ShardId, Transaction,
+    TransactionId, WriteError, WriteFailure, runtime, wording,
 };
 use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::future::join;
@@ -21,6 +22,9 @@ use super::resolver::{Resolver, unexpected_reply};
 use super::shards::write_error_in;
 use super::unlogged_reads::UnloggedReads;
 use crate::error::has_lost_session;
+
+/// A smaller transaction crosses even a slow link within the default lock timeout.
+const SLOW_COMMIT_BYTES_MIN: usize = 128 * 1024;
 
 /// A transaction's part in each shard, and the deciding shard.
 pub(super) struct Parts {
@@ -125,14 +129,20 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
     ) -> Result<Results, WriteError> {
         let (mut lock_wait, mut has_met_lock) = (LockWait::new(&self.options), false);
         let mut unlogged = UnloggedReads::of(&self.resolver, parts, hints);
+        let mut long_lock_ms = None;
         loop {
-            let (again, error) = match self.attempt(parts, unlogged.as_ref()).await {
+            let (began, lock_ms) = (runtime::now(), long_lock_ms.unwrap_or(self.options.lock_ms));
+            let (again, error) = match self.attempt(parts, unlogged.as_ref(), lock_ms).await {
                 Ok(results) => return Ok(results),
                 Err(CommitFailure::NotValidated) => {
                     unlogged = None;
                     continue;
                 }
                 Err(CommitFailure::Final(error)) => return Err(error),
+                Err(CommitFailure::Aborted(error)) if long_lock_ms.is_none() => {
+                    long_lock_ms = self.lock_ms_for_slow_link(parts, began.elapsed()).await;
+                    (long_lock_ms.is_some() || lock_wait.pause().await, error)
+                }
                 Err(CommitFailure::Aborted(error)) => (lock_wait.pause().await, error),
                 Err(CommitFailure::Held(shard, held)) => {
                     let again = !(hints.gives_up_early && has_met_lock)
@@ -147,10 +157,23 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         }
     }
 
+    /// Returns a longer lock timeout if a large transaction has outlasted the usual one. The first
+    /// attempt does not ask for it, because a coordinator that dies blocks others for that long.
+    async fn lock_ms_for_slow_link(&self, parts: &Parts, took: Duration) -> Option<u64> {
+        let bytes: usize = parts.parts.values().map(Transaction::len_bytes).sum();
+        if bytes < SLOW_COMMIT_BYTES_MIN || took < Duration::from_millis(self.options.lock_ms) {
+            return None;
+        }
+        // Nodes refuse long locks from a scoped ticket.
+        let scope = self.resolver.shard(parts.deciding_shard).ok()?.readable_keys().await.ok()?;
+        (scope? == KeyRange::all().into()).then(|| (2 * took.as_millis() as u64).min(LOCK_MS_MAX))
+    }
+
     async fn attempt(
         &self,
         parts: &Parts,
         unlogged: Option<&UnloggedReads>,
+        lock_ms: u64,
     ) -> Result<Results, CommitFailure> {
         let id = self.new_id();
         let locks_all_writes = unlogged.is_some() && !runtime::planted("deciding-shard-unlocked");
@@ -158,7 +181,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         participants.retain(|shard| locks_all_writes || *shard != parts.deciding_shard);
         let mut locked = participants.clone();
         locked.retain(|shard| !unlogged.is_some_and(|reads| reads.include(*shard)));
-        let results = self.prepare(id, parts, &locked).await?;
+        let results = self.prepare(id, parts, &locked, lock_ms).await?;
         if let Some(reads) = unlogged
             && let Err(failure) = reads.validate(&self.resolver).await
         {
@@ -181,8 +204,9 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         id: TransactionId,
         parts: &Parts,
         participants: &[ShardId],
+        lock_ms: u64,
     ) -> Result<Results, CommitFailure> {
-        let (deciding_shard, lock_ms) = (parts.deciding_shard, self.options.lock_ms);
+        let deciding_shard = parts.deciding_shard;
         let mut requests = Vec::with_capacity(parts.parts.len());
         for (shard, part) in parts.parts.iter().filter(|(shard, _)| participants.contains(shard)) {
             let transaction = part.clone();

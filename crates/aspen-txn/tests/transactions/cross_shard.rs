@@ -18,6 +18,7 @@ mod random;
 mod readers;
 mod refusals;
 mod ring;
+mod slow_links;
 mod snapshots;
 mod support;
 mod unlogged_reads;

@@ -33,6 +33,8 @@ pub(crate) struct Meter {
     pub(crate) has_silent_queue: bool,
     /// An abort overtakes the next prepare.
     pub(crate) aborts_next: bool,
+    /// How much longer a decide takes to arrive.
+    pub(crate) decide_delay: Duration,
 }
 
 pub(crate) struct Metered {
@@ -109,6 +111,12 @@ impl KeyValueStore for MeteredShard {
 impl Participant for MeteredShard {
     async fn commit_step(&self, step: CommitStep) -> Result<CommitReply, WriteError> {
         self.replicate().await;
+        if matches!(step, CommitStep::Decide { .. }) {
+            let delay = self.meter.lock().decide_delay;
+            if !delay.is_zero() {
+                runtime::sleep(delay).await;
+            }
+        }
         if let CommitStep::Prepare { id, .. } = step
             && std::mem::take(&mut self.meter.lock().aborts_next)
         {
