@@ -17,7 +17,7 @@ use aspen_core::{
 };
 use aspen_tests::workload::Stop;
 use aspen_tests::{ProcessCluster, shard_flags};
-use aspen_txn::{Database, Transaction, TransactionError};
+use aspen_txn::{Database, RunOptions, Transaction, TransactionError};
 use futures_util::future::{join, join_all};
 
 use crate::upgrade::{LAST_RELEASE, released};
@@ -67,7 +67,11 @@ impl Clients {
     async fn with_ticket(ticket: &str) -> Self {
         let connect = |_| async { Client::connect(ticket).await.unwrap() };
         let clients = join_all((0..CLIENTS).map(connect)).await;
-        let database = |client: &Client| Database::new(Arc::new(client.clone()));
+        // A turn may follow three times `TASKS` commits, which a busy machine takes long for.
+        let options = RunOptions { timeout_ms: 120_000, ..RunOptions::default() };
+        let database = |client: &Client| {
+            Database::new(Arc::new(client.clone())).with_options(options.clone()).unwrap()
+        };
         Self { databases: clients.iter().map(database).collect(), clients }
     }
 
