@@ -61,12 +61,7 @@ fn written_keys(entries: &[Entry]) -> Vec<Key> {
 }
 
 fn native_keys(command: &Command) -> impl Iterator<Item = &Key> {
-    let transaction = match command {
-        Command::Transaction(transaction) => Some(transaction),
-        Command::Commit(step) => step.transaction(),
-        _ => None,
-    };
-    let operations = transaction.into_iter().flat_map(|transaction| &transaction.success);
+    let operations = command.transaction().into_iter().flat_map(|transaction| &transaction.success);
     operations.filter_map(|operation| match operation {
         Operation::Put { key, .. }
         | Operation::PutTtl { key, .. }
