@@ -243,6 +243,7 @@ impl Cli {
             Command::Sql(_) | Command::Queue(_) | Command::Table(_) => true,
             Command::Locks | Command::Elections | Command::Operations => true,
             Command::Serve(_) | Command::Ui(_) => true,
+            Command::Watch(args) => args.table.is_some() || args.collection.is_some(),
             Command::Import(ImportArgs { collection, .. })
             | Command::Export(ExportArgs { collection, .. })
             | Command::Restore(RestoreArgs { collection, .. }) => collection.is_some(),

@@ -186,3 +186,11 @@ async fn a_table_is_printed_and_then_followed() {
     let after = format!("--after={}", lines[1]["position"].as_str().unwrap());
     assert_eq!(watch(&after).await, lines[1..]);
 }
+
+#[test]
+fn only_a_feed_takes_a_namespace() {
+    for (flag, is_feed) in [("--table", true), ("--collection", true), ("--prefix", false)] {
+        let cli = Cli::try_parse_from(["aspen", "--namespace", "app/", "watch", flag, "a"]);
+        assert_eq!(cli.unwrap().namespace().ok(), is_feed.then(|| "app/".parse().unwrap()));
+    }
+}
