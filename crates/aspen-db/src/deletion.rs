@@ -23,11 +23,19 @@ impl Aspen {
             is_refused = page.entries.iter().any(|entry| namespace.is_foreign(&entry.key));
             range.start = last.key.successor();
         }
+        let own = namespace.join("");
+        if prefix.starts_with(&own) {
+            return Err(Error::invalid(format!(
+                "the prefix \"{}\" covers another namespace, because this one does not end with a \
+                 separator; clear its tables and drop its collections one by one",
+                prefix.escape_ascii()
+            )));
+        }
         Err(Error::invalid(format!(
             "the prefix \"{}\" covers other namespaces, because plain keys are never prefixed; \
              to clear this namespace, delete the prefix \"{}\"",
             prefix.escape_ascii(),
-            namespace.join("").escape_ascii()
+            own.escape_ascii()
         )))
     }
 

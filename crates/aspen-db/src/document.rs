@@ -31,6 +31,7 @@
 
 mod batches;
 mod feed;
+mod locks;
 mod management;
 mod queries;
 
@@ -235,6 +236,7 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
         change: impl FnOnce(&mut T),
     ) -> Result<Option<T>> {
         let id = to_id(id)?;
+        let _alone = locks::lock(&self.tx, &id).await;
         let Some(mut document) = self.documents.get(self.tx.raw(), &id).await? else {
             return Ok(None);
         };
@@ -249,6 +251,7 @@ impl<T: DocumentType + 'static> TransactionCollection<T> {
     /// Applies a JSON Patch or Merge Patch; see [`Collection::patch`].
     pub async fn patch(&self, id: impl fmt::Display, patch: &Patch) -> Result<Option<T>> {
         let (id, untyped) = (to_id(id)?, self.documents.collection());
+        let _alone = locks::lock(&self.tx, &id).await;
         let Some(stored) = untyped.get(self.tx.raw(), &id).await? else { return Ok(None) };
         let json = patch.apply(stored.value()?).map_err(DocumentError::from)?;
         let document: T = serde_json::from_value(json.clone())

@@ -31,9 +31,14 @@ impl Namespace {
         [&self.0, rest.as_ref()].concat().into()
     }
 
-    /// Returns whether a key or prefix lies within this namespace, or one nested in it.
+    /// Returns whether a key or prefix certainly lies within this namespace, or one nested in it.
+    /// Nesting needs a separator: `app-10` is a neighbor of `app-1`.
     pub fn contains(&self, key: &[u8]) -> bool {
-        key.starts_with(&self.0)
+        let Some(rest) = key.strip_prefix(&self.0[..]) else { return false };
+        let has_separator =
+            self.0.last().is_none_or(|last| last.is_ascii() && !last.is_ascii_alphanumeric());
+        // A collection's keys start with a packed integer, and the directory's with 0xfe.
+        has_separator || rest.starts_with(b"table/") || matches!(rest, [0x14..=0x1c | 0xfe, ..])
     }
 
     /// Returns whether a key is another namespace's table entry, or part of its directory of

@@ -25,6 +25,25 @@ async fn a_namespace_cannot_delete_the_layers_of_another() -> Result<()> {
     db.delete_prefix("").await
 }
 
+#[tokio::test]
+async fn a_namespace_cannot_delete_one_with_a_longer_name() -> Result<()> {
+    let db = Aspen::memory().await?;
+    for prefix in ["a1", "a10", "b1"] {
+        db.namespace(prefix)?.table::<u8, u8>("stock").put(1, &1).await?;
+    }
+    for prefix in ["a1", "b1", "b1-eu"] {
+        db.namespace(prefix)?.raw_collection("orders", Default::default()).await?;
+    }
+    for (own, longer) in [("a1", "a10"), ("b1", "b1-eu")] {
+        let refused = db.namespace(own)?.delete_prefix(own).await;
+        assert!(refused.unwrap_err().to_string().contains("separator"));
+        db.namespace(longer)?.delete_prefix(longer).await?;
+        db.namespace(own)?.delete_prefix(own).await?;
+    }
+    assert!(db.prefix("").all().await?.is_empty());
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes 105,000 keys"]
 async fn slow_a_table_too_large_for_one_write_is_cleared() -> Result<()> {

@@ -66,3 +66,18 @@ async fn a_named_index_is_used_or_the_query_fails() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn concurrent_updates_in_one_transaction_all_apply() -> Result<()> {
+    let db = Aspen::memory().await?;
+    let parts = db.collection::<Part>("parts").await?;
+    parts.insert(&PARTS[0]).await?;
+    db.transact(async |tx| {
+        let (parts, patch) = (tx.collection(&parts), Patch::merge(json!({})));
+        let grow = || parts.update(0, |part| part.size += 1);
+        tokio::try_join!(grow(), grow(), parts.patch(0, &patch))
+    })
+    .await?;
+    assert_eq!(parts.get(0).await?, Some(Part { id: 0, size: 3 }));
+    Ok(())
+}
