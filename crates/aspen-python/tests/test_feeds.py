@@ -49,3 +49,12 @@ async def test_a_position_resumes_only_its_own_watch(either):
         await done(table.watch(after=of_keys))
     with pytest.raises(InvalidError, match="position"):
         await done(table.watch(after="17"))
+
+
+async def test_a_value_that_does_not_fit_loses_no_other_change(either):
+    feed = await done(either.table("t", model=int).watch())
+    await done(either.table("t").update(a="text", b=2))
+    for read in feed.next_batch, feed.next_batch, feed.next:
+        with pytest.raises(InvalidError, match="does not fit"):
+            await done(read(TIMEOUT))
+    assert (await done(feed.next_batch(TIMEOUT))).changes == [Change("b", 2, False)]

@@ -25,6 +25,8 @@ async def test_a_write_through_an_outer_handle_warns_and_works(either):
         ("tx.collection", lambda: items.insert({}, id="a")),
         ("tx.collection", lambda: items.patch("a", {"n": 1})),
         ("tx.queue", lambda: db.queue("q").send("job")),
+        ("it before the", lambda: db.queue("q").try_receive()),
+        ("it before or after", lambda: db.queue("q").retry_all()),
         ("tx.time_series", lambda: metrics.record("cpu", 1)),
     ]
 
@@ -39,6 +41,27 @@ async def test_a_write_through_an_outer_handle_warns_and_works(either):
     with pytest.raises(LookupError):
         await transact(db, body)
     assert await done(db.add("a")) == 3
+
+
+def test_a_message_block_within_a_transaction_warns(db):
+    def body(tx, message):
+        with message:
+            tx.put("a", "1")
+
+    db.queue("q").send("job")
+    with pytest.warns(TransactionWarning, match="ack inside"):
+        db.transact(body, db.queue("q").receive())
+
+
+async def test_concurrent_patches_in_one_transaction_all_apply():
+    async def body(tx):
+        await asyncio.gather(*(tx.collection(items).patch("a", {name: 1}) for name in "xyz"))
+
+    async with aio.memory() as db:
+        items = await db.collection("items")
+        await items.put("a", {})
+        await db.transact(body)
+        assert await items.get("a") == {"x": 1, "y": 1, "z": 1}
 
 
 def test_a_nested_transaction_warns(db):

@@ -7,7 +7,7 @@ import enum
 import json
 from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
-from typing import Literal, NamedTuple
+from typing import Generic, Literal, NamedTuple, TypeVar
 from uuid import UUID
 
 import pydantic
@@ -17,6 +17,7 @@ from support import TIMEOUT, done, listed, transact
 from aspen_db import InvalidError, field
 
 NOON = datetime(2020, 1, 1, 12, tzinfo=timezone.utc)
+T = TypeVar("T")
 
 
 class Size(enum.Enum):
@@ -38,6 +39,17 @@ class Kit(Part):
     parts: list[Part | Kit]
 
 
+@dataclasses.dataclass
+class Tool:
+    name: str
+
+
+@dataclasses.dataclass
+class Series(Generic[T]):
+    first: T
+    rest: list[T] | None
+
+
 @dataclasses.dataclass(frozen=True)
 class Order:
     total: Decimal
@@ -55,6 +67,7 @@ class Account(pydantic.BaseModel):
     id: int = pydantic.Field(alias="number")
     site: pydantic.HttpUrl | None = None
     secret: pydantic.SecretStr | None = None
+    credit: int = pydantic.Field(0, serialization_alias="Credit")
 
 
 @pytest.mark.parametrize("model", [Order, PydanticOrder])
@@ -95,6 +108,7 @@ async def test_every_read_of_a_table_returns_the_model(either):
 def test_annotations_restore_their_types(db):
     for model, value in [
         (Kit, Kit("a", [Part("b"), Kit("c", [])])),
+        (Series[datetime], Series(NOON, [NOON])),
         (dict[UUID, set[Size]], {UUID(int=1): {Size.SMALL}}),
         (dict[int, tuple[bytes, ...]], {1: (b"\xff", b"")}),
         (tuple[Spot, Literal["x"], timedelta], (Spot(date.max, 1), "x", timedelta(1, 2, 3))),
@@ -114,6 +128,8 @@ def test_a_write_that_would_lose_data_is_refused(db):
         ("finite", lambda: orders.insert(Order(Decimal("NaN"), NOON))),
         ("'total'", lambda: orders.insert({"at": NOON})),
         ("secret", lambda: accounts.insert(Account(number=1, secret="x"))),
+        ("`credit` would be lost", lambda: accounts.insert(Account(number=1, credit=5))),
+        ("back as Part", lambda: db.table("t", model=list[Part | Tool]).put(1, [Tool("a")])),
         ("but the id is 8", lambda: accounts.put(8, Account(number=7))),
         ("but the id", lambda: accounts.patch(7, {"number": 8})),
         ("site", lambda: accounts.patch(7, {"site": 1})),

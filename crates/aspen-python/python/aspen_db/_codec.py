@@ -9,7 +9,7 @@ from typing import Any, Generic
 from uuid import UUID
 
 from aspen_db import _json, _native
-from aspen_db._models import MISMATCH, build, id_field_of
+from aspen_db._models import MISMATCH, build, id_field_of, require_preserved
 from aspen_db._scope import warn
 from aspen_db._types import Document, Id, Page, T
 from aspen_db.errors import InvalidError
@@ -33,7 +33,7 @@ class TableCodec(Generic[T]):
             return value
         plain = json.loads(_json.encode(_json.typed(value)))
         # A value that cannot be read back would fail every scan.
-        self.decode(plain)
+        _check_read_back(self.model, value, self.decode(plain))
         return plain
 
     def may_mean_starts_with(self, leading: list[object]) -> bool:
@@ -79,7 +79,7 @@ class DocumentCodec(Generic[T]):
         if self._id_field:
             fields[self._id_field] = own if isinstance(own, int) else text
         # A document that cannot be read back would fail every query that finds it.
-        self.decode(Document(fields, text))
+        _check_read_back(self.model, value, self.decode(Document(fields, text)))
         return text, fields
 
     def changed(self, stored: Document, change: Callable[[T], T | None]) -> Document:
@@ -117,6 +117,16 @@ def decode_cursor(text: str | None) -> bytes | None:
         return None if text is None else base64.urlsafe_b64decode(text + "==")
     except ValueError:
         raise InvalidError("`after` is not the cursor of a page") from None
+
+
+def _check_read_back(model: Any, written: Any, read: Any) -> None:
+    # Another class with the model's fields, such as a request's body, is converted on purpose.
+    if model is None or (type(read) is model and not isinstance(written, type(read))):
+        return
+    try:
+        require_preserved(written, read)
+    except ValueError as error:
+        raise InvalidError(f"cannot store the value: {error}") from None
 
 
 def _build(model: Any, value: Any, subject: str) -> Any:

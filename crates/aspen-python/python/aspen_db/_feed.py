@@ -54,10 +54,11 @@ class FeedBase(WatchBase[Change[K, V]]):
         position = self._steps[-1][1] if self._steps else None
         if not position:
             return None
-        steps, self._steps = self._steps, deque()
+        # If one value does not fit the model, the batch stays, so that the others are not lost.
         changes = [
-            self._decode((*fields, end or self._position)) for fields, end in steps if fields
+            self._decode((*fields, end or self._position)) for fields, end in self._steps if fields
         ]
+        self._steps.clear()
         self._position = position
         return Batch(changes, position)
 

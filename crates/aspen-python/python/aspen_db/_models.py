@@ -45,7 +45,7 @@ _SEQUENCES: dict[object, type] = {
     abc.Set: frozenset,
 }
 
-_hints = functools.lru_cache(maxsize=1024)(typing.get_type_hints)
+_class_hints = functools.lru_cache(maxsize=1024)(typing.get_type_hints)
 
 
 def build(kind: Any, value: Any) -> Any:
@@ -75,7 +75,41 @@ def build(kind: Any, value: Any) -> Any:
         _require(isinstance(value, dict), kind, value)
         keys, items = arguments or (Any, Any)
         return {_key(keys, key): build(items, item) for key, item in value.items()}
-    return _named(origin, value)
+    return _named(kind, value)
+
+
+def require_preserved(written: Any, read: Any) -> None:
+    """Raise ValueError if an object was read back as another class, or without a field."""
+    parts: abc.Iterable[tuple[Any, Any]] = ()
+    if names := _field_names(type(written)):
+        if not _field_names(type(read)):
+            return
+        if not isinstance(written, type(read)):
+            mistake = f"{type(written).__name__} would be read back as {type(read).__name__}"
+            raise ValueError(f"{mistake}; tell them apart with a Literal field")
+        if is_pydantic(type(read)):
+            _require_fields_read(written, read)
+        parts = [(getattr(written, name, None), getattr(read, name, None)) for name in names]
+    elif isinstance(written, abc.Mapping) and isinstance(read, abc.Mapping):
+        parts = [(item, read.get(key)) for key, item in written.items()]
+    elif isinstance(written, list | tuple) and isinstance(read, list | tuple):
+        parts = zip(written, read, strict=False)
+    for part in parts:
+        require_preserved(*part)
+
+
+def _field_names(kind: Any) -> list[str]:
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    if is_pydantic(kind):
+        return [name for name, field in kind.model_fields.items() if not field.exclude]
+    return []
+
+
+def _require_fields_read(written: Any, read: Any) -> None:
+    for name in _field_names(type(read)):
+        if name not in read.model_fields_set and getattr(written, name) != getattr(read, name):
+            raise ValueError(f"field `{name}` would be lost; read and write it by the same alias")
 
 
 def id_field_of(model: Any) -> str | None:
@@ -86,27 +120,28 @@ def id_field_of(model: Any) -> str | None:
     return "id" if "id" in getattr(model, "__dataclass_fields__", ()) else None
 
 
-def _named(kind: Any, value: Any) -> Any:
+def _named(annotation: Any, value: Any) -> Any:
     """Convert a value to a type that the application has defined."""
+    kind = typing.get_origin(annotation) or annotation
     bases = getattr(kind, "__mro__", ())
     if is_pydantic(kind):
         return kind.model_validate_json(json.dumps(value))
     if hasattr(kind, "__dataclass_fields__"):
-        return _dataclass(kind, value)
+        return _dataclass(kind, _fields(annotation, value))
     if typing.is_typeddict(kind):
-        return _fields(kind, value)
+        return _fields(annotation, value)
     if Enum in bases:
         return kind(value)
     if tuple in bases and hasattr(kind, "_fields"):
-        return kind(**_fields(kind, dict(zip(kind._fields, build(list, value), strict=True))))
+        named = dict(zip(kind._fields, build(list, value), strict=True))
+        return kind(**_fields(annotation, named))
     # A NewType, or an alias from a `type` statement.
     if target := getattr(kind, "__supertype__", None) or getattr(kind, "__value__", None):
         return build(target, value)
     raise TypeError(f"the type {kind!r} is not supported")
 
 
-def _dataclass(kind: Any, value: Any) -> Any:
-    found = _fields(kind, value)
+def _dataclass(kind: Any, found: dict[str, Any]) -> Any:
     fields = [field for field in dataclasses.fields(kind) if field.name in found]
     built = kind(**{field.name: found[field.name] for field in fields if field.init})
     for field in fields:
@@ -125,6 +160,22 @@ def _fields(kind: Any, value: Any) -> dict[str, Any]:
             except MISMATCH as error:
                 raise ValueError(f"field `{name}`: {error}") from error
     return found
+
+
+def _hints(kind: Any) -> dict[str, Any]:
+    """Return the types of a class's fields, with the arguments of a generic class filled in."""
+    origin: Any = typing.get_origin(kind)
+    if origin is None:
+        return _class_hints(kind)
+    given = dict(zip(origin.__parameters__, typing.get_args(kind), strict=False))
+
+    def fill(hint: Any) -> Any:
+        if isinstance(hint, TypeVar):
+            return given.get(hint, hint)
+        variables = getattr(hint, "__parameters__", ()) if typing.get_origin(hint) else ()
+        return hint[tuple(map(fill, variables))] if variables else hint
+
+    return {name: fill(hint) for name, hint in _class_hints(origin).items()}
 
 
 def _one_of(kinds: tuple[Any, ...], value: Any) -> Any:

@@ -16,6 +16,8 @@ from aspen_db.errors import InvalidError, TransactionWarning
 F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 NESTED = "an undecorated function that takes `tx`"
+OUTSIDE = "it before or after the transaction"
+RECEIVE_FIRST = "it before the transaction, and tx.ack inside"
 
 _current: ContextVar[Attempt | None] = ContextVar("aspen_db.attempt", default=None)
 

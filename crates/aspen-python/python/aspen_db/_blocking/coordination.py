@@ -6,7 +6,7 @@ from aspen_db import _native
 from aspen_db._base import GuardBase, cleanup_after, in_time
 from aspen_db._blocking.streams import Watch
 from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
-from aspen_db._scope import warn_if_in_transaction
+from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 
 
@@ -69,6 +69,7 @@ class Message(MessageBase):
 
         This delivery counts as an attempt.
         """
+        warn_if_in_transaction(OUTSIDE)
         if delay is None:
             self._handle.settle(ack=False, required=True).wait()
         else:
@@ -79,6 +80,7 @@ class Message(MessageBase):
         self._handle.extend(visibility).wait()
 
     def __enter__(self) -> Message:
+        warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
     def __exit__(self, error_type: object, *_: object) -> None:
@@ -105,10 +107,12 @@ class Queue:
 
         Interrupting or cancelling the call may use up one delivery of a message.
         """
+        warn_if_in_transaction(RECEIVE_FIRST)
         return Message(in_time(self._handle.receive(timeout).wait(), "a message"))
 
     def try_receive(self) -> Message | None:
         """Return the oldest available message, or None."""
+        warn_if_in_transaction(RECEIVE_FIRST)
         message = self._handle.receive(0).wait()
         return Message(message) if message else None
 
@@ -127,12 +131,15 @@ class Queue:
 
     def retry(self, id: int) -> bool:
         """Put a dead letter back with fresh attempts. Return False if none has this id."""
+        warn_if_in_transaction(OUTSIDE)
         return self._handle.retry(id).wait()
 
     def retry_all(self) -> int:
         """Put all dead letters back, and return their number."""
+        warn_if_in_transaction(OUTSIDE)
         return self._handle.retry_all().wait()
 
     def discard(self, id: int) -> bool:
         """Delete a dead letter. Return False if none has this id."""
+        warn_if_in_transaction(OUTSIDE)
         return self._handle.discard(id).wait()

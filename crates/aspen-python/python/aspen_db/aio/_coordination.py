@@ -5,7 +5,7 @@ from __future__ import annotations
 from aspen_db import _native
 from aspen_db._base import GuardBase, cleanup_after, in_time
 from aspen_db._messages import DeadLetter, MessageBase, QueueCounts, encode_body
-from aspen_db._scope import warn_if_in_transaction
+from aspen_db._scope import OUTSIDE, RECEIVE_FIRST, warn_if_in_transaction
 from aspen_db._types import Data, Duration, QueueStatus
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Watch
@@ -48,6 +48,7 @@ class Message(MessageBase):
         await wait(self._handle.settle(ack=True, required=True))
 
     async def nack(self, *, delay: Duration | None = None) -> None:
+        warn_if_in_transaction(OUTSIDE)
         if delay is None:
             await wait(self._handle.settle(ack=False, required=True))
         else:
@@ -57,6 +58,7 @@ class Message(MessageBase):
         await wait(self._handle.extend(visibility))
 
     async def __aenter__(self) -> Message:
+        warn_if_in_transaction(RECEIVE_FIRST)
         return self
 
     async def __aexit__(self, error_type: object, *_: object) -> None:
@@ -74,9 +76,11 @@ class Queue:
 
     @acquiring
     async def receive(self, timeout: Duration | None = None) -> Message:
+        warn_if_in_transaction(RECEIVE_FIRST)
         return Message(in_time(await wait(self._handle.receive(timeout)), "a message"))
 
     async def try_receive(self) -> Message | None:
+        warn_if_in_transaction(RECEIVE_FIRST)
         message = await wait(self._handle.receive(0))
         return Message(message) if message else None
 
@@ -91,10 +95,13 @@ class Queue:
         return [DeadLetter(*letter) for letter in await wait(self._handle.dead_letters(limit))]
 
     async def retry(self, id: int) -> bool:
+        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry(id))
 
     async def retry_all(self) -> int:
+        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.retry_all())
 
     async def discard(self, id: int) -> bool:
+        warn_if_in_transaction(OUTSIDE)
         return await wait(self._handle.discard(id))

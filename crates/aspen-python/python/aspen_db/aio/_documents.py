@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Generic
+from weakref import WeakValueDictionary
 
 from aspen_db import _native
 from aspen_db._codec import DocumentCodec, decode_cursor, id_text
@@ -13,6 +15,10 @@ from aspen_db._types import D, Document, Id, Page, as_list, several
 from aspen_db.aio._attempts import transact
 from aspen_db.aio._calls import acquiring, wait
 from aspen_db.aio._streams import Feed, Mapped, Scan
+
+# A transaction's concurrent updates of one document would overwrite each other.
+_updating: WeakValueDictionary[tuple[_native.Transaction, str], asyncio.Lock]
+_updating = WeakValueDictionary()
 
 
 class _DocumentReads(Generic[D]):
@@ -93,6 +99,8 @@ class _Documents(_DocumentReads[D]):
 
 
 class TransactionCollection(_Documents[D]):
+    _tx: _native.Transaction
+
     # Type checkers would lose `D` in these assignments.
     if not TYPE_CHECKING:
         insert = must_await(_Documents.insert)
@@ -109,11 +117,12 @@ class TransactionCollection(_Documents[D]):
         return await self._revise(id, lambda stored: self._codec.patched(stored, patch))
 
     async def _revise(self, id: Id, revise: Callable[[Document], Document]) -> D | None:
-        [stored] = await wait(self._handle.get_many([id_text(id)]))
-        if stored is None:
-            return None
-        revised = revise(stored)
-        await wait(self._handle.put(id_text(id), revised))
+        async with _updating.setdefault((self._tx, id_text(id)), asyncio.Lock()):
+            [stored] = await wait(self._handle.get_many([id_text(id)]))
+            if stored is None:
+                return None
+            revised = revise(stored)
+            await wait(self._handle.put(id_text(id), revised))
         return self._codec.decode(revised)
 
 
@@ -163,4 +172,6 @@ class Collection(_Documents[D]):
         await wait(self._handle.drop_index(name))
 
     def _within(self, tx: _native.Transaction) -> TransactionCollection[D]:
-        return TransactionCollection(self._handle.within(tx), self._codec)
+        view = TransactionCollection(self._handle.within(tx), self._codec)
+        view._tx = tx
+        return view
