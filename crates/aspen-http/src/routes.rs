@@ -75,10 +75,7 @@ impl Route {
         if headers.contains_key(CONTENT_RANGE) {
             return Err(invalid("Content-Range", "not supported; send the whole body"));
         }
-        let mut codings = headers.get_all(CONTENT_ENCODING).iter();
-        if codings
-            .any(|name| !name.is_empty() && !name.as_bytes().eq_ignore_ascii_case(b"identity"))
-        {
+        if headers.get_all(CONTENT_ENCODING).iter().any(|value| names_coding(value.as_bytes())) {
             let advice = "not supported; decode the body, or omit the header to store it as it is";
             return Err(invalid("Content-Encoding", advice));
         }
@@ -90,6 +87,14 @@ impl Route {
     pub(crate) fn is_cancellable(&self) -> bool {
         matches!(self.kind, Kind::Key | Kind::Wait)
     }
+}
+
+/// Returns whether a `Content-Encoding` changes the body. Some clients put a charset there.
+fn names_coding(header: &[u8]) -> bool {
+    let codings = "aes128gcm base64 br bzip2 chunked compress dcb dcz deflate exi gzip lz4 lzma \
+                   snappy xz zlib zstd";
+    let mut words = header.split(|byte| !byte.is_ascii_alphanumeric());
+    words.any(|word| codings.split(' ').any(|name| word.eq_ignore_ascii_case(name.as_bytes())))
 }
 
 macro_rules! routes {

@@ -291,6 +291,7 @@ test("a query binds its parameters, and can name its index", async () => {
 test("headers and positions that cannot be honoured are refused", async () => {
   for (const header of [{ "content-range": "bytes 1-1/2" }, { "content-encoding": "gzip" }])
     await api.fails("400 invalid", "PUT kv/part", "a", header);
+  await api.ok("PUT kv/part", "a", { "content-encoding": "UTF-8" });
   const route = "PATCH collections/patched/documents/a";
   await api.ok("PUT collections/patched");
   await api.ok("PUT collections/patched/documents/a", {});

@@ -34,6 +34,17 @@ async function repeat(route, body, headers = newKey(), ticket = api.ticket) {
   return first;
 }
 
+test("a lease that has ended is not a conflict", async () => {
+  const { lease } = await api.ok("POST leases", { ttl_ms: 600_000 });
+  const [route, headers] = [`PUT kv/leased?lease=${lease}`, newKey()];
+  const first = await api.ok(route, "v", headers);
+  await api.ok(`DELETE leases/${lease}`);
+  assert.deepEqual(await other.ok(route, "v", headers), first);
+  assert.equal((await repeat(route, "v")).status, 404);
+  const put = { put_entry: { table: "totals", key: "leased", value: "v", lease } };
+  await api.fails("404 not_found", "POST commit", commit(put));
+});
+
 test("a commit writes every layer, or none", async () => {
   await api.ok("PUT timeseries/shop");
   await api.ok("POST queues/in", "job");

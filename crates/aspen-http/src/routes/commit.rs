@@ -18,7 +18,7 @@ use crate::call::Call;
 use crate::idempotency::{self, Answer};
 use crate::problem::{Code, Result, invalid};
 use crate::reply::Reply;
-use crate::transaction::{self, Reads, Token, range_of, read_keys, require_current};
+use crate::transaction::{self, LeaseCheck, Reads, Token, range_of, read_keys, require_current};
 
 /// Documents' tokens and writes to layers. Most take a read, one after another.
 const HTTP_COMMIT_LAYER_ITEMS_MAX: usize = 500;
@@ -93,12 +93,14 @@ impl<'a> Commit<'a> {
             read.chain(plain).try_for_each(|range| idempotency.check_range(range))?;
         }
         let near = self.writes.first().map(Write::location).unwrap_or_default();
+        let leases = &LeaseCheck::new(self.writes.iter().filter_map(Write::operation));
         idempotency::run(call, &near, &|tx| {
             Box::pin(async move {
                 require_current(&tx, &call.caller, &self.tokens).await?;
                 for document in &self.documents {
                     document.require_current(&tx).await?;
                 }
+                leases.before_attempt(call.client()).await?;
                 let mut results = Vec::new();
                 for (index, write) in self.writes.iter().enumerate() {
                     let result = write.apply(&tx).await;

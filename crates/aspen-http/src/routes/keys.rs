@@ -15,7 +15,7 @@ use crate::call::Call;
 use crate::idempotency::{self, Answer};
 use crate::problem::{Code, Problem, Result, invalid};
 use crate::reply::Reply;
-use crate::transaction::{Token, apply, range_of};
+use crate::transaction::{LeaseCheck, Token, apply, range_of};
 
 pub(super) async fn get(call: &Call) -> Result<Reply> {
     let is_raw = call.params.flag("raw")?;
@@ -126,6 +126,7 @@ async fn write_once(
 ) -> Result<Reply> {
     let is_delete = matches!(operations, [Operation::Delete { .. }]);
     let read = &range.single_key().filter(|_| is_delete || conditions.iter().any(Option::is_some));
+    let leases = &LeaseCheck::new(operations);
     idempotency::run(call, &range.start, &|tx| {
         Box::pin(async move {
             let mut entry = None;
@@ -137,6 +138,7 @@ async fn write_once(
             if !conditions.iter().flatten().all(|compare| compare.holds(entry.as_ref())) {
                 return Err(precondition_failed());
             }
+            leases.before_attempt(call.client()).await?;
             for operation in operations {
                 apply(&tx, operation).await?;
             }

@@ -97,6 +97,10 @@ impl<'a> Write<'a> {
         if let Self::Plain(operation) = self { Some(operation) } else { None }
     }
 
+    pub(super) fn operation(&self) -> Option<&Operation> {
+        if let Self::Entry(operation) = self { Some(operation) } else { self.plain() }
+    }
+
     /// Returns a key in the shard that this probably writes, or no bytes.
     pub(super) fn location(&self) -> Bytes {
         match self {
