@@ -9,7 +9,8 @@ use std::time::Duration;
 
 #[cfg(not(madsim))]
 use aspen_core::DurationCounts;
-use aspen_core::request::RequestError;
+use aspen_core::request::sql::SqlStatement;
+use aspen_core::request::{Request, RequestError};
 use aspen_core::runtime::Instant;
 use aspen_core::{
     ClientRequest, ClientResponse, DurationHistogram, ErrorKind, LatencyCounts, ReadError,
@@ -117,11 +118,31 @@ impl RequestMetrics {
         began: Instant,
         error: Option<&RequestError>,
     ) {
+        // A statement that has run is counted by `record_statement`, which sees its result.
+        if label == SqlStatement::SPEC.label {
+            if let Some(error) = error {
+                self.record_sql(began, Some(error.kind().into()));
+            }
+            return;
+        }
         let mut kinds = self.encoded.lock();
         let kind = kinds.entry(label).or_default();
         kind.durations[usize::from(error.is_some())].record(began.elapsed());
         if let Some(error) = error {
             kind.errors[ErrorLabel::from(error.kind()) as usize].fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Counts a [`SqlStatement`] as `sql`, like the queries of older clients.
+    pub(crate) fn record_statement(&self, began: Instant, error: Option<&SqlError>) {
+        self.record_sql(began, error.map(ErrorLabel::from));
+    }
+
+    fn record_sql(&self, began: Instant, error: Option<ErrorLabel>) {
+        let kind = RequestLabel::Sql as usize;
+        self.durations[kind][usize::from(error.is_some())].record(began.elapsed());
+        if let Some(error) = error {
+            self.errors[kind][error as usize].fetch_add(1, Relaxed);
         }
     }
 

@@ -11,7 +11,7 @@ use aspen_core::request::sql::{SqlPage, SqlStatement};
 use aspen_core::{
     Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, ReadError,
     ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlQuery, SqlReply,
-    SqlRequest, WriteError,
+    SqlRequest, WriteError, runtime,
 };
 use aspen_layers::Namespace;
 use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
@@ -32,7 +32,12 @@ pub(super) async fn statement(
     let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else {
         return Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into());
     };
+    let (began, _timer) = (runtime::now(), service.slow_log.time_statement(statement.group));
     let page = all_shards.run_statement(&statement).await;
+    // Without a page, the client sends the query again, and that request is counted.
+    if !matches!(page, Ok(None)) {
+        service.core.requests.record_statement(began, page.as_ref().err());
+    }
     if all_shards.is_stopping.load(Ordering::SeqCst) {
         all_shards.sql.end_paused();
     }

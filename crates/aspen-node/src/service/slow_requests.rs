@@ -41,6 +41,12 @@ impl SlowLog {
             requests: requests.len(),
         }
     }
+
+    /// Begins to time a SQL statement.
+    pub(super) fn time_statement(&self, group: Option<GroupId>) -> BatchTimer<'_> {
+        let (timeline, kind) = (Timeline::begin(Span::current()), RequestLabel::Sql.data_name());
+        BatchTimer { log: self, timeline, kind, group, requests: 1 }
+    }
 }
 
 impl BatchTimer<'_> {

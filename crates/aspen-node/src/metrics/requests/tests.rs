@@ -76,3 +76,14 @@ fn each_request_of_a_batch_counts() {
     let count: u64 = metrics.durations().map(|(.., counts)| counts.count()).sum();
     assert_eq!(count, 3);
 }
+
+#[test]
+fn a_statement_counts_once_as_sql() {
+    let (metrics, began) = (RequestMetrics::default(), runtime::now());
+    metrics.record_statement(began, Some(&SqlError::InvalidSql(String::new())));
+    metrics.record_encoded("sql_statement", began, None);
+    metrics.record_encoded("sql_statement", began, Some(&ReadError::Denied(String::new()).into()));
+    let errors: Vec<_> = metrics.errors().filter(|(.., count)| *count > 0).collect();
+    assert_eq!(errors, [("sql", "invalid", 1), ("sql", "denied", 1)]);
+    assert_eq!(metrics.durations().map(|(.., counts)| counts.count()).sum::<u64>(), 2);
+}
