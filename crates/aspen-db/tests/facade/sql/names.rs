@@ -16,12 +16,23 @@ async fn comparing_text_with_a_number_warns() {
         ("1 FROM a JOIN b ON b.zip = a.id", true),
         ("1 FROM a WHERE n = '1'", true),
         ("1 FROM a WHERE id > 1", true),
+        ("1 FROM (SELECT * FROM a) s WHERE s.zip > .5", true),
+        ("1 FROM a WHERE zip > (SELECT avg(zip) FROM a)", true),
+        ("1 FROM a WHERE zip > n + 1", true),
+        ("1 FROM a WHERE zip IN (SELECT DISTINCT n FROM a)", true),
+        ("CASE zip WHEN 1 THEN 2 END FROM a", true),
+        ("1 FROM (SELECT CAST(zip AS INT) AS zip FROM a) s WHERE s.zip > 0", false),
+        ("(SELECT zip FROM a) FROM b WHERE b.zip = 1", false),
         ("1 FROM a WHERE id = 1 AND zip = '01' AND n = 1", false),
         ("1 FROM a WHERE CAST(zip AS INT) > 0 AND 0 + zip = 1 AND zip = 0 || 1", false),
         ("a.zip, 'zip > 1' FROM a, b WHERE b.zip = 1", false),
     ] {
         let found = db.sql(format!("SELECT {query}")).await.unwrap();
         assert_eq!(found.warnings().len(), usize::from(warns), "{query}: {found:?}");
+    }
+    for (list, warnings) in [("[1]", 1), (r#"["01"]"#, 0)] {
+        let query = "SELECT 1 FROM a WHERE zip IN (SELECT value FROM json_each(?))";
+        assert_eq!(db.sql_with(query, [list.into()]).await.unwrap().warnings().len(), warnings);
     }
 }
 
@@ -79,6 +90,14 @@ async fn fields_after_the_sample_become_columns() {
     fails(&db, "SELECT typo FROM t", "no such column").await;
     let narrow = db.sql("SELECT * FROM t UNION SELECT 1, 2").await.unwrap();
     assert!(narrow.warnings()[0].contains("`tax`"));
+    for (query, warnings) in [
+        ("SELECT 1 FROM (SELECT 5 AS tax) WHERE 5 IN (SELECT tax FROM t)", 1),
+        ("SELECT 1 FROM (SELECT 5 AS tax) NATURAL JOIN t", 1),
+        ("SELECT n AS tax FROM t WHERE tax = 2", 1),
+        ("SELECT _value ->> 'tax' AS tax FROM t", 0),
+    ] {
+        assert_eq!(db.sql(query).await.unwrap().warnings().len(), warnings, "{query}");
+    }
 
     let first = statements::page(&db, "SELECT * FROM t", &None).await.unwrap();
     // The second request finds no paused query.

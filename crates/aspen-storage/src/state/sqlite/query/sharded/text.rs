@@ -23,6 +23,10 @@ const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>
 const TEXT_OPERATORS: [&str; 3] = ["->>", "->", "||"];
 const NUMBER_OPERATORS: [&str; 10] = ["+", "-", "*", "/", "%", "&", "|", "~", "<<", ">>"];
 
+/// Common functions that return a number for any argument.
+const NUMBER_FUNCTIONS: [&str; 9] =
+    ["abs", "avg", "count", "julianday", "length", "round", "sum", "total", "unixepoch"];
+
 pub(super) fn type_flags(value: ValueRef<'_>) -> u8 {
     match value {
         ValueRef::Integer(_) | ValueRef::Real(_) => NUMBER,
@@ -72,6 +76,8 @@ pub(super) struct QueryText {
     /// See [`ShardedSql::names_in`].
     pub(super) names: BTreeSet<String>,
     pub(super) comparisons: BTreeSet<SimpleComparison>,
+    /// Whether a subquery or a natural join lets one name belong to several tables.
+    pub(super) shares_names: bool,
 }
 
 impl ShardedSql {
@@ -95,15 +101,35 @@ impl QueryText {
         for (place, token) in tokens.iter().enumerate() {
             is_in_using = token.is(&["USING"]) || is_in_using && !token.is(&[")"]);
             let is_ordering = token.is(&["<", "<=", ">", ">=", "BETWEEN"]);
+            let (before, after) = (&tokens[..place], &tokens[place + 1..]);
+            let is_case =
+                token.is(&["WHEN"]) && matches!(before, [.., word, _] if word.is(&["CASE"]));
             if is_in_using {
                 add(token, token, false);
-            } else if (is_ordering || token.is(&["=", "==", "!=", "<>", "IN", "IS"]))
-                && let Some((left, right)) = operands(&tokens[..place], &tokens[place + 1..])
+            } else if (is_ordering || is_case || token.is(&["=", "==", "!=", "<>", "IN", "IS"]))
+                && let Some((left, right)) = operands(before, after)
             {
                 add(left, right, is_ordering);
             }
         }
-        Self { names: names(&tokens), tokens, comparisons }
+        let scopes = tokens.iter().filter(|token| token.is(&["SELECT", "NATURAL"])).count();
+        Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1 }
+    }
+
+    /// Returns whether the query gives something this name with `AS`.
+    pub(super) fn defines(&self, name: &str) -> bool {
+        self.tokens.windows(2).any(|pair| pair[0].is(&["AS"]) && pair[1].is(&[name]))
+    }
+
+    /// Returns whether the query may refer to a column of this name without naming its table.
+    pub(super) fn uses_unqualified(&self, name: &str) -> bool {
+        (1..self.tokens.len()).any(|place| {
+            let token = &self.tokens[place];
+            matches!(token, SqlToken::Name(_, None))
+                && token.is(&[name, "NATURAL"])
+                && !self.tokens[place - 1].is(&["AS", "FROM", "JOIN"])
+                && !self.tokens.get(place + 1).is_some_and(|next| next.is(&["(", "BY"]))
+        })
     }
 
     pub(super) fn has_star(&self) -> bool {
@@ -143,15 +169,37 @@ fn operands<'a>(
     after: &'a [SqlToken],
 ) -> Option<(&'a SqlToken, &'a SqlToken)> {
     let mut before = before.iter().rev().skip_while(|token| token.is(&["NOT"]));
-    let mut after = after.iter().skip_while(|token| token.is(&["NOT", "(", "SELECT"]));
+    let fillers = ["NOT", "(", "SELECT", "DISTINCT", "FROM", "+", "."];
+    let mut after = after.iter().skip_while(|token| token.is(&fillers));
     let (left, right, following) = (before.next()?, after.next()?, after.next());
     let is_call = following.is_some_and(|token| token.is(&["("]));
-    (left.is_operand(before.next()) && right.is_operand(following) && !is_call)
-        .then_some((left, if right.is(&["-"]) { &NEGATIVE } else { right }))
+    let is_computed = right.is(&["-"])
+        || is_call && right.is(&NUMBER_FUNCTIONS)
+        || following.is_some_and(|token| token.is(&NUMBER_OPERATORS));
+    (left.is_operand(before.next()) && (is_computed || right.is_operand(following) && !is_call))
+        .then_some((left, if is_computed { &COMPUTED_NUMBER } else { right }))
 }
 
-/// Stands for any operand that starts with a minus sign.
-static NEGATIVE: SqlToken = SqlToken::Literal(NUMBER);
+/// Stands for any expression whose result is a number.
+static COMPUTED_NUMBER: SqlToken = SqlToken::Literal(NUMBER);
+
+/// Gives the `value` in `SELECT value FROM json_each(?)` the type of the list's first item.
+fn type_list_items(tokens: &mut [SqlToken], parameter: Option<ValueRef<'_>>) {
+    let Some(ValueRef::Text([b'[', list @ ..])) = parameter else { return };
+    let flags = match list.trim_ascii_start() {
+        [b'0'..=b'9' | b'-', ..] => NUMBER,
+        [b'"', rest @ ..] => {
+            type_flags(ValueRef::Text(rest.split(|byte| *byte == b'"').next().unwrap_or(rest)))
+        }
+        _ => return,
+    };
+    if let [.., item, _, function, _] = tokens
+        && item.is(&["value"])
+        && function.is(&["json_each"])
+    {
+        *item = SqlToken::Literal(flags);
+    }
+}
 
 fn tokenize(mut rest: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
     let (mut tokens, mut last_parameter) = (Vec::new(), 0_usize);
@@ -170,6 +218,7 @@ fn tokenize(mut rest: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
                 let number = text[1..].parse().unwrap_or(last_parameter.saturating_add(1));
                 last_parameter = last_parameter.max(number);
                 let value = parameters.get(number, text).map(value_ref);
+                type_list_items(&mut tokens, value);
                 SqlToken::Parameter(value.map_or(0, type_flags))
             }
             _ if is_word(first) => qualified(text.to_owned(), &mut tokens),

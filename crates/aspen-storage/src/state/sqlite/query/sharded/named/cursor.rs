@@ -200,6 +200,13 @@ unsafe impl VTabCursor for NamedCursor {
     fn next(&mut self) -> rusqlite::Result<()> {
         self.row.get_mut().clear();
         self.entry = self.search.next()?;
+        // If an unlisted field's name resolved to another table, SQLite may read no column here.
+        if self.table.text.shares_names
+            && self.table.rows.is_sampled()
+            && let Some(entry) = &self.entry
+        {
+            *self.row.get_mut() = self.table.try_decode(entry).unwrap_or_default();
+        }
         Ok(())
     }
 

@@ -22,6 +22,8 @@ const TYPE_SAMPLE_ROWS: usize = 20;
 struct ComparedColumn<'a> {
     table: &'a str,
     aliases: BTreeSet<&'a SqlToken>,
+    /// Whether a subquery may return it under its own name.
+    is_passed_on: bool,
     name: String,
     types: u8,
     /// Whether SQLite converts a constant to text before it compares.
@@ -38,13 +40,18 @@ pub(super) fn collect(
         warnings.extend(omitted_field(table, text));
         columns.extend(compared_columns(table, text)?);
     }
-    warnings.extend(text.comparisons.iter().filter_map(|pair| mixed_types(pair, &columns)));
+    let names =
+        tables.iter().map(|table| table.name.as_str()).chain(["kv", "kv_raw", "kv_history"]);
+    let aliases: BTreeSet<_> = names.flat_map(|name| text.aliases(name)).collect();
+    warnings
+        .extend(text.comparisons.iter().filter_map(|pair| mixed_types(pair, &columns, &aliases)));
     Ok(warnings.into_iter().take(SQL_WARNINGS_MAX).collect())
 }
 
 fn omitted_field(table: &OpenTable, text: &QueryText) -> Option<String> {
-    // A column can have the name in another case.
-    let is_missed = |field: &String| text.has_star() || table.has_column(field);
+    // The name may have resolved to a column in another case, to an alias or to an outer table.
+    let is_missed =
+        |field: &String| text.has_star() || table.has_column(field) || text.uses_unqualified(field);
     let field = table.omitted_fields().into_iter().find(is_missed)?;
     Some(format!(
         "some rows of `{}` have fields that are not columns in this query, such as `{field}`; \
@@ -69,6 +76,7 @@ fn compared_columns<'a>(
         columns.push(ComparedColumn {
             table: &table.name,
             aliases: text.aliases(&table.name),
+            is_passed_on: text.shares_names && !text.defines(&name),
             name,
             types: types.load(Ordering::Relaxed),
             has_text_affinity: declared.starts_with("TEXT"),
@@ -88,9 +96,15 @@ fn sample_types(table: &OpenTable) -> Result<(), SqlError> {
 }
 
 /// Warns if the left operand is text and the right one is a number.
-fn mixed_types(pair: &SimpleComparison, columns: &[ComparedColumn<'_>]) -> Option<String> {
+fn mixed_types(
+    pair: &SimpleComparison,
+    columns: &[ComparedColumn<'_>],
+    all_aliases: &BTreeSet<&SqlToken>,
+) -> Option<String> {
     let column = |token: &SqlToken, types: u8| {
-        columns.iter().find(|column| column.types & types != 0 && column.is_named(token))
+        columns
+            .iter()
+            .find(|column| column.types & types != 0 && column.is_named(token, all_aliases))
     };
     let is_constant = |token: &SqlToken, types: u8| match token {
         SqlToken::Literal(found) | SqlToken::Parameter(found) => found & types != 0,
@@ -117,9 +131,13 @@ fn mixed_types(pair: &SimpleComparison, columns: &[ComparedColumn<'_>]) -> Optio
 }
 
 impl ComparedColumn<'_> {
-    fn is_named(&self, token: &SqlToken) -> bool {
+    /// A qualifier that is no alias of any table is taken for a subquery.
+    fn is_named(&self, token: &SqlToken, all_aliases: &BTreeSet<&SqlToken>) -> bool {
         let SqlToken::Name(name, qualifier) = token else { return false };
-        let is_alias = |word: &str| self.aliases.iter().any(|alias| alias.is(&[word]));
+        let is_alias = |word: &str| {
+            self.aliases.iter().any(|alias| alias.is(&[word]))
+                || self.is_passed_on && !all_aliases.iter().any(|alias| alias.is(&[word]))
+        };
         name.eq_ignore_ascii_case(&self.name) && qualifier.as_deref().is_none_or(is_alias)
     }
 }
