@@ -53,6 +53,9 @@ fn lint_and_test(arguments: &PythonArguments) -> Outcome<Verdict> {
         command
     };
     exec::run(&mut tool(&["pip", "install", "--quiet", "-r", "requirements-dev.txt"]))?;
+    if arguments.pytest.iter().any(|word| word == "full") {
+        exec::run(&mut tool(&["pip", "install", "--quiet", "-r", "requirements-full.txt"]))?;
+    }
     exec::run(&mut tool(&["ruff", "format", "--check"]))?;
     exec::run(&mut tool(&["ruff", "check"]))?;
     exec::run(&mut tool(&["mypy"]))?;

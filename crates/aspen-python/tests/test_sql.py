@@ -53,3 +53,14 @@ def test_a_failed_cursor_does_not_look_complete(db):
     for message in ["malformed JSON", "no result"]:
         with pytest.raises(dbapi.Error, match=message):
             cursor.fetchall()
+
+
+@pytest.mark.full
+@pytest.mark.filterwarnings("ignore:pandas only supports")
+def test_pandas_reads_frames_and_chunks(db):
+    pandas, connection = pytest.importorskip("pandas"), dbapi.connect(db)
+    db.table("t")[1] = {"zip": "01", "price": 2.5}
+    frame = pandas.read_sql("SELECT * FROM t WHERE key = :key", connection, params={"key": 1})
+    assert frame.to_dict("records") == [{"key": 1, "zip": "01", "price": 2.5}]
+    chunks = pandas.read_sql(COUNT_TO, connection, params=[10_005], chunksize=6_000)
+    assert [chunk["n"].iloc[-1] for chunk in chunks] == [6_000, 10_005]
