@@ -34,6 +34,8 @@ pub(crate) struct ClientGroup {
     pub(crate) write_breaker: Breaker,
     /// By affinity, because a replica without a leader still answers some reads.
     pub(crate) read_breakers: [Breaker; 2],
+    /// The same for counts and queries.
+    pub(crate) query_breakers: [Breaker; 2],
 }
 
 impl ClientGroup {
@@ -51,6 +53,7 @@ impl ClientGroup {
             keep_alives: admission(options.reads_permitted()),
             write_breaker: Breaker::default(),
             read_breakers: Default::default(),
+            query_breakers: [(); 2].map(|()| Breaker::for_long_requests()),
         }
     }
 }

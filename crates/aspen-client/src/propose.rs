@@ -113,9 +113,17 @@ impl<'a> ProposeCall<'a> {
 
     /// Retries until the group answers, the deadline passes or another attempt cannot help.
     pub(crate) async fn run(mut self) -> Result<ProposalAnswer, WriteError> {
+        let began = runtime::now();
         while let Some(peer) = self.attempts.next().await {
             if let Some(reply) = self.attempt(&peer).await? {
                 return Ok(ProposalAnswer { reply, sent_before: self.sent_before });
+            }
+            if let Err(reason) = self.shard.check_retry(&self.shard.group.write_breaker, began)
+                && !self.sent_before
+                && let AnyRequest::Native(ClientRequest::Propose { command, .. }) = &self.request
+                && !is_clean_up(command)
+            {
+                return Err(self.fail(WriteFailure::Unavailable(reason)));
             }
             if self.is_bulk_load {
                 self.attempts.allow_for_transfer();
@@ -218,6 +226,11 @@ impl<'a> ProposeCall<'a> {
         let applied = if self.sent_before { Applied::Maybe } else { Applied::No };
         WriteError { failure, applied }
     }
+}
+
+/// Returns whether a command finishes, resolves or forgets a transaction. No breaker refuses these.
+pub(crate) fn is_clean_up(command: &Command) -> bool {
+    matches!(command, Command::Commit(step) if step.transaction().is_none())
 }
 
 pub(crate) fn transaction_bytes(command: &Command) -> usize {

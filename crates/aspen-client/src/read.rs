@@ -12,6 +12,7 @@ use aspen_net::{CallError, PeerAddress};
 use crate::ShardClient;
 use crate::admission::Priority;
 use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
+use crate::breaker::Breaker;
 use crate::deadline::Deadline;
 use crate::routes::Affinity;
 
@@ -129,8 +130,9 @@ impl<'a> ReadCall<'a> {
             _ => (&group.reads, "reads"),
         };
         let is_short = matches!(self.attempt, AttemptTimeout::Answer { .. });
-        let breaker = is_short.then_some(&group.read_breakers[self.affinity as usize]);
-        let pass = self.shard.pass(breaker).map_err(ReadError::Unavailable)?;
+        let breakers = if is_short { &group.read_breakers } else { &group.query_breakers };
+        let breaker = &breakers[self.affinity as usize];
+        let pass = self.shard.pass(Some(breaker)).map_err(ReadError::Unavailable)?;
         let permit =
             admission.enter(1, Priority::Normal, self.deadline).await.ok_or_else(|| {
                 let limit = shared.options.reads_in_flight_max;
@@ -138,15 +140,15 @@ impl<'a> ReadCall<'a> {
                     "{limit} {what} are in flight, and too many are waiting"
                 ))
             })?;
-        let response = self.retry().await;
+        let response = self.retry(breaker).await;
         permit.finish();
         pass.end_read(response.as_ref().err());
         response
     }
 
     /// Retries until a node gives a final answer or the deadline passes.
-    async fn retry(&mut self) -> Result<ClientResponse, ReadError> {
-        let shared = &self.shard.shared;
+    async fn retry(&mut self, breaker: &Breaker) -> Result<ClientResponse, ReadError> {
+        let (shared, began) = (&self.shard.shared, runtime::now());
         while let Some(peer) = self.attempts.next().await {
             let timeout = self.attempt_timeout(&peer);
             let progress = self.attempts.progress();
@@ -170,12 +172,14 @@ impl<'a> ReadCall<'a> {
                 self.attempts.allow_for_transfer();
             }
             match result {
-                Ok(response) => match self.check(&peer, response)? {
-                    Some(response) => return Ok(response),
-                    None => continue,
-                },
+                Ok(response) => {
+                    if let Some(response) = self.check(&peer, response)? {
+                        return Ok(response);
+                    }
+                }
                 Err(error) => self.call_failed(&peer, error)?,
             }
+            self.shard.check_retry(breaker, began).map_err(ReadError::Unavailable)?;
         }
         let end = self.attempts.describe_end();
         Err(match self.attempts.was_unavailable() {

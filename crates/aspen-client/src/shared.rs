@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     closed: AtomicBool,
     /// See [`crate::Client::fail_fast_in_outages`].
     pub(crate) fails_fast: AtomicBool,
+    /// See [`crate::Client::shed_stalled_requests`].
+    pub(crate) crowded_until: Mutex<Option<Instant>>,
 }
 
 impl Shared {
@@ -62,6 +64,7 @@ impl Shared {
             options,
             closed: AtomicBool::new(false),
             fails_fast: AtomicBool::new(false),
+            crowded_until: Mutex::default(),
         }
     }
 

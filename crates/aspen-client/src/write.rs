@@ -11,7 +11,7 @@ use crate::ShardClient;
 use crate::admission::{Permit, Priority};
 use crate::deadline::Deadline;
 use crate::group::window_share;
-use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall, transaction_bytes};
+use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall, is_clean_up, transaction_bytes};
 use crate::session::Session;
 
 impl ShardClient {
@@ -40,7 +40,9 @@ impl ShardClient {
         // Loads and the gateway have byte budgets of their own.
         let bytes = if let AnyCommand::Native(it) = &command { transaction_bytes(it) } else { 0 };
         let (priority, mut large) = (priority(&command), None);
-        let breaker = (priority == Priority::Normal).then_some(&self.group.write_breaker);
+        // A decide that waits for a failed shard would keep its locks in the healthy ones.
+        let is_exempt = matches!(&command, AnyCommand::Native(command) if is_clean_up(command));
+        let breaker = (!is_exempt).then_some(&self.group.write_breaker);
         let pass = self.pass(breaker).map_err(WriteFailure::Unavailable);
         let pass = pass.map_err(WriteError::not_applied)?;
         if let Some(share) = window_share(bytes) {
@@ -102,10 +104,12 @@ impl ShardClient {
         if let Some(session) = open.current() {
             return Ok(session);
         }
-        let _opening = deadline
-            .limit(open.opening.lock())
-            .await
-            .map_err(|_| timed_out(deadline.describe(Some("opening a session"))))?;
+        let _opening = deadline.limit(open.opening.lock()).await.map_err(|_| {
+            // Another write has made the attempts.
+            let cause = self.shared.routes.latest_failure().map(|cause| format!("; {cause}"));
+            let failure = format!("opening a session{}", cause.unwrap_or_default());
+            timed_out(deadline.describe(Some(&failure)))
+        })?;
         if let Some(session) = open.current() {
             return Ok(session);
         }

@@ -66,6 +66,9 @@ impl Call {
             Some(snapshot) => Database::new(snapshot.clone()),
             None => caller.database.clone(),
         };
+        if caller.limits.is_crowded() {
+            caller.client.shed_stalled_requests();
+        }
         let memory = caller.limits.memory.take(0)?;
         let (body, permit) = (Mutex::new(body), Some(caller.limits.requests.take(1)?));
         Ok(Self {

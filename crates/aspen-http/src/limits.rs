@@ -85,6 +85,15 @@ impl Limits {
         }
     }
 
+    /// Returns whether requests are about to be refused. Stalled writes cannot always be shed, so
+    /// their limit counts as reached earlier.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let is_nearly_full =
+            |limit: &Limit| limit.free.available_permits() < limit.size as usize / 4;
+        self.queries.levels().any(|limit| limit.free.available_permits() == 0)
+            || self.requests.levels().any(is_nearly_full)
+    }
+
     pub(crate) fn for_ticket(&self) -> Self {
         Self {
             requests: self.requests.share(HTTP_REQUESTS_MAX),
@@ -163,6 +172,17 @@ impl AsRef<[u8]> for HeldBytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ticket_is_crowded_before_its_requests_are_refused() {
+        let limits = Limits::of_server().for_ticket();
+        for (limit, room) in [(&limits.queries, 63), (&limits.requests, 768)] {
+            let mut held = limit.take(room).unwrap();
+            assert!(!limits.is_crowded());
+            held.merge(limit.take(1).unwrap());
+            assert!(limits.is_crowded());
+        }
+    }
 
     #[test]
     fn a_ticket_at_its_limit_leaves_room_for_another() {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::{
-    Applied, ErrorKind, KeyValueStore, ReadError, Rejection, Reply, WriteError, WriteFailure,
-    runtime,
+    Applied, ErrorKind, KeyRange, KeyValueStore, Projection, ReadError, Rejection, Reply,
+    ScanRequest, WriteError, WriteFailure, runtime,
 };
 
 use super::fake::{FakeCluster, address, key, maybe, value};
@@ -244,5 +244,49 @@ async fn a_client_that_fails_fast_keeps_few_requests_waiting_and_recovers() {
     writes.pop().unwrap().await.unwrap().unwrap();
     for write in [(); 20].map(|()| write()) {
         write.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowded_server_sheds_stalled_requests_unless_they_may_have_been_applied() {
+    let unknown = "writes that may have been applied";
+    for kind in ["reads", "counts", "transactions", "writes", unknown] {
+        let applied = if kind == unknown { Applied::Maybe } else { Applied::No };
+        let refusal = WriteError { failure: unavailable(), applied };
+        let (client, cluster) = refused(ClientOptions::default(), refusal).await;
+        cluster.script.lock().down.extend([1, 2, 3].into_iter().filter(|_| kind != unknown));
+        client.fail_fast_in_outages();
+        let start = |()| runtime::spawn(succeeds(client.clone(), kind));
+        let mut requests = Vec::from([(); 20].map(start));
+        for expected in [20, if kind == unknown { 20 } else { 4 }] {
+            runtime::sleep(Duration::from_secs(2)).await;
+            requests.retain(|request| !request.is_finished());
+            assert_eq!(requests.len(), expected, "{kind}");
+            client.shed_stalled_requests();
+        }
+        let refused = runtime::timeout(Duration::from_millis(1), succeeds(client.clone(), kind));
+        assert_eq!(refused.await.ok(), Some(false), "{kind}");
+
+        cluster.script.lock().down.clear();
+        cluster.script.lock().refuse_writes = None;
+        assert!(requests.pop().unwrap().await.unwrap(), "{kind}");
+        for request in [(); 20].map(start) {
+            assert!(request.await.unwrap(), "{kind}");
+        }
+    }
+}
+
+async fn succeeds(client: Client, kind: &'static str) -> bool {
+    match kind {
+        "reads" => client.get(key("k")).await.is_ok(),
+        "counts" => {
+            let all = ScanRequest::new(KeyRange::all());
+            client.scan(ScanRequest { projection: Projection::CountOnly, ..all }).await.is_ok()
+        }
+        "transactions" => {
+            let database = aspen_txn::Database::new(Arc::new(client));
+            database.run(|tx| async move { tx.get(&key("k")).await }).await.is_ok()
+        }
+        _ => client.set(key("k"), value("v")).await.is_ok(),
     }
 }

@@ -12,6 +12,7 @@ const RESTORING: &str = "the shard is being restored";
 const NOT_EMPTY: &str = "the shard is not empty";
 const MARKED_IN: &str = "(marked in ";
 const DISPUTED: &str = "it is disputed";
+const SHED: &str = "so further requests are refused";
 
 /// Rejects a write to a shard that a restore has closed.
 pub fn restoring() -> Rejection {
@@ -42,6 +43,16 @@ pub fn decided_here() -> Rejection {
 /// Recognizes [`decided_here`].
 pub fn is_decided_here(rejection: &Rejection) -> bool {
     *rejection == decided_here()
+}
+
+/// Explains why a client does not let a request wait for a failed group.
+pub fn shed(group: crate::GroupId, silent_s: u64) -> String {
+    format!("{group} has not answered for {silent_s} s, {SHED}")
+}
+
+/// Recognizes an error text that contains [`shed`].
+pub fn is_shed(text: &str) -> bool {
+    text.contains(SHED)
 }
 
 /// Rejects an etcd put that keeps the value or the lease of a missing key.

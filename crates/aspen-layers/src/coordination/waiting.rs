@@ -5,7 +5,7 @@ use std::time::Duration;
 use aspen_core::runtime::{self, Backoff};
 use aspen_core::{
     ErrorKind, KeyRange, KeyValue, ReadError, Revision, ScanPage, ScanRequest, WatchError,
-    WatchFilter, WatchRequest, WatchUpdate,
+    WatchFilter, WatchRequest, WatchUpdate, wording,
 };
 
 use super::CoordinationError;
@@ -18,9 +18,10 @@ const READ_BACKOFF_MS: std::ops::Range<u64> = 10..1_000;
 /// lease gets the error after this time.
 const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether a retry may succeed after this kind of error.
-fn is_transient(kind: ErrorKind) -> bool {
-    matches!(kind, ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable)
+/// Returns whether a retry may succeed, and the store lets the caller wait for that.
+fn is_transient(error: &ReadError) -> bool {
+    matches!(error.kind(), ErrorKind::Retry | ErrorKind::Refresh | ErrorKind::Unavailable)
+        && !wording::is_shed(&error.to_string())
 }
 
 impl Keyspace {
@@ -48,7 +49,7 @@ impl Keyspace {
         loop {
             match read().await {
                 Ok(found) => return Ok(found),
-                Err(error) if is_transient(error.kind()) && runtime::now() < until => {
+                Err(error) if is_transient(&error) && runtime::now() < until => {
                     runtime::sleep(backoff.pause()).await;
                 }
                 Err(error) => return Err(error.into()),
