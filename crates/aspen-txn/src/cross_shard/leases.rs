@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
+use super::lease_home::is_outage;
 use super::lock_waiting_store::LockWaitingStore;
 use super::shards::to_write_error;
 use super::{CrossShardStore, keep_alive};
@@ -244,18 +245,32 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         Ok(found.into_iter().flatten().collect())
     }
 
-    /// The shards to revoke a lease in, besides its home.
-    async fn shards_to_revoke_in(&self, lease: LeaseId) -> Vec<ShardId> {
+    /// Revokes a lease outside its home, and returns how many keys that deleted. A failed shard
+    /// does not delay the deletion in the others.
+    async fn revoke_elsewhere(&self, lease: LeaseId) -> u64 {
         let KnownShards { shards, is_complete } = self.lease_shards.forget(lease);
-        let home = self.home_of(lease);
-        if is_complete {
-            return shards.into_iter().filter(|shard| *shard != home).collect();
+        let mut revoking = Vec::new();
+        for shard in self.other_shards(lease) {
+            let is_known = shards.contains(&shard);
+            if is_known || !is_complete {
+                revoking.push(self.revoke_if_copied(lease, shard, is_known));
+            }
         }
-        match self.statuses_elsewhere(lease, false).await {
-            Ok(statuses) => statuses.into_iter().map(|(shard, _)| shard).collect(),
-            // Those that are not reached ask the home, and let it expire.
-            Err(_) => self.other_shards(lease).collect(),
+        let keys: Vec<u64> =
+            stream::iter(revoking).buffer_unordered(SHARDS_ASKED_MAX).collect().await;
+        keys.into_iter().sum()
+    }
+
+    async fn revoke_if_copied(&self, lease: LeaseId, shard: ShardId, is_known: bool) -> u64 {
+        if !is_known && let Ok(store) = self.leased_shard(shard) {
+            match store.time_to_live(lease, false).await {
+                Ok(None) => return 0,
+                // It asks the home when it returns, and lets its copy expire.
+                Err(error) if is_outage(&error) => return 0,
+                _ => {}
+            }
         }
+        self.revoke_copies(lease, vec![shard]).await
     }
 }
 
@@ -270,7 +285,10 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         }
         match chosen {
             Some(lease) => self.pins_of(self.home_of(lease))?.grant(chosen, ttl_ms).await,
-            None => self.grant_drawn(LeaseId::draw_until(|_| true), ttl_ms).await,
+            None => {
+                let lease = self.draw_lease().await.map_err(to_write_error)?;
+                self.grant_drawn(lease, ttl_ms).await
+            }
         }
     }
 
@@ -317,7 +335,7 @@ impl<S: Participant + ?Sized + 'static> Leases for CrossShardStore<S> {
         if !is_decided {
             return revoked;
         }
-        let keys = self.revoke_copies(lease, self.shards_to_revoke_in(lease).await).await;
+        let keys = self.revoke_elsewhere(lease).await;
         let LeaseRevocation { revision, keys: at_home } = revoked?;
         let revision = if keys == 0 { revision } else { Revision::OF_SEVERAL_SHARDS };
         Ok(LeaseRevocation { revision, keys: at_home + keys })

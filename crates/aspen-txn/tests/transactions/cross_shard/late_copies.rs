@@ -19,6 +19,17 @@ struct SlowShard {
     /// Grants are so slow that the lease ends in this other shard first.
     other: MemoryStore,
     keep_alive_takes: Duration,
+    is_down: bool,
+}
+
+impl SlowShard {
+    async fn reach(&self) -> Result<(), ReadError> {
+        if self.is_down {
+            runtime::sleep(Duration::from_secs(10)).await;
+            return Err(ReadError::Unavailable("no quorum".to_owned()));
+        }
+        Ok(())
+    }
 }
 
 /// Returns two shards, and a key of each. The second takes ten seconds for a keep-alive.
@@ -52,6 +63,21 @@ async fn a_lease_outlives_a_failover_at_the_home_of_another_in_its_batch() {
     let long = whole.grant_for(&slow, 60_000).await.unwrap().lease;
     for _ in 0..2 {
         assert_eq!(whole.keep_alive(vec![long, short]).await.unwrap(), [Some(60_000), Some(1_000)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_shard_is_no_home_and_does_not_keep_the_keys_of_a_revoked_lease() {
+    let shard = |is_down| Arc::new(SlowShard { is_down, ..Default::default() });
+    let whole = CrossShardStore::new([true, false, false].map(shard).to_vec()).unwrap();
+    let (keys, soon) = (super::support::Cluster::new(3).key_in_each(), Duration::from_secs(1));
+    for key in keys[1..].iter().cycle().take(40) {
+        let lease = runtime::timeout(soon, whole.grant(None, 60_000)).await.unwrap().unwrap().lease;
+        assert_ne!(whole.router().shard_for_lease(lease), ShardId::new(0));
+        let put = Operation::Put { key: key.clone(), value: Value::default(), lease: Some(lease) };
+        whole.write(WriteCommand::Batch { operations: vec![put] }).await.unwrap();
+        let _ = runtime::timeout(soon, whole.revoke(lease)).await;
+        assert_eq!(whole.get(key.clone()).await.unwrap(), None);
     }
 }
 
@@ -98,6 +124,7 @@ impl Leases for SlowShard {
         lease: LeaseId,
         with_keys: bool,
     ) -> Result<Option<LeaseStatus>, ReadError> {
+        self.reach().await?;
         self.store.time_to_live(lease, with_keys).await
     }
 
@@ -116,6 +143,7 @@ impl Pins for SlowShard {
 #[async_trait]
 impl KeyValueStore for SlowShard {
     async fn read(&self, request: ReadRequest) -> Result<ReadReply, ReadError> {
+        self.reach().await?;
         self.store.read(request).await
     }
 
