@@ -9,6 +9,7 @@ use aspen_client::sharding::partition;
 use aspen_client::sharding::placement::dominant_shard;
 use aspen_client::txn::Database;
 use aspen_core::{Consistency, Key, KeyRange, KeyValueStore, ScanRequest, ShardId, runtime};
+use aspen_layers::Namespace;
 use aspen_layers::directory::DirectoryLayer;
 use futures_util::future::join_all;
 
@@ -59,7 +60,19 @@ async fn name(database: &Database, key: &Key) -> String {
 }
 
 async fn directory_of(database: &Database, key: &Key) -> Option<String> {
-    let (directories, tx) = (DirectoryLayer::new(), database.begin());
+    // A directory's prefix is its namespace, followed by a tuple-encoded number.
+    let bytes = partition(key.as_bytes());
+    for end in (0..bytes.len()).filter(|at| matches!(bytes[*at], 0x14..=0x1c)) {
+        let namespace = Namespace::new(bytes[..end].to_vec()).ok()?;
+        if let Some(path) = directory_in(database, &namespace, key).await {
+            return Some(path);
+        }
+    }
+    None
+}
+
+async fn directory_in(database: &Database, namespace: &Namespace, key: &Key) -> Option<String> {
+    let (directories, tx) = (DirectoryLayer::in_namespace(namespace), database.begin());
     let mut parents = VecDeque::from([Vec::<String>::new()]);
     while let Some(parent) = parents.pop_front() {
         for child in directories.list(&tx, &parent).await.ok()? {
@@ -133,11 +146,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_partition_is_named_with_its_directory() {
-        let (database, layer) =
-            (Database::new(Arc::new(MemoryStore::new())), DirectoryLayer::new());
-        let created = database.run(async |tx| layer.create(&tx, ["shop", "orders"], b"x").await);
-        let key = Key::new(created.await.unwrap().subspace().prefix().to_vec()).unwrap();
-        assert!(name(&database, &key).await.ends_with("directory \"shop/orders\""));
+        let database = Database::new(Arc::new(MemoryStore::new()));
+        for namespace in ["", "tenant/"] {
+            let layer = DirectoryLayer::in_namespace(&Namespace::new(namespace).unwrap());
+            let create = async |tx| layer.create(&tx, ["shop", "orders"], b"x").await;
+            let created = database.run(create).await.unwrap();
+            let key = Key::new(created.subspace().prefix().to_vec()).unwrap();
+            assert!(name(&database, &key).await.ends_with("directory \"shop/orders\""));
+        }
         assert_eq!(name(&database, &Key::new("logs\0a").unwrap()).await, "\"logs\"");
     }
 

@@ -49,8 +49,8 @@ impl std::str::FromStr for Placement {
             None if text == "global" => Ok(Self::Global),
             None if text == "local" => Ok(Self::default()),
             Some(("local", number)) => match number.parse() {
-                Ok(partitions) => Ok(Self::Local { partitions }),
-                Err(_) => Err(format!("{number:?} is not a valid number of partitions")),
+                Ok(partitions @ 1..) => Ok(Self::Local { partitions }),
+                _ => Err(format!("{number:?} is not a valid number of partitions")),
             },
             _ => Err("expected local, local:N or global".to_owned()),
         }
