@@ -193,11 +193,14 @@ impl SimCluster {
     }
 
     pub(crate) fn client_with(&self, number: u64, options: ClientOptions) -> Client {
+        let channel = ClientChannel::new(self.network.clone(), number);
+        Client::over(channel, self.ticket(), options)
+    }
+
+    pub(crate) fn ticket(&self) -> Ticket {
         let peers = self.living();
         let peers = peers.iter().map(|machine| PeerAddress::from(&record_of(machine.node)));
-        let ticket = Ticket { cluster: self.cluster, peers: peers.collect(), grant: None };
-        let channel = ClientChannel::new(self.network.clone(), number);
-        Client::over(channel, ticket, options)
+        Ticket { cluster: self.cluster, peers: peers.collect(), grant: None }
     }
 
     /// A group's replicas on the running nodes that are in the cluster.

@@ -7,6 +7,7 @@ mod overload;
 mod probe;
 mod shard_down;
 mod sickness;
+mod silent_queues;
 mod slow_links;
 mod trial;
 
@@ -104,7 +105,7 @@ impl Trial {
         let is_healthy = |node| !rules.has_healthy_majority || !sick.contains_key(&node);
         let probing = async {
             sleep(probe_after).await;
-            let client = cluster.client(PROBE_CLIENT);
+            let client = silent_queues::client(cluster, PROBE_CLIENT, &rules.failed);
             let probes = Probe::all(cluster, &client, &rules, is_healthy);
             let probing = try_join_all(probes.iter().map(Probe::run));
             try_join(probing, shard_down::check(cluster, &client, &rules)).await.map(drop)

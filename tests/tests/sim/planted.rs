@@ -125,6 +125,16 @@ fn slow_a_validation_that_waits_for_locks_is_found() {
 }
 
 #[test]
+fn slow_a_validation_that_misses_a_created_and_deleted_key_is_found() {
+    is_found("absent-key-not-tracked", "sharded_phantom", 10);
+}
+
+#[test]
+fn slow_a_decision_below_the_floor_is_found() {
+    is_found("decide-below-floor", "sharded_phantom", 10);
+}
+
+#[test]
 fn slow_a_lease_read_that_is_not_validated_is_found() {
     is_found("lease-read-not-validated", "sharded_phantom", 10);
 }
@@ -224,4 +234,9 @@ fn slow_a_request_that_waits_for_the_meta_leader_is_found() {
 #[test]
 fn slow_a_client_that_waits_for_a_sick_leader_is_found() {
     is_found_in_liveness("client-waits-for-sick-leader", 12);
+}
+
+#[test]
+fn slow_a_turn_that_waits_for_a_failed_shard_is_found() {
+    is_found_in_liveness("turns-wait-for-shard-0", 7);
 }

@@ -210,16 +210,17 @@ impl CommitStep {
         matches!(self, Self::Finish { commit: true, .. })
     }
 
-    /// Returns the transaction and its other participants, if this step decides a transaction that
-    /// its coordinator shard has prepared too. Such a `Decide` lists that shard as a participant
-    /// and has an empty part. It may only follow a [`crate::Participant::validate_now`].
-    pub fn decides_prepared(&self) -> Option<(TransactionId, Vec<ShardId>)> {
+    /// Returns the transaction, its coordinator shard and its other participants, if this step
+    /// decides a transaction that its coordinator shard has prepared too. Such a `Decide` lists
+    /// that shard as a participant and has an empty part. It may only follow a
+    /// [`crate::Participant::validate_now`].
+    pub fn decides_prepared(&self) -> Option<(TransactionId, ShardId, Vec<ShardId>)> {
         let Self::Decide { id, coordinator, participants, transaction, .. } = self else {
             return None;
         };
         let others = participants.iter().copied().filter(|shard| shard != coordinator);
         (participants.contains(coordinator) && *transaction == Transaction::default())
-            .then(|| (*id, others.collect()))
+            .then(|| (*id, *coordinator, others.collect()))
     }
 
     /// The part of the transaction that it carries.

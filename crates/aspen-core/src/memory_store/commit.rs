@@ -183,8 +183,8 @@ impl Contents {
             self.leases.check_open()?;
         }
         step.validate_at(time_ms)?;
-        if let Some((id, participants)) = step.decides_prepared() {
-            return self.decide_prepared(id, participants).map(CommitReply::Resolved);
+        if let Some((id, shard, participants)) = step.decides_prepared() {
+            return self.decide_prepared(id, shard, participants).map(CommitReply::Resolved);
         }
         match step {
             CommitStep::Prepare { id, coordinator, lock_ms, transaction } => {
@@ -279,11 +279,15 @@ impl Contents {
     fn decide_prepared(
         &mut self,
         id: TransactionId,
+        shard: ShardId,
         participants: Vec<ShardId>,
     ) -> Result<Resolution, Rejection> {
         let (coordinator, lock_ms) = match self.transactions.records.get(&id) {
             Some(Record::Committed { .. } | Record::Finished) => {
                 return Ok(self.transactions.resolve(id, false));
+            }
+            Some(Record::Prepared { coordinator, .. }) if *coordinator != shard => {
+                return Err(decided_here());
             }
             Some(Record::Prepared { coordinator, lock_ms, .. })
                 if !self.transactions.is_aborted(id) =>

@@ -70,7 +70,7 @@ pub(super) async fn propose(
 
 fn extended(proposal: &Proposal) -> Option<ExtendedProposal> {
     let Command::Commit(step) = &proposal.command else { return None };
-    let (id, participants) = step.decides_prepared()?;
-    let command = ExtendedCommand::DecidePrepared { id, participants };
+    let (id, coordinator, participants) = step.decides_prepared()?;
+    let command = ExtendedCommand::DecidePrepared { id, coordinator, participants };
     Some(ExtendedProposal { session: proposal.session, command })
 }

@@ -78,7 +78,9 @@ async fn validate_one<S: Participant + ?Sized>(
 /// for that, because it may have been created and deleted again.
 fn since_read(read: &ReadConflict, revision: Option<Revision>) -> Option<ReadConflict> {
     match read {
-        ReadConflict::Key { key, expected } if *expected == Revision::ZERO => {
+        ReadConflict::Key { key, expected }
+            if *expected == Revision::ZERO && !runtime::planted("absent-key-not-tracked") =>
+        {
             Some(ReadConflict::Range { range: KeyRange::single(key), read_revision: revision? })
         }
         _ => Some(read.clone()),

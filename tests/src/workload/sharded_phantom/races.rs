@@ -6,10 +6,10 @@ use std::time::Duration;
 use aspen_client::Client;
 use aspen_core::runtime::{self, sim::buggify_at};
 use aspen_core::{
-    CommitStep, Key, KeyValueStore, Operation, Participant, ReadConflict, Rejection, Revision,
-    Transaction, TransactionId, Validation,
+    CommitReply, CommitStep, Key, KeyValueStore, Operation, Participant, ReadConflict, Rejection,
+    Resolution, Revision, Transaction, TransactionId, Validation,
 };
-use aspen_txn::Database;
+use aspen_txn::{Database, TransactionError};
 use futures_util::future::join;
 
 use crate::check::{Violation, count};
@@ -24,7 +24,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 type RaceResult = Option<bool>;
 
 pub(super) async fn check(client: &Client) -> Result<(), Violation> {
-    let mut waits = 0;
+    let (mut waits, mut misses) = (0, 0);
     buggify_at("lease-read-stale", 1.0);
     for round in 0..ROUNDS {
         let key = |partition: u64, name: &str| {
@@ -39,8 +39,14 @@ pub(super) async fn check(client: &Client) -> Result<(), Violation> {
         if waits == round && locked_read(client, key(0, "locked")).await == Some(false) {
             waits += 1;
         }
+        // A commit may fall back to locks, which make this history legal, but not every time.
+        if misses == round && recreated_key(client, round).await == Some(false) {
+            misses += 1;
+        }
     }
     buggify_at("lease-read-stale", 0.0);
+    judge("an unknown transaction never commits", below_floor(client).await)?;
+    judge("an unlocked key has stayed absent", Some(misses < ROUNDS))?;
     judge("a commit's validation waits for no lock", Some(waits < ROUNDS))
 }
 
@@ -104,4 +110,41 @@ async fn locked_read(client: &Client, key: Key) -> RaceResult {
     let (ordinary, of_commit) = join(ordinary, of_commit).await;
     shard.commit_step(CommitStep::Finish { id, commit: false }).await.ok()?;
     Some(of_commit? < ordinary?)
+}
+
+/// A key that was read as absent, and is not locked, is created and deleted before the commit.
+async fn recreated_key(client: &Client, round: u64) -> RaceResult {
+    let mut keys = (0..64).map(|number| KeySpace::new(format!("races-{round}-{number}")).key("a"));
+    let (absent, router) = (keys.next()?, client.sharded().await.ok()?.router());
+    let shard_of = |key: &Key| router.shard_for_key(key.as_bytes());
+    let written = keys.find(|key| shard_of(key) != shard_of(&absent))?;
+    let tx = database(client).begin();
+    tx.avoid_read_locks();
+    tx.get(&absent).await.ok()?;
+    tx.set(written, text(1)).ok()?;
+    client.set(absent.clone(), text(1)).await.ok()?;
+    client.delete(absent.clone()).await.ok()?;
+    match tx.commit().await {
+        Ok(_) => client.shard_for_key(&absent).await.ok()?.can_validate_now().then_some(false),
+        Err(error) => matches!(error, TransactionError::Conflict(_)).then_some(true),
+    }
+}
+
+/// A prepare reaches the deciding shard after it has told a participant to drop its part.
+async fn below_floor(client: &Client) -> RaceResult {
+    let key = KeySpace::new("races-floor".to_owned()).key("late");
+    let shard = client.shard_for_key(&key).await.ok()?;
+    let (coordinator, lock_ms) = (shard.group().shard_id()?, 3_000);
+    // The floor starts at this time, so no record has to be evicted first.
+    let id = TransactionId { begun_ms: 0, nonce: runtime::random_bytes() };
+    let resolved = shard.commit_step(CommitStep::Resolve { id, abort: true }).await.ok()?;
+    let success = vec![Operation::put(key.clone(), text(1))];
+    let transaction = Transaction { success, ..Transaction::default() };
+    shard.commit_step(CommitStep::Prepare { id, coordinator, lock_ms, transaction }).await.ok()?;
+    let (participants, transaction) = (vec![coordinator], Transaction::default());
+    let decide = CommitStep::Decide { id, coordinator, participants, lock_ms, transaction };
+    let _ = shard.commit_step(decide).await;
+    shard.commit_step(CommitStep::Finish { id, commit: false }).await.ok()?;
+    let is_absent = client.get(key).await.ok()?.is_none();
+    matches!(resolved, CommitReply::Resolved(Resolution::Unknown)).then_some(is_absent)
 }

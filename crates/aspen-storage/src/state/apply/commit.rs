@@ -3,7 +3,7 @@
 use aspen_core::{
     Access, CommitReply, CommitStep, Operation, OperationResult, ReadConflict, Rejection, Reply,
     Resolution, Revision, ShardId, Transaction, TransactionId, TransactionPart, Validation,
-    Versionstamp, wording,
+    Versionstamp, runtime, wording,
 };
 
 use super::transaction::{self, DryRun, Refusal};
@@ -23,9 +23,10 @@ pub(super) fn apply<T: Tables + ?Sized>(
 pub(super) fn decide_prepared<T: Tables + ?Sized>(
     tables: &mut T,
     id: TransactionId,
+    coordinator: ShardId,
     participants: Vec<ShardId>,
 ) -> Result<Reply, StateError> {
-    let committed = commit_prepared(tables, id, participants);
+    let committed = commit_prepared(tables, id, coordinator, participants);
     to_reply(committed.map(|()| CommitReply::Resolved(resolve(tables, id, false))))
 }
 
@@ -142,14 +143,21 @@ fn decide<T: Tables + ?Sized>(
 fn commit_prepared<T: Tables + ?Sized>(
     tables: &mut T,
     id: TransactionId,
+    coordinator: ShardId,
     participants: Vec<ShardId>,
 ) -> Result<(), Refusal> {
     let transactions = &tables.group().transactions;
     let record = match transactions.get(&id) {
         Some(TransactionState::Committed(_) | TransactionState::Finished) => return Ok(()),
+        // Resolvers would ask the other shard, and never clear a record here.
+        Some(TransactionState::Prepared(held)) if held.coordinator != coordinator => {
+            return Err(wording::decided_here().into());
+        }
         // Below the floor, a participant may have been told to abort before the prepare arrived.
-        Some(TransactionState::Prepared(held)) if !transactions.is_aborted(id) => {
-            CommitRecord { coordinator: held.coordinator, lock_ms: held.lock_ms, participants }
+        Some(TransactionState::Prepared(held))
+            if !transactions.is_aborted(id) || runtime::planted("decide-below-floor") =>
+        {
+            CommitRecord { coordinator, lock_ms: held.lock_ms, participants }
         }
         _ => return Err(Rejection::Aborted { floor_ms: transactions.floor_ms_of(id) }.into()),
     };

@@ -44,6 +44,8 @@ pub enum ExtendedCommand {
     DecidePrepared {
         /// The transaction.
         id: TransactionId,
+        /// This shard, which the prepare must have named as the deciding one.
+        coordinator: ShardId,
         /// The other shards that have prepared it.
         participants: Vec<ShardId>,
     },
@@ -145,8 +147,8 @@ pub(super) fn apply<T: Tables + ?Sized>(
             }
             Ok(unchanged(tables))
         }
-        ExtendedCommand::DecidePrepared { id, participants } => {
-            commit::decide_prepared(tables, id, participants)
+        ExtendedCommand::DecidePrepared { id, coordinator, participants } => {
+            commit::decide_prepared(tables, id, coordinator, participants)
         }
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }

@@ -21,10 +21,11 @@ fn decide() -> CommitStep {
 
 /// Applies a step as a leader logs it.
 fn log(tables: &mut MemoryTables, step: CommitStep) -> Reply {
-    let Some((id, participants)) = step.decides_prepared() else {
+    let Some((id, coordinator, participants)) = step.decides_prepared() else {
         return propose(tables, 0, None, Command::Commit(step));
     };
-    extended::apply(tables, ExtendedCommand::DecidePrepared { id, participants }).unwrap()
+    extended::apply(tables, ExtendedCommand::DecidePrepared { id, coordinator, participants })
+        .unwrap()
 }
 
 #[test]
@@ -64,10 +65,22 @@ fn only_a_transaction_above_the_floor_commits() {
 
 #[test]
 fn the_command_is_pinned_and_an_ordinary_decide_keeps_its_meaning() {
-    let command = ExtendedCommand::DecidePrepared { id: ID, participants: vec![OTHER] };
-    assert_eq!(codec::encode(&command).unwrap(), [&[6, 5][..], &[9; 16], &[1, 2]].concat());
+    let command =
+        ExtendedCommand::DecidePrepared { id: ID, coordinator: HERE, participants: vec![OTHER] };
+    assert_eq!(codec::encode(&command).unwrap(), [&[6, 5][..], &[9; 16], &[1, 1, 2]].concat());
     let mut tables = MemoryTables::new();
     log(&mut tables, prepare());
     let reply = propose(&mut tables, 0, None, Command::Commit(decide()));
     assert_eq!(reply, Reply::Rejected(aspen_core::wording::decided_here()));
+}
+
+#[test]
+fn a_participant_does_not_decide() {
+    let (mut tables, model) = (MemoryTables::new(), MemoryStore::new());
+    let transaction = Transaction { success: vec![put("k")], ..Transaction::default() };
+    let prepare = CommitStep::Prepare { id: ID, coordinator: OTHER, lock_ms: 1, transaction };
+    assert_eq!(model.execute_step(&prepare, 0), log(&mut tables, prepare));
+    for reply in [model.execute_step(&decide(), 0), log(&mut tables, decide())] {
+        assert_eq!(reply, Reply::Rejected(aspen_core::wording::decided_here()));
+    }
 }
