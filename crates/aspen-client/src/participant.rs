@@ -6,13 +6,13 @@ use std::time::Duration;
 use aspen_core::access::KeySet;
 use aspen_core::request::RequestError;
 use aspen_core::request::backup::GetConsistentRevisions;
-use aspen_core::request::commit::ValidateNow;
+use aspen_core::request::commit::{RenewLocks, ValidateNow};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
     ClientRequest, ClientResponse, Command, CommitReply, CommitStep, Consistency, ErrorKind,
     KeyRange, KeyValueStore, LoadStep, Participant, PartsReply, PartsRequest, Pins, ReadConflict,
-    ReadError, ReadRequest, Reply, Revision, ShardId, Validation, WriteError, WriteFailure,
-    runtime,
+    ReadError, ReadRequest, Reply, Revision, ShardId, TransactionId, Validation, WriteError,
+    WriteFailure, runtime,
 };
 use async_trait::async_trait;
 
@@ -61,6 +61,10 @@ impl Participant for ShardClient {
             }
             None
         })
+    }
+
+    async fn renew_locks(&self, id: TransactionId) -> bool {
+        self.shared.request(&RenewLocks { group: self.group.id, id }).await.is_ok()
     }
 
     async fn parts(&self, request: PartsRequest) -> Result<PartsReply, ReadError> {

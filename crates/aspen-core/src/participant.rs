@@ -8,7 +8,7 @@ use crate::access::KeySet;
 use crate::{
     CommitReply, CommitStep, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, LoadStep,
     PartsReply, PartsRequest, Pins, ReadConflict, ReadError, Rejection, Revision, ScanPage,
-    ScanRequest, ShardId, Transaction, WriteError, WriteFailure,
+    ScanRequest, ShardId, Transaction, TransactionId, WriteError, WriteFailure,
 };
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,12 @@ pub trait Participant: KeyValueStore {
     /// [`CommitStep::decides_prepared`]. After `None`, the caller must prepare the shard instead.
     async fn validate_now(&self, _reads: Vec<ReadConflict>) -> Option<Validation> {
         None
+    }
+
+    /// Tells the shard's leader that a transaction's coordinator is alive, so that its locks do not
+    /// time out in the next few seconds. This is only a hint. Returns whether the leader took it.
+    async fn renew_locks(&self, _id: TransactionId) -> bool {
+        false
     }
 
     /// Lists the parts of cross-shard transactions that the shard has applied, linearizably. A

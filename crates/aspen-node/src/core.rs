@@ -35,6 +35,7 @@ use crate::registry::etcd::GatewayRecord;
 use crate::registry::freshness::Freshness;
 use crate::resize::ResizeProgress;
 use crate::resize::auto::Notice;
+use crate::service::renewed_locks::RenewedLocks;
 use crate::service::shared_snapshots::SharedSnapshots;
 use crate::service::waiting_snapshots::WaitingSnapshots;
 use crate::upgrade::UpgradeState;
@@ -67,6 +68,7 @@ pub(crate) struct Core {
     pub(crate) registry_changed: Notify,
     pub(crate) proposals: ProposalCounters,
     pub(crate) waiting_snapshots: WaitingSnapshots,
+    pub(crate) renewed_locks: RenewedLocks,
     pub(crate) shared_snapshots: SharedSnapshots,
     pub(crate) contention: Contention,
     pub(crate) watches: Watches,

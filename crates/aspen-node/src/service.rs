@@ -17,6 +17,7 @@ mod named_ticket;
 mod node_reports;
 mod owners;
 mod refusal;
+pub(crate) mod renewed_locks;
 mod replacement;
 mod replication;
 mod requests;
@@ -133,7 +134,8 @@ impl Service {
             };
             match request {
                 ClientRequest::Read { group, request } => batch.read(position, group, request),
-                ClientRequest::Propose { group, session, command } => {
+                ClientRequest::Propose { group, session, mut command } => {
+                    renewed_locks::defer_abort(&self.core, caller, &mut command);
                     batch.propose(position, group, session, command, &self.core);
                 }
                 ClientRequest::Scan { .. }

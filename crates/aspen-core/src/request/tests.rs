@@ -77,6 +77,9 @@ fn commit_requests_are_pinned() {
     let reads = vec![crate::ReadConflict::Key { key, expected }];
     let request = commit::ValidateNow { group: GroupId::from_raw(1), reads };
     pin(&request, &[45, 6, 1, 1, 0, 1, b'k', 7], &Some(crate::Validation::Unchanged), &[1, 0]);
+    let id = crate::TransactionId { begun_ms: 7, nonce: [9; 16] };
+    let bytes = [&[48, 18, 1, 7][..], &id.nonce].concat();
+    pin(&commit::RenewLocks { group: request.group, id }, &bytes, &(), &[]);
 }
 
 #[test]

@@ -161,6 +161,7 @@ impl OpenNode {
             registry_changed: Notify::new(),
             proposals: ProposalCounters::default(),
             waiting_snapshots: Default::default(),
+            renewed_locks: Default::default(),
             shared_snapshots: Default::default(),
             contention: Default::default(),
             watches: Watches::default(),

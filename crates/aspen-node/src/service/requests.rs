@@ -7,7 +7,7 @@ use aspen_core::request::access::{
 use aspen_core::request::backup::{
     GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls, GetRestoringGroups,
 };
-use aspen_core::request::commit::ValidateNow;
+use aspen_core::request::commit::{RenewLocks, ValidateNow};
 use aspen_core::request::contention::{EndClaim, GetContendedKeys, ProtectReads, TakeTurn};
 use aspen_core::request::credentials::{
     GetCredentials, GetCredentialsRevision, RestoreCredentials,
@@ -114,6 +114,7 @@ handlers! {
     DefragmentEtcd => super::data::defragment_etcd,
     TakeSnapshot => super::shared_snapshots::take,
     ValidateNow => super::unlogged_reads::validate_now,
+    RenewLocks => super::renewed_locks::renew,
 }
 
 fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {

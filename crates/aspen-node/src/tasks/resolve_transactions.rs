@@ -21,6 +21,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// How long a transaction may keep an expired lease from ending, whatever its `lock_ms`.
 const BLOCKS_EXPIRY_MAX: Duration = CHECK_EVERY;
 
+/// How long renewals may keep a transaction: enough for the largest one at 2 Mbit/s.
+const RENEWED_TIME_MAX: Duration = Duration::from_secs(5 * 60);
+
 /// How long resolving may take before the next check: a shard that does not answer must not delay
 /// the transactions of others.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,6 +49,7 @@ pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     let mut seen = HeldSince::default();
     loop {
         let _ = runtime::timeout(CHECK_EVERY, core.waiting_snapshots.overdue.notified()).await;
+        core.renewed_locks.drop_expired();
         let Some(topology) = core.topology() else { continue };
         let overdue = seen.overdue(held(&core, &topology).await, runtime::now());
         if overdue.is_empty() {
@@ -82,6 +86,8 @@ async fn held(core: &Core, topology: &Topology) -> Vec<Held> {
                 patience = Duration::ZERO;
             } else if blocking.contains(&lock.holder) {
                 patience = patience.min(BLOCKS_EXPIRY_MAX);
+            } else if topology.shards().len() > 1 && core.renewed_locks.contains(&lock.holder) {
+                patience = RENEWED_TIME_MAX;
             }
             Held { shard: placement.shard, lock, patience: leads.then_some(patience) }
         }));

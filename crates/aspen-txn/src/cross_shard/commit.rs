@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use futures_util::stream::{self, StreamExt};
 
 use super::CommitOptions;
 use super::finisher::Finisher;
+use super::lock_renewal::while_renewing;
 use super::lock_wait::{LockWait, lock_of};
 use super::resolver::{Resolver, unexpected_reply};
 use super::shards::write_error_in;
@@ -24,12 +26,18 @@ use super::unlogged_reads::UnloggedReads;
 use crate::error::has_lost_session;
 
 /// A smaller transaction crosses even a slow link within the default lock timeout.
-const SLOW_COMMIT_BYTES_MIN: usize = 128 * 1024;
+pub(super) const SLOW_COMMIT_BYTES_MIN: usize = 128 * 1024;
 
 /// A transaction's part in each shard, and the deciding shard.
 pub(super) struct Parts {
     pub(super) deciding_shard: ShardId,
     pub(super) parts: BTreeMap<ShardId, Transaction>,
+}
+
+impl Parts {
+    pub(super) fn len_bytes(&self) -> usize {
+        self.parts.values().map(Transaction::len_bytes).sum()
+    }
 }
 
 /// How long a commit keeps trying while it meets locks.
@@ -157,10 +165,11 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         }
     }
 
-    /// Returns a longer lock timeout if a large transaction has outlasted the usual one. The first
-    /// attempt does not ask for it, because a coordinator that dies blocks others for that long.
+    /// Returns a longer lock timeout if a large transaction was aborted despite its renewals, as
+    /// by a snapshot or an older node. The first attempt does not ask for it, because a coordinator
+    /// that dies blocks others for that long.
     async fn lock_ms_for_slow_link(&self, parts: &Parts, took: Duration) -> Option<u64> {
-        let bytes: usize = parts.parts.values().map(Transaction::len_bytes).sum();
+        let bytes = parts.len_bytes();
         if bytes < SLOW_COMMIT_BYTES_MIN || took < Duration::from_millis(self.options.lock_ms) {
             return None;
         }
@@ -181,14 +190,24 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         participants.retain(|shard| locks_all_writes || *shard != parts.deciding_shard);
         let mut locked = participants.clone();
         locked.retain(|shard| !unlogged.is_some_and(|reads| reads.include(*shard)));
-        let results = self.prepare(id, parts, &locked, lock_ms).await?;
-        if let Some(reads) = unlogged
-            && let Err(failure) = reads.validate(&self.resolver).await
-        {
-            self.release(id, locked).await;
-            return Err(failure);
+        if locks_all_writes {
+            participants.clone_from(&locked);
         }
-        self.decide(id, parts, if locks_all_writes { locked } else { participants }, results).await
+        let (results, answer) = {
+            let steps = pin!(async {
+                let results = self.prepare(id, parts, &locked, lock_ms).await?;
+                if let Some(reads) = unlogged
+                    && let Err(failure) = reads.validate(&self.resolver).await
+                {
+                    self.release(id, locked).await;
+                    return Err(failure);
+                }
+                Ok((results, self.decide(id, parts, &participants).await))
+            });
+            while_renewing(&self.resolver, id, parts, steps).await?
+        };
+        // Further renewals would hold off the abort that resolves a lost decide.
+        self.conclude(id, parts.deciding_shard, participants, results, answer).await
     }
 
     fn new_id(&self) -> TransactionId {
@@ -247,20 +266,30 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         &self,
         id: TransactionId,
         parts: &Parts,
-        mut participants: Vec<ShardId>,
-        mut results: Results,
-    ) -> Result<Results, CommitFailure> {
+        participants: &[ShardId],
+    ) -> Result<CommitReply, WriteError> {
         let deciding_shard = parts.deciding_shard;
         let unprepared =
             parts.parts.get(&deciding_shard).filter(|_| !participants.contains(&deciding_shard));
         let step = CommitStep::Decide {
             id,
             coordinator: deciding_shard,
-            participants: participants.clone(),
+            participants: participants.to_vec(),
             lock_ms: self.options.lock_ms,
             transaction: unprepared.cloned().unwrap_or_default(),
         };
-        let answer = async { self.resolver.shard(deciding_shard)?.commit_step(step).await }.await;
+        self.resolver.shard(deciding_shard)?.commit_step(step).await
+    }
+
+    /// Finishes the transaction according to the answer to its decide.
+    async fn conclude(
+        &self,
+        id: TransactionId,
+        deciding_shard: ShardId,
+        mut participants: Vec<ShardId>,
+        mut results: Results,
+        answer: Result<CommitReply, WriteError>,
+    ) -> Result<Results, CommitFailure> {
         let own = match answer {
             Ok(CommitReply::Decided(outcome)) => Some(outcome.results),
             Ok(CommitReply::Resolved(Resolution::Committed { .. })) => None,

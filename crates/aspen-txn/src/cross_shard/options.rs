@@ -11,7 +11,7 @@ pub struct CommitOptions {
     /// The time in milliseconds after which a request that is waiting for a transaction's locks may
     /// abort that transaction, at most [`LOCK_MS_MAX`]. A longer time lets slow shards respond; a
     /// shorter one reduces the wait after a coordinator fails. A transaction that locks a key whose
-    /// lease has expired may be aborted sooner.
+    /// lease has expired may be aborted sooner. A large one renews its locks while it commits.
     pub lock_ms: u64,
     /// How long a call waits for locks to be released, or for an unknown outcome to be determined,
     /// in milliseconds, at most [`COMMIT_WAIT_MS_MAX`].

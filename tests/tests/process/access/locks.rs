@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use aspen_client::Client;
 use aspen_core::{
     ClientRequest, Command, CommitReply, CommitStep, ControlRequest, Key, KeyValueStore, NodeId,
     Operation, Participant, ShardId, TransactionId, Value, runtime,
@@ -103,4 +104,41 @@ async fn process_abandoned_transactions_are_resolved_after_a_resize() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn process_renewed_locks_last_until_the_coordinator_dies_or_an_outsider_needs_them() {
+    let (cluster, scoped) = start().await;
+    let (owner, outsider) = (Client::connect(scoped.trim()).await.unwrap(), cluster.client().await);
+    let coordinator = ShardId::new(1);
+    let shard = owner.shard(SHARD).await.unwrap();
+    let deciding = owner.shard(coordinator).await.unwrap();
+    let [dead, alive, unwanted] = [(); 3].map(|()| prepare(1).0);
+    let mut keys = Vec::new();
+    for id in [unwanted, alive, dead] {
+        assert!(shard.renew_locks(id).await);
+        let transaction = unconditional(put_new_key());
+        let Operation::Put { key, .. } = &transaction.success[0] else { unreachable!() };
+        keys.push(key.clone());
+        let step = CommitStep::Prepare { id, coordinator, lock_ms: 1, transaction };
+        shard.commit_step(step).await.unwrap();
+    }
+    let renewing = async {
+        while shard.renew_locks(alive).await && shard.renew_locks(unwanted).await {
+            runtime::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let checks = async {
+        assert_eq!(outsider.get(keys[0].clone()).await.unwrap(), None);
+        // A read from a single shard leaves the lock to the leader.
+        while shard.get(keys[2].clone()).await.is_err() {
+            runtime::sleep(Duration::from_millis(50)).await;
+        }
+        deciding.commit_step(CommitStep::Resolve { id: alive, abort: true }).await.unwrap()
+    };
+    let reply = tokio::select! {
+        () = renewing => panic!("a renewal was refused"),
+        reply = runtime::timeout(PATIENCE, checks) => reply.unwrap(),
+    };
+    assert_eq!(reply, CommitReply::Resolved(aspen_core::Resolution::Undecided));
 }

@@ -27,6 +27,7 @@ pub(crate) struct MeteredShard {
 pub(crate) struct Meter {
     pub(crate) proposals: u32,
     pub(crate) turns: u32,
+    pub(crate) renewals: u32,
     /// Lease reads see the empty store, as on a leader that was deposed long ago.
     pub(crate) has_stale_lease: bool,
     pub(crate) is_old_release: bool,
@@ -128,6 +129,12 @@ impl Participant for MeteredShard {
     async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError> {
         self.reach(Consistency::Linearizable).await;
         self.store.validate(reads).await
+    }
+
+    async fn renew_locks(&self, _: TransactionId) -> bool {
+        let mut meter = self.meter.lock();
+        meter.renewals += 1;
+        !meter.is_old_release
     }
 
     fn can_validate_now(&self) -> bool {
