@@ -10,6 +10,7 @@ pub(crate) mod frame;
 pub(crate) mod paths;
 pub(crate) mod receive_window;
 pub(crate) mod registry;
+pub(crate) mod relay_certificate;
 mod relay_dns;
 pub(crate) mod resolver;
 pub(crate) mod rpc;

@@ -97,7 +97,8 @@ async fn process_a_relay_may_have_a_certificate_of_a_private_ca() {
     let ticket = only_through_relay(&eventually(|| read(&dir.path().join("1/ticket")))).to_string();
     let set = || shell::aspen(&ticket, "kv set relayed yes --timeout 3s");
     eventually(|| output(set().env("SSL_CERT_FILE", &ca_file)));
-    assert!(output(&mut set()).is_err(), "an unknown authority was trusted");
+    let refusal = || output(&mut set()).expect_err("an unknown authority was trusted");
+    eventually(|| shell::with("its certificate is not trusted", refusal()));
     let _distrustful = Daemon::node(Command::new(program("aspen-node")), dir.path(), 2, &flags);
     eventually(|| shell::with("cannot connect to the relay", read(&dir.path().join("2.log"))?));
 }

@@ -15,7 +15,7 @@ impl Routes {
         let failures = &mut self.table.lock().failures;
         failures.retain(|_, (at, _)| at.elapsed() < FAILURE_LIFETIME);
         // A timeout says less than any earlier failure.
-        if *error != CallError::Timeout || !failures.contains_key(&peer) {
+        if !error.is_timeout() || !failures.contains_key(&peer) {
             failures.insert(peer, (runtime::now(), error.clone()));
         }
     }
@@ -26,6 +26,14 @@ impl Routes {
         let endpoint = table.endpoint_of(node)?;
         let ((at, error), peer) = table.failures.get(&endpoint).zip(table.peers.get(&endpoint))?;
         (at.elapsed() < FAILURE_LIFETIME).then(|| describe(Some(node), &peer.address, error))
+    }
+
+    /// Describes the most recent call to any node that failed.
+    pub(crate) fn latest_failure(&self) -> Option<String> {
+        let table = self.table.lock();
+        let (endpoint, (at, error)) = table.failures.iter().max_by_key(|(_, (at, _))| *at)?;
+        let peer = table.peers.get(endpoint)?;
+        (at.elapsed() < FAILURE_LIFETIME).then(|| describe(peer.node, &peer.address, error))
     }
 
     /// Describes a failed call, with the node and its addresses.

@@ -203,10 +203,7 @@ impl Batcher {
     ) -> Result<R::Response, CallError> {
         let room = within(timeout.deadline, self.unbatched.acquire()).await;
         let Some(Ok(_permit)) = room else { return Err(not_sent()) };
-        let connection = match within(timeout.deadline, self.slot.connection()).await {
-            None => return Err(not_sent()),
-            Some(connection) => connection?,
-        };
+        let connection = self.slot.connection_by(timeout.deadline).await?;
         let mut response = None;
         let (batch, progress) =
             ((vec![request], bytes), timeout.progress.clone().unwrap_or_default());

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::CallError;
 use crate::client::batch::{BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, BATCHES_IN_FLIGHT_MAX};
-use crate::client::exchange::{Batched, exchange, not_sent, too_few_responses};
+use crate::client::exchange::{Batched, exchange, too_few_responses};
 use crate::client::group_queues::GroupQueues;
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::send_queue::SendQueue;
@@ -39,6 +39,9 @@ const NEAR_BATCH_INTERVAL: Duration = Duration::from_millis(8);
 
 /// No paced batch is sent while those in flight hold this many bytes.
 const PACED_WINDOW_BYTES: usize = 4 * BATCH_BYTES_MAX;
+
+/// How long a call that times out without a connection waits for its batch to say why.
+const DIAL_ERROR_WAIT: Duration = Duration::from_millis(10);
 
 /// Requests that may share batches.
 pub(crate) struct BatchLane<R: Batched> {
@@ -180,14 +183,18 @@ impl<R: Batched> BatchLane<R> {
         let room = self.queue.lock().waiting.room(group);
         let room = within(timeout.deadline, room.acquire_owned()).await;
         let Some(Ok(room)) = room else { return Err(CallError::queue_timeout()) };
-        let (reply, answer) = oneshot::channel();
+        let (reply, mut answer) = oneshot::channel();
         let waiter = Waiter { group, timeout: timeout.clone(), reply, _room: room };
         let id = self.enqueue(request, bytes, waiter);
-        match timeout.limit(answer).await {
+        match timeout.limit(&mut answer).await {
             Some(Ok(result)) => result,
             Some(Err(_)) => Err(CallError::Lost("the endpoint is closing".to_owned())),
             None if self.cancel(group, id) => Err(CallError::queue_timeout()),
-            None => Err(CallError::Timeout),
+            None if self.slot.is_up() => Err(CallError::Timeout),
+            None => {
+                let late = runtime::timeout(DIAL_ERROR_WAIT, answer).await;
+                late.ok().and_then(Result::ok).unwrap_or(Err(CallError::Timeout))
+            }
         }
     }
 
@@ -290,10 +297,9 @@ impl<R: Batched> BatchLane<R> {
         let latest = waiters.iter().flatten().map(|waiter| waiter.timeout.deadline).max();
         let Some(deadline) = latest else { return };
         let (began, waiters, progress) = (runtime::now(), Mutex::new(waiters), Progress::default());
-        let failure = match within(deadline, self.slot.connection()).await {
-            None => Some(not_sent()),
-            Some(Err(error)) => Some(error.into()),
-            Some(Ok(connection)) => {
+        let failure = match self.slot.connection_by(deadline).await {
+            Err(error) => Some(error.into()),
+            Ok(connection) => {
                 let deliver = |position: usize, response| {
                     if let Some(waiter) = waiters.lock().get_mut(position).and_then(Option::take) {
                         self.answer(waiter, Ok(response));

@@ -17,6 +17,7 @@ use crate::connection::dial::{DialError, Dialer, relay_of};
 use crate::connection::endpoint;
 use crate::connection::paths::{AdvertisedFirst, PeerPath};
 use crate::connection::registry::Connections;
+use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::resolver::Resolver;
 use crate::connection::slot::ConnectionSlot;
 use crate::protocol::Protocol;
@@ -44,13 +45,15 @@ impl ClientNet {
         let secret = options.secret.clone().unwrap_or_else(SecretKey::generate);
         let ClientNetOptions { reach, timings, .. } = &options;
         let (paths, relay) = (Arc::<AdvertisedFirst>::default(), endpoint::relay_url(reach)?);
+        let (peers, certificate) = (&ticket.peers, RelayCertificate::default());
         let (endpoint, standby) =
-            endpoint::bind_client(secret, &ticket.peers, reach, timings, Arc::clone(&paths))
+            endpoint::bind_client(secret, peers, reach, timings, Arc::clone(&paths), &certificate)
                 .await?;
         let connections = Arc::<Connections>::default();
         let dialer = Arc::new(Dialer {
             endpoint: endpoint.clone(),
             standby,
+            certificate,
             paths,
             overrides_relays: relay.is_some()
                 && ticket.peers.iter().all(|peer| relay_of(peer) != relay),

@@ -23,6 +23,7 @@ use crate::connection::close::{CloseCode, close_cause};
 use crate::connection::deadline::{deadline_after, within};
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::registry::Connections;
+use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::resolver::Resolver;
 use crate::connection::standby::Standby;
 use crate::protocol::Protocol;
@@ -42,6 +43,7 @@ pub(crate) struct Dialer {
     pub(crate) standby: Standby,
     pub(crate) paths: Arc<AdvertisedFirst>,
     pub(crate) relay: Option<RelayUrl>,
+    pub(crate) certificate: RelayCertificate,
     /// Whether peers are first tried at `relay` instead of the relays that they name.
     pub(crate) overrides_relays: bool,
     pub(crate) config: QuicTransportConfig,
@@ -271,10 +273,13 @@ impl Dialer {
 
     /// Describes a peer that is silent, with the likeliest cause.
     pub(crate) fn timed_out(&self, peer: &PeerAddress) -> DialError {
+        self.silent(peer, &format!("within {} ms", self.timings.connect_timeout_ms))
+    }
+
+    pub(crate) fn silent(&self, peer: &PeerAddress, period: &str) -> DialError {
         let cause = self.unresolved(peer).or_else(|| self.relay_outage());
         let cause = cause.as_deref().unwrap_or("the node is down or has moved, or UDP is blocked");
-        let (timeout_ms, tried) = (self.timings.connect_timeout_ms, self.tried(peer));
-        DialError::Unreachable(format!("no answer within {timeout_ms} ms at {tried} ({cause})"))
+        DialError::Unreachable(format!("no answer {period} at {} ({cause})", self.tried(peer)))
     }
 
     fn tried(&self, peer: &PeerAddress) -> String {
@@ -295,7 +300,8 @@ impl Dialer {
         let relay = self.relay.as_ref().filter(|_| self.standby.online().is_none())?;
         let status = self.endpoint.home_relay_status().get();
         let is_down = !status.iter().any(|status| status.is_connected());
-        is_down.then(|| format!("no UDP path, and no connection to the relay {relay}"))
+        let why = self.certificate.rejection().map(|why| format!(": {why}")).unwrap_or_default();
+        is_down.then(|| format!("no UDP path, and no connection to the relay {relay}{why}"))
     }
 }
 

@@ -18,6 +18,7 @@ use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::{
     UNAUTHENTICATED_STREAMS_MAX, UNAUTHENTICATED_WINDOW_BYTES,
 };
+use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::relay_dns;
 use crate::connection::standby::Standby;
 use crate::options::{bind_address, invalid};
@@ -127,6 +128,7 @@ pub(crate) async fn bind_client(
     reach: &Reach,
     timings: &NetTimings,
     paths: Arc<AdvertisedFirst>,
+    certificate: &RelayCertificate,
 ) -> Result<(Endpoint, Standby), BindError> {
     let (listen, also) = match reach {
         Reach::Loopback => (Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST),
@@ -134,7 +136,8 @@ pub(crate) async fn bind_client(
     };
     let (listen, also) = (SocketAddr::from((listen, 0)), SocketAddr::from((also, 0)));
     let new_builder = {
-        let (roots, reach, timings) = (trusted_roots(reach).await, reach.clone(), timings.clone());
+        let roots = certificate.observe(trusted_roots(reach).await, relay_url(reach)?);
+        let (reach, timings) = (reach.clone(), timings.clone());
         move || builder(&secret, listen, &reach, &timings, &roots, Arc::clone(&paths))
     };
     let mut builder = new_builder()?;
@@ -194,6 +197,7 @@ pub(crate) async fn close(endpoint: &Endpoint) {
 pub(crate) async fn watch_relay(
     endpoint: Endpoint,
     relay: RelayUrl,
+    certificate: RelayCertificate,
     mut stop: watch::Receiver<()>,
 ) {
     let mut is_logged = false;
@@ -206,6 +210,7 @@ pub(crate) async fn watch_relay(
         if is_down && !is_logged {
             let error =
                 relays.iter().find_map(|status| Some(format!("{:#}", status.last_error()?)));
+            let error = certificate.rejection().or(error);
             tracing::warn!(
                 %relay, error,
                 "cannot connect to the relay; check its URL, and that its certificate's CA is in \
@@ -308,7 +313,7 @@ fn transport_config(
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
         .send_window(SEND_WINDOW_BYTES)
-        .congestion_controller_factory(Arc::new(CooperativeCubicFactory))
+        .congestion_controller_factory(Arc::new(CooperativeCubicFactory::default()))
         .max_concurrent_uni_streams(VarInt::from_u32(0));
     let config = match side {
         Side::Dials => config.max_concurrent_bidi_streams(VarInt::from_u32(STREAMS_MAX)),

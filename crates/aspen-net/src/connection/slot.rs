@@ -69,6 +69,14 @@ impl ConnectionSlot {
         })
     }
 
+    /// Like [`Self::connection`], but waits no longer than a caller's deadline.
+    pub(crate) async fn connection_by(self: &Arc<Self>, deadline: Instant) -> DialResult {
+        within(deadline, self.connection()).await.unwrap_or_else(|| {
+            let silent = |peer| self.dialer.silent(&peer, "before the deadline");
+            Err(self.peer().map_or_else(DialError::closed, silent))
+        })
+    }
+
     /// Returns the peer's addresses, unless the slot is closed.
     fn peer(&self) -> Option<PeerAddress> {
         let state = self.state.lock();

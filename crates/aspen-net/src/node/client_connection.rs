@@ -30,7 +30,7 @@ const RESPONSE_BYTES_TARGET: usize = 128 * 1024;
 
 const _: () = assert!(RESPONSE_BYTES_TARGET < MESSAGE_BYTES_MAX);
 
-/// The size from which a client can stop the responses to its queries, and for how long.
+/// The size from which a client can stop its responses, and for how long.
 const STOPPABLE_BYTES_MIN: usize = 64 * 1024;
 const STOPPABLE_TIME: Duration = Duration::from_secs(30);
 
@@ -99,9 +99,7 @@ impl ClientConnection {
             () = tx.closed(), if only_queries => return,
         };
         let bytes = send_responses(&tx, responses, encoded_within_limit).await;
-        if only_queries {
-            keep_stoppable(&tx, bytes).await;
-        }
+        keep_stoppable(&tx, bytes).await;
     }
 
     async fn handle_encoded(&self, request: EncodedRequest) -> EncodedResponse {
@@ -134,9 +132,7 @@ impl ClientConnection {
             () = tx.closed(), if only_queries => return,
         };
         let bytes = send_responses(&tx, responses, within_limit).await;
-        if only_queries {
-            keep_stoppable(&tx, bytes).await;
-        }
+        keep_stoppable(&tx, bytes).await;
     }
 
     async fn answer_mixed(
@@ -216,9 +212,7 @@ async fn send_parts<R: RpcMessage>(
             let Some(responses) = responses else { break };
             bytes += send_responses(tx, responses, within_limit).await;
         }
-        if ends_with_caller {
-            keep_stoppable(tx, bytes).await;
-        }
+        keep_stoppable(tx, bytes).await;
         Ok(())
     };
     let _ = try_join(running, sending).await;
@@ -312,7 +306,7 @@ mod tests {
             let (tx, mut rx) = mpsc::channel(1);
             let parts = FuturesUnordered::new();
             parts.push(ready(vec![Numbered { number: 0, content: bytes }]));
-            let mut sending = pin!(send_parts(&tx, parts, true, |bytes| (bytes, bytes)));
+            let mut sending = pin!(send_parts(&tx, parts, false, |bytes| (bytes, bytes)));
             let is_held = runtime::timeout(STOPPABLE_TIME / 3, &mut sending).await.is_err();
             assert_eq!(is_held, bytes == STOPPABLE_BYTES_MIN);
             assert!(matches!(rx.recv().await, Ok(Some(_))));

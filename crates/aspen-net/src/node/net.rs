@@ -31,6 +31,7 @@ use crate::connection::endpoint;
 use crate::connection::paths::AdvertisedFirst;
 use crate::connection::receive_window::WindowBudget;
 use crate::connection::registry::Connections;
+use crate::connection::relay_certificate::RelayCertificate;
 use crate::connection::resolver::Resolver;
 use crate::connection::standby::Standby;
 use crate::node::peer_transport::PeerTransport;
@@ -88,10 +89,13 @@ impl NodeNet {
         {
             options.listen.set_ip(Ipv6Addr::UNSPECIFIED.into());
         }
-        let (endpoint, standby) = open_endpoint(&options, &members, &connections, &paths).await?;
+        let certificate = RelayCertificate::default();
+        let (endpoint, standby) =
+            open_endpoint(&options, &members, &connections, &paths, &certificate).await?;
         let dialer = Arc::new(Dialer {
             endpoint: endpoint.clone(),
             standby,
+            certificate,
             paths,
             relay: endpoint::relay_url(&options.reach)?,
             overrides_relays: false,
@@ -259,6 +263,7 @@ impl NodeNet {
             runtime::spawn(endpoint::watch_relay(
                 self.endpoint.clone(),
                 relay,
+                self.dialer.certificate.clone(),
                 self.alive.subscribe(),
             ));
         }
@@ -405,9 +410,11 @@ async fn open_endpoint(
     members: &Arc<Members>,
     connections: &Arc<Connections>,
     paths: &Arc<AdvertisedFirst>,
+    certificate: &RelayCertificate,
 ) -> Result<(Endpoint, Standby), BindError> {
     let NodeNetOptions { secret, listen, reach, timings, .. } = options.clone();
     let (roots, relay) = (endpoint::trusted_roots(&reach).await, endpoint::relay_url(&reach)?);
+    let roots = certificate.observe(roots, relay.clone());
     let gate =
         MembershipGate { members: Arc::clone(members), connections: Arc::clone(connections) };
     let paths = Arc::clone(paths);

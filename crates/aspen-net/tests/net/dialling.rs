@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::runtime;
+use aspen_core::{ClientRequest, ControlRequest, runtime};
 use aspen_net::{NetTimings, NodeNetOptions, PeerAddress};
 use tokio::net::UdpSocket;
 
@@ -69,6 +69,9 @@ async fn silence_names_the_address_and_the_tickets_address_is_tried_too() {
     let client = default_client(&node, Vec::new()).await;
     let error = client.call(&wrong, read("k"), PATIENCE).await.unwrap_err().to_string();
     assert!(error.contains(&wrong.texts()[0]) && error.contains("UDP"), "{error}");
+    let unbatched = ClientRequest::Control(ControlRequest::NodeReports);
+    let error = client.call(&wrong, unbatched, Duration::from_millis(10)).await.unwrap_err();
+    assert!(error.to_string().contains("UDP"), "cut short by its deadline: {error}");
     let client = default_client(&node, node.net.bound_addresses()).await;
     until_ok(|| client.call(&wrong, read("k"), PATIENCE)).await;
 }
