@@ -17,6 +17,10 @@ use crate::state::sqlite::checksums::wal;
 /// Fewer in unit tests and simulated nodes, which write little.
 pub(crate) const CHECKPOINT_PAGES: usize = if cfg!(any(test, madsim)) { 64 } else { 32_000 };
 
+/// A checkpoint is also due after this many full memtables. The writes that arrive while it runs
+/// must fit into memory, so small memtables need short checkpoints.
+const CHECKPOINT_MEMTABLES: f64 = 2.0;
+
 /// The pages that the write-ahead log of a quiet group may keep: 8 MB.
 const QUIET_WAL_PAGES: usize = if cfg!(any(test, madsim)) { 32 } else { 2_048 };
 
@@ -37,6 +41,11 @@ const CHECKPOINT_ATTEMPTS_MAX: usize = 200;
 pub(crate) fn wal_pages(writer: &Connection) -> Result<usize, StateError> {
     let pages = writer.query_row("PRAGMA wal_checkpoint(NOOP)", [], |row| row.get::<_, i64>(1));
     Ok(usize::try_from(pages.map_err(from_sql)?).unwrap_or(0))
+}
+
+/// Returns whether a log of `pages`, written by that many `memtables`, needs a checkpoint.
+pub(super) fn is_checkpoint_due(pages: usize, memtables: f64) -> bool {
+    pages >= CHECKPOINT_PAGES || (pages >= QUIET_WAL_PAGES && memtables >= CHECKPOINT_MEMTABLES)
 }
 
 /// Copies the write-ahead log into the database so that it can restart. Returns `false` if a reader

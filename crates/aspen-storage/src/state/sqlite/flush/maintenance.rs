@@ -3,7 +3,7 @@
 use rusqlite::Connection;
 
 use super::checkpoint::{
-    CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN, checkpoint, is_wal_long, restart_wal, wal_pages,
+    HELD_WAL_BYTES_MIN, checkpoint, is_checkpoint_due, is_wal_long, restart_wal, wal_pages,
 };
 use super::throttle::Activity;
 use super::writeback::Writeback;
@@ -72,7 +72,8 @@ impl Maintenance<'_> {
     /// Runs a checkpoint if one is due.
     pub(super) fn keep_wal_short(&self) -> Result<(), StateError> {
         let pages = wal_pages(self.writer)?;
-        if pages >= CHECKPOINT_PAGES {
+        let memtables = self.core.throttle.lock().flushed_memtables;
+        if is_checkpoint_due(pages, memtables) {
             return self.restart_wal(false);
         }
         self.note_wal(pages, false);
@@ -80,7 +81,7 @@ impl Maintenance<'_> {
     }
 
     fn restart_wal(&self, shrinks: bool) -> Result<(), StateError> {
-        self.core.throttle.lock().activity = Activity::Checkpoint;
+        self.core.throttle.lock().note_checkpoint();
         let copy = || checkpoint(self.writer, !self.core.has_long_reader());
         let is_copied = match self.writeback.map_or_else(copy, |writeback| writeback.spread(copy)) {
             // Flushes and compaction may still fit into the log's file, and make room.

@@ -46,6 +46,8 @@ pub(crate) struct Throttle {
     pub(super) weight_max: usize,
     /// The write-ahead log as a share of its limit, while a reader keeps it from restarting.
     pub(super) held_wal: f64,
+    /// The sum of the fills that were flushed since the last checkpoint.
+    pub(super) flushed_memtables: f64,
     pub(crate) delays: WriteDelays,
     frozen_at: Instant,
     frozen_fill: f64,
@@ -60,6 +62,7 @@ impl Throttle {
             activity: Activity::Flush,
             weight_max: WEIGHT_MIN,
             held_wal: 0.0,
+            flushed_memtables: 0.0,
             delays: WriteDelays::default(),
             frozen_at: runtime::now(),
             frozen_fill: 0.0,
@@ -72,7 +75,12 @@ impl Throttle {
         (self.frozen_at, self.frozen_fill) = (now, fill);
     }
 
+    pub(super) fn note_checkpoint(&mut self) {
+        (self.activity, self.flushed_memtables) = (Activity::Checkpoint, 0.0);
+    }
+
     pub(super) fn note_flushed(&mut self, now: Instant) {
+        self.flushed_memtables += self.frozen_fill;
         let took = now.duration_since(self.frozen_at).min(FLUSH_TIME_MAX);
         // A small layer that was quick says nothing about a full one.
         if self.frozen_fill >= FILL_MIN || took > self.flush_time {

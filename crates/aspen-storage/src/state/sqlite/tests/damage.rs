@@ -14,7 +14,7 @@ use super::support::{GROUP, entry, key, open, open_without_checksums, options, p
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::seal;
 use crate::state::{
-    Checksums, SqliteStateMachine, StateError, StateMachine, StateRebuild, check_dir,
+    Checksums, SqliteStateMachine, StateError, StateMachine, StateOptions, StateRebuild, check_dir,
 };
 
 const DATABASE: &str = "state-1.db";
@@ -47,7 +47,10 @@ impl Image {
     /// With `checkpointed`, the database has all pages, and the log has not started again yet.
     async fn new(checkpointed: bool) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let machine = open(dir.path());
+        // Full memtables would cause a checkpoint, and leave little log to damage.
+        let roomy = StateOptions { head_bytes_max: 1 << 20, ..options() };
+        let machine = SqliteStateMachine::open_with(dir.path(), GROUP, roomy, Checksums::On);
+        let machine = machine.unwrap();
         fill(&machine, 200).await;
         // Waits for the maintenance that follows a flush.
         machine.flush().await.unwrap();

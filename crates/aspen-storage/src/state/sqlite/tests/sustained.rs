@@ -11,7 +11,7 @@ use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::{self, FRAME_BYTES};
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::{Checksums, SqliteStateMachine, StateMachine, StateOptions};
+use crate::state::{Checksums, HEAD_BYTES_MIN, SqliteStateMachine, StateMachine, StateOptions};
 
 const KEYS: u32 = 4_000;
 
@@ -62,6 +62,22 @@ async fn the_write_ahead_log_stays_short_while_reads_overlap() {
         longest = overwrite(&machine, 2..400) => assert!(longest < WAL_BYTES_MAX, "{longest}"),
         () = read => {}
     }
+}
+
+#[tokio::test]
+async fn small_memtables_get_short_checkpoints() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..options() };
+    let machine = SqliteStateMachine::open(dir.path(), GROUP, options).unwrap();
+    // Each entry fills a memtable, and writes a few pages.
+    let keys = HEAD_BYTES_MIN as u32 / 200;
+    for index in 1..30 {
+        let puts = (0..keys).map(|number| put(number, "v")).collect();
+        machine.apply(vec![entry(index, vec![transaction(puts)])]).await.unwrap();
+        machine.flush().await.unwrap();
+    }
+    let pages = wal_bytes(&machine) as usize / FRAME_BYTES;
+    assert!(pages < CHECKPOINT_PAGES, "{pages}");
 }
 
 #[tokio::test]
