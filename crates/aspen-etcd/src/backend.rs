@@ -58,6 +58,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Waits until the replica has applied every write that was acknowledged before the call.
     async fn catch_up(&self) -> Result<(), ReadError>;
 
+    /// Returns whether the replica lags so far that a client should read at another gateway.
+    async fn is_outpaced(&self) -> bool {
+        false
+    }
+
     /// Waits until the replica has reached a revision.
     async fn reach(&self, revision: Revision);
 

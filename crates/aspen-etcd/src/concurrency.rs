@@ -53,7 +53,7 @@ impl Gateway {
             ..candidates(&own.name, SortOrder::DESCEND, 2)
         };
         loop {
-            let found = self.range(up_to_own.clone()).await?;
+            let found = self.patient_range(&up_to_own).await?;
             if found.kvs.iter().all(|entry| entry.key != own.key) {
                 return Err(Error::new(Code::Unknown, "mutex: session is expired"));
             }
@@ -123,7 +123,7 @@ impl Gateway {
     async fn next_term(self: Arc<Self>, name: Bytes) -> Result<Messages<LeaderResponse>> {
         let oldest = candidates(&name, SortOrder::ASCEND, 1);
         let (header, kv) = loop {
-            let mut found = self.range(oldest.clone()).await?;
+            let mut found = self.patient_range(&oldest).await?;
             if let Some(kv) = found.kvs.pop() {
                 break (found.header, kv);
             }

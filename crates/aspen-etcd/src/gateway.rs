@@ -15,6 +15,7 @@ use crate::auth::Auth;
 use crate::budget::Budget;
 use crate::error::{Code, Error, Result};
 use crate::kv::CountCache;
+use crate::outpaced::unless_outpaced;
 use crate::proto::{ResponseHeader, signed};
 use crate::watch::Hub;
 use crate::{AutoCompaction, Backend, ReplicaState};
@@ -196,6 +197,11 @@ impl Gateway {
             self.local_state().await
         };
         in_time(catching_up).await
+    }
+
+    /// Like `read_state`, but sends the client to another gateway while this one lags.
+    pub(crate) async fn prompt_state(&self, is_serializable: bool) -> Result<ReplicaState> {
+        unless_outpaced(self.read_state(is_serializable), || self.backend.is_outpaced()).await
     }
 
     /// Waits until members, alarms and users are current, also through a failover.

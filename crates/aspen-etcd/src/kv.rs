@@ -34,9 +34,25 @@ impl Gateway {
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         compile::check_range(&request)?;
         self.check_alarms(false)?;
-        let (mut state, mut attempts) = (self.read_state(request.serializable).await?, 0);
+        let state = self.prompt_state(request.serializable).await?;
+        self.range_from(state, &request).await
+    }
+
+    /// Reads for a lock or an election, which waits for a lagging replica to keep its place.
+    pub(crate) async fn patient_range(&self, request: &RangeRequest) -> Result<RangeResponse> {
+        self.check_alarms(false)?;
+        let state = self.read_state(request.serializable).await?;
+        self.range_from(state, request).await
+    }
+
+    async fn range_from(
+        &self,
+        mut state: ReplicaState,
+        request: &RangeRequest,
+    ) -> Result<RangeResponse> {
+        let mut attempts = 0;
         loop {
-            match View::new(self, state).range(&request).await {
+            match View::new(self, state).range(request).await {
                 Ok(it) => return Ok(RangeResponse { header: self.header(state.revision), ..it }),
                 Err(error) => state = self.retry_at(state, &mut attempts, error).await?,
             }
@@ -72,7 +88,7 @@ impl Gateway {
             return Ok(TxnResponse { header, ..response.map_err(result_lost)? });
         }
         self.check_alarms(false)?;
-        let (mut state, mut attempts) = (self.read_state(is_serializable(&request)).await?, 0);
+        let (mut state, mut attempts) = (self.prompt_state(is_serializable(&request)).await?, 0);
         loop {
             match View::new(self, state).txn(&request).await {
                 Ok(it) => return Ok(TxnResponse { header: self.header(state.revision), ..it }),

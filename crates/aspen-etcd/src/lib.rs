@@ -28,6 +28,7 @@ mod gateway;
 mod kv;
 mod lease;
 mod maintenance;
+mod outpaced;
 #[cfg(all(any(feature = "server", feature = "import"), not(madsim)))]
 mod raw_codec;
 mod watch;

@@ -362,6 +362,11 @@ impl Group {
         self.replica.apply_lag()
     }
 
+    /// Returns whether this is a follower whose log or state is at least `lag` behind.
+    pub fn lags_by(&self, lag: Duration) -> bool {
+        !self.replica.is_leader() && self.replica.read_lag() >= lag
+    }
+
     /// The last committed entry that the leader has reported; this replica may lack it.
     pub fn committed_by_leader(&self) -> Option<LogIndex> {
         let count = self.replica.leader_commit_end.load(Ordering::Relaxed);

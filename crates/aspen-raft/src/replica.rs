@@ -116,6 +116,12 @@ impl Replica {
         self.lag.lock().of_apply(self.applied.end(), runtime::now())
     }
 
+    /// Returns how long this replica has lacked a committed entry, in its log or in its state.
+    pub(crate) fn read_lag(&self) -> Duration {
+        let log_lag = self.lag.lock().of_log(runtime::now());
+        log_lag.max(self.apply_lag())
+    }
+
     /// Returns whether this replica, as a new leader, would keep clients waiting for its backlog.
     pub(crate) fn is_far_behind(&self) -> bool {
         self.apply_lag() >= FAR_BEHIND

@@ -21,7 +21,7 @@ impl Gateway {
             return Err(Error::new(Code::Unimplemented, detail));
         }
         self.check_alarms(false)?;
-        let state = self.read_state(request.serializable).await?;
+        let state = self.prompt_state(request.serializable).await?;
         let at = View::new(&self, state).resolve(request.revision)?;
         let pages = Pages::new(request.keys(), at, !request.keys_only);
         let chunks = stream::try_unfold(Some((self, request, pages, 0)), move |open| async move {

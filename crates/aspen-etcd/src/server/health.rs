@@ -73,7 +73,7 @@ async fn read_problem(gateway: &Gateway, is_serializable: bool) -> Option<String
         Ok(_) if !is_serializable && !gateway.backend.has_leader() => {
             return Some("RAFT NO LEADER".to_owned());
         }
-        Ok(_) => gateway.read_state(is_serializable).await,
+        Ok(_) => gateway.prompt_state(is_serializable).await,
         failed => failed,
     };
     state.err().map(|error| format!("RANGE ERROR:{error}"))

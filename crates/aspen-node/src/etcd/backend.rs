@@ -8,9 +8,9 @@ use aspen_client::{Client, ShardClient};
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::request::etcd::{DefragmentEtcd, SwapEtcdAuth};
 use aspen_core::{
-    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, LeaseGrant, LeaseId, Leases,
-    LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest, WatchEvent,
-    WatchPosition, WriteError, runtime,
+    ControlRequest, ErrorKind, GroupId, Key, KeyRange, KeyValue, KeyValueStore, LeaseGrant,
+    LeaseId, Leases, LogIndex, NodeId, Pins, ReadError, Reply, Revision, ScanPage, ScanRequest,
+    WatchEvent, WatchPosition, WriteError, runtime,
 };
 use aspen_etcd::proto::{AlarmMember, Member, StatusResponse};
 use aspen_etcd::{AuthAge, Backend, Code, Error, ReplicaState, StoredAuth};
@@ -29,6 +29,10 @@ use crate::service::checks;
 
 /// How soon a new or rebuilt replica is noticed.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The lag at which reads are turned away. Not all clients retry, so it is far above the lag that
+/// flow control allows.
+const GATEWAY_LAG_MAX: Duration = Duration::from_secs(2);
 
 /// The most changes, and bytes of them, in one read of the history.
 const CHANGES_MAX: usize = 4_096;
@@ -101,6 +105,17 @@ impl Backend for NodeBackend {
         self.replica()?.read_revision().await?;
         self.core.foreground.record(self.core.endpoint, Served::READ, began);
         Ok(())
+    }
+
+    async fn is_outpaced(&self) -> bool {
+        let lags = || self.replica().is_ok_and(|group| group.lags_by(GATEWAY_LAG_MAX));
+        if !lags() || self.core.registry().etcd.gateways.len() < 2 {
+            return false;
+        }
+        // A large delete delays all replicas alike, and then waiting here is as good.
+        let Ok(probe) = Key::new(Bytes::from_static(b"health")) else { return false };
+        let read = runtime::timeout(GATEWAY_LAG_MAX / 2, self.keyspace.get(probe)).await;
+        matches!(read, Ok(Ok(_))) && lags()
     }
 
     async fn reach(&self, revision: Revision) {

@@ -24,10 +24,7 @@ pub(super) async fn unless_lagging<T>(
 ) -> Result<T, ReadError> {
     let mut round = pin!(round);
     while !replica.is_leader() {
-        let log_lag = replica.lag.lock().of_log(runtime::now());
-        if log_lag.max(replica.apply_lag()) >= lag_max
-            && replica.heard.is_within(replica.options.lease())
-        {
+        if replica.read_lag() >= lag_max && replica.heard.is_within(replica.options.lease()) {
             replica.check_storage()?;
             return Err(replica.not_leader().into());
         }

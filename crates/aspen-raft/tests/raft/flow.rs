@@ -186,6 +186,7 @@ async fn a_far_slower_follower_holds_up_no_write_or_read_and_does_not_lead() {
     assert_eq!(trio.delay("follower"), Duration::ZERO);
     assert!(trio.ailment(trio.follower, Ailment::APPLY_LAG).is_some());
     let (follower, leader) = (trio.follower(), NodeId::new(trio.leader));
+    assert!(follower.lags_by(Duration::from_secs(2)) && !trio.leader().lags_by(Duration::ZERO));
     let newest = Consistency::AtRevision(trio.leader().state().revision());
     for consistency in [Consistency::Linearizable, Consistency::Lease, newest] {
         match runtime::timeout(PROMPT, read(&follower, "k", consistency)).await.unwrap() {
