@@ -82,7 +82,7 @@ impl<'a> ColumnAdvice<'a> {
             settings.types.iter().flat_map(|(column, _)| find_column(self.names, "", column));
         let typed: BTreeSet<usize> = typed.collect();
         let mut warnings = schema.notes().to_vec();
-        if warnings.iter().any(|note| note.contains(" is text, because ")) {
+        if schema.has_numbers_as_text() {
             let advice = "to store numbers instead of text, pass --type COLUMN=float, and \
                           --null COLUMN=TEXT for cells that are not numbers";
             warnings.push(advice.to_owned());

@@ -138,18 +138,20 @@ async fn rebuild_on(
     if let Some(core) = core {
         *core.integrity.fetch.lock() = Arc::downgrade(&fetch);
     }
-    let mut failures = Vec::new();
+    let (mut failures, mut is_disputed) = (Vec::new(), false);
     for node in nodes {
-        if let Err(error) = fetch_undisputed(&fetch, *node, has_data).await {
-            failures.push(format!("from node {node}: {error}"));
-            continue;
+        match fetch_undisputed(&fetch, *node, has_data).await {
+            Err(error) => failures.push(format!("from node {node}: {error}")),
+            Ok(false) => is_disputed = true,
+            Ok(true) => {
+                let checksums = source.checksums();
+                runtime::spawn_background(move || rebuild.install(checksums)).await??;
+                tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
+                return Ok(());
+            }
         }
-        let checksums = source.checksums();
-        runtime::spawn_background(move || rebuild.install(checksums)).await??;
-        tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
-        return Ok(());
     }
-    if failures.iter().any(|failure| failure.ends_with(DISPUTED)) {
+    if is_disputed {
         return Err(io::Error::other(DISPUTED));
     }
     Err(io::Error::other(format!(
@@ -165,15 +167,11 @@ fn has_data(dir: &Path, group: GroupId) -> bool {
     !matches!(position, Ok(None))
 }
 
-/// Downloads a snapshot, and fails if it would replace data during a dispute.
-async fn fetch_undisputed(fetch: &SnapshotFetch, node: NodeId, has_data: bool) -> io::Result<()> {
-    let require_undisputed = || async {
-        if has_data && fetch.is_disputed_on(node).await? {
-            return Err(io::Error::other(DISPUTED));
-        }
-        Ok(())
-    };
-    require_undisputed().await?;
+/// Downloads a snapshot. Returns `false` if it would replace data during a dispute.
+async fn fetch_undisputed(fetch: &SnapshotFetch, node: NodeId, has_data: bool) -> io::Result<bool> {
+    if has_data && fetch.is_disputed_on(node).await? {
+        return Ok(false);
+    }
     fetch.from_node(node).await?;
-    require_undisputed().await
+    Ok(!(has_data && fetch.is_disputed_on(node).await?))
 }

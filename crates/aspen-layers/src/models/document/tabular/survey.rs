@@ -14,6 +14,13 @@ const MISSING: [&str; 10] = ["NA", "N/A", "#N/A", "NULL", "NaN", "None", "\\N", 
 /// The numbers by which spreadsheets store the days from 1927 to 2064.
 const SERIAL_DATES: std::ops::Range<f64> = 10_000.0..60_000.0;
 
+impl TableSchema {
+    /// Returns whether a [note](Self::notes) explains why a column's numbers are stored as text.
+    pub fn has_numbers_as_text(&self) -> bool {
+        self.notes.iter().any(|note| note.contains(" is text, because "))
+    }
+}
+
 /// Returns whether a cell is a common spelling of a missing value, such as `NA`.
 pub fn is_missing(cell: &str) -> bool {
     MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(cell))
