@@ -7,6 +7,7 @@
 
 mod queue_limit;
 mod random_loss;
+mod shared_link;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -18,12 +19,13 @@ use tokio::task::coop::has_budget_remaining;
 
 use self::queue_limit::QueueLimit;
 use self::random_loss::RandomLoss;
+use self::shared_link::SharedLink;
 
 /// Too little for any packet. The library does not expect 0.
 const CLOSED_WINDOW_BYTES: u64 = 1;
 
-/// The window of a new connection. The library's 12 kB would cost a batch of requests several
-/// round trips.
+/// CUBIC's first window, which light traffic never grows. The library's 12 kB would cost a batch of
+/// requests several round trips.
 const INITIAL_WINDOW_BYTES: u64 = 64 * 1024;
 
 /// Packets are paced as if the window were at least this large. Pacing spreads a window over a
@@ -32,7 +34,10 @@ const INITIAL_WINDOW_BYTES: u64 = 64 * 1024;
 const PACING_WINDOW_BYTES_MIN: u64 = 1024 * 1024;
 
 /// Builds the controller of each path.
-pub(super) struct CooperativeCubicFactory;
+#[derive(Default)]
+pub(super) struct CooperativeCubicFactory {
+    link: SharedLink,
+}
 
 impl ControllerFactory for CooperativeCubicFactory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
@@ -40,7 +45,7 @@ impl ControllerFactory for CooperativeCubicFactory {
         config.initial_window(INITIAL_WINDOW_BYTES);
         Box::new(CooperativeCubic {
             cubic: Arc::new(config).build(now, mtu),
-            queue: QueueLimit::new(),
+            queue: QueueLimit::new(self.link.clone(), now),
             loss: RandomLoss::new(),
         })
     }
@@ -57,10 +62,18 @@ struct CooperativeCubic {
 impl Controller for CooperativeCubic {
     fn window(&self) -> u64 {
         if has_budget_remaining() {
-            self.cubic.window().min(self.queue.bytes)
+            self.cubic.window().min(self.queue.window())
         } else {
             CLOSED_WINDOW_BYTES
         }
+    }
+
+    fn on_packet_sent(&mut self, now: Instant, bytes: u16, _packet: u64) {
+        self.queue.on_sent(now, bytes.into());
+    }
+
+    fn on_end_acks(&mut self, now: Instant, in_flight: u64, _: bool, _: Option<u64>) {
+        self.queue.set_in_flight(now, in_flight);
     }
 
     fn on_ack(
@@ -132,21 +145,23 @@ mod tests {
     #[tokio::test]
     async fn a_loss_shrinks_the_window_but_does_not_slow_the_pacing() {
         let now = runtime::now().into_std();
-        let mut controller = Arc::new(CooperativeCubicFactory).build(now, 1_200);
-        controller.on_congestion_event(now, now, false, false, 1_200, 0);
-        assert!(controller.window() < INITIAL_WINDOW_BYTES);
+        let mut controller = Arc::new(CooperativeCubicFactory::default()).build(now, 1_200);
+        let first = controller.window();
+        controller.on_congestion_event(now, now, true, false, 1_200, 0);
+        assert!(controller.window() < first);
         assert_eq!(controller.metrics().congestion_window, PACING_WINDOW_BYTES_MIN);
     }
 
     #[tokio::test]
     async fn the_window_is_closed_until_a_task_without_budget_is_polled_again() {
-        let controller = Arc::new(CooperativeCubicFactory).build(runtime::now().into_std(), 1_200);
+        let controller =
+            Arc::new(CooperativeCubicFactory::default()).build(runtime::now().into_std(), 1_200);
         while has_budget_remaining() {
-            assert_eq!(controller.window(), controller.initial_window());
+            assert!(controller.window() > CLOSED_WINDOW_BYTES);
             runtime::cooperate().await;
         }
         assert_eq!(controller.window(), CLOSED_WINDOW_BYTES);
         runtime::cooperate().await;
-        assert_eq!(controller.window(), controller.initial_window());
+        assert!(controller.window() > CLOSED_WINDOW_BYTES);
     }
 }
