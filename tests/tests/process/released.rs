@@ -152,6 +152,8 @@ pub(crate) async fn is_whole(
 pub(crate) fn unpack(archive: &str, into: &Path) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/process/released");
     let mut tar = Command::new("tar");
+    // Archives share ports, and tests run in parallel.
+    tar.arg("--exclude=node/listen");
     let status = tar.arg("-xzf").arg(released.join(archive)).arg("-C").arg(into).status();
     assert!(status.unwrap().success());
 }
