@@ -9,7 +9,7 @@ use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use aspen_core::codec;
@@ -28,6 +28,8 @@ const WORKSPACE: &str = "ASPEN_TEST_CRASH_WORKSPACE";
 
 /// Entries that one call applies.
 const ENTRIES_PER_CALL: u64 = 3;
+
+static HAS_REACHED_KILL_POINT: AtomicBool = AtomicBool::new(false);
 
 /// The plan of a child process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -177,6 +179,10 @@ async fn work_until_killed() {
     prepare_end(&dir, &plan.end);
     let history = History::new(plan.seed, plan.entries);
     work(&dir.join("state"), &plan, &history, ProgressFile(file)).await;
+    // On a busy machine, the killing thread may not have run yet.
+    if HAS_REACHED_KILL_POINT.load(Ordering::SeqCst) {
+        std::future::pending::<()>().await;
+    }
 }
 
 async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: ProgressFile) {
@@ -237,6 +243,7 @@ fn prepare_end(dir: &Path, end: &Termination) {
             FaultPoint::arm(move |at| {
                 let matches = format!("{at:?}") == point;
                 if matches && reached.fetch_add(1, Ordering::SeqCst) + 1 == nth {
+                    HAS_REACHED_KILL_POINT.store(true, Ordering::SeqCst);
                     kill_after(after_us);
                 }
             });
