@@ -63,7 +63,9 @@ test("too many queries are refused, and the server recovers", async (t) => {
   const node = cluster.nodes.get(1);
   t.after(() => node.kill("SIGCONT"));
   node.kill("SIGSTOP");
-  const responses = Array.from({ length: 65 }, () => api.fetch("GET count"));
+  // Stalled counts would be shed with 503 before the last one is refused.
+  const query = "SELECT count(*) FROM kv";
+  const responses = Array.from({ length: 65 }, () => api.fetch("POST sql", { query }));
   const refusal = await Promise.any(responses);
   node.kill("SIGCONT");
   assert.deepEqual([refusal.status, refusal.headers.get("retry-after")], [429, "1"]);
