@@ -173,8 +173,9 @@ async fn process_a_node_can_be_downgraded_until_the_upgrade_is_finished() {
     assert!(!log.contains("not understood"), "{log}");
     cluster.upgrade(2).await;
     cluster.wait_converged().await;
-    assert!(finishes_at_ms(&cluster) > first_deadline_ms, "the delay restarts");
+    // Its old record may remain until it writes the new one. The upgrade waits for it until then.
     wait_for_status(&cluster, |status| status["waiting_for"] == json!([]));
+    wait_for_status(&cluster, |status| status["finishes_at_ms"].as_u64() > Some(first_deadline_ms));
 
     an_interrupted_finish_enables_nothing(&mut cluster).await;
     eventually(|| run(&cluster, "cluster upgrade finish"));
