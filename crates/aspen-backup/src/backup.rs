@@ -134,7 +134,7 @@ async fn round_trip(store: &StoreShards) -> Duration {
         let request = ReadRequest { keys: Vec::new(), consistency: Consistency::Stale };
         let _ = runtime::timeout(limit, shard.read(request)).await;
     }
-    started.elapsed()
+    runtime::elapsed(started)
 }
 
 /// A request to the thread that writes the backup.

@@ -42,7 +42,7 @@ impl Breaker {
 
 impl Unanswered {
     fn silence(&mut self) -> Duration {
-        self.since.get_or_insert_with(runtime::now).elapsed()
+        runtime::elapsed(*self.since.get_or_insert_with(runtime::now))
     }
 
     fn reset(&mut self) {
@@ -97,7 +97,7 @@ impl ShardClient {
         }
         let silence = unanswered.silence();
         let crowded_until = *self.shared.crowded_until.lock();
-        unanswered.is_open |= silence.min(began.elapsed()) >= CROWDED_PATIENCE
+        unanswered.is_open |= silence.min(runtime::elapsed(began)) >= CROWDED_PATIENCE
             && crowded_until.is_some_and(|until| runtime::now() < until);
         if unanswered.is_open {
             return Err(wording::shed(self.group(), silence.as_secs()));

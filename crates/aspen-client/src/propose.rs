@@ -153,7 +153,7 @@ impl<'a> ProposeCall<'a> {
             }
             Ok(ClientResponse::Propose(Ok(reply))) => {
                 self.attempts.answered(peer);
-                self.shard.shared.claims.note_write(began.elapsed());
+                self.shard.shared.claims.note_write(runtime::elapsed(began));
                 Ok(Some(reply))
             }
             Ok(ClientResponse::Propose(Err(error))) => self.refused(peer, error).map(|()| None),

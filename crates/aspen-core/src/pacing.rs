@@ -160,7 +160,7 @@ impl Poller {
             return Ok(true);
         }
         let has_worked = std::mem::take(&mut throttle.0.lock().has_worked);
-        let interval = std::mem::replace(&mut self.polled, runtime::now()).elapsed();
+        let interval = runtime::elapsed(std::mem::replace(&mut self.polled, runtime::now()));
         let rate = self.controller.next_rate(nodes, interval, has_worked);
         tracing::debug!(bytes_per_s = rate, "background work is paced");
         throttle.0.lock().adaptive = rate;

@@ -124,7 +124,7 @@ mod tests {
             std::future::pending::<()>().await;
         };
         assert_eq!(progress.timeout(3 * SECOND, transfer).await, Err(Elapsed));
-        began.elapsed().as_secs()
+        runtime::elapsed(began).as_secs()
     }
 
     #[tokio::test(start_paused = true)]

@@ -86,6 +86,12 @@ pub fn now() -> Instant {
     backend::now()
 }
 
+/// Returns the time since an instant. Unlike `Instant::elapsed`, it reads the same clock as [`now`]
+/// under simulation, where each node has its own.
+pub fn elapsed(since: Instant) -> Duration {
+    now().saturating_duration_since(since)
+}
+
 /// The wall clock, in milliseconds since the Unix epoch. Never used to decide correctness.
 pub fn unix_time_ms() -> u64 {
     backend::unix_time_ms()

@@ -91,11 +91,11 @@ async fn turn(
     request: &mut impl AsyncFnMut(u64) -> Outcome,
 ) -> Outcome<f64> {
     let (began, mut count) = (runtime::now(), 0);
-    while count % 16 != 0 || began.elapsed() < time {
+    while count % 16 != 0 || runtime::elapsed(began) < time {
         request(runtime::random_u64() % end).await?;
         count += 1;
     }
-    Ok(began.elapsed().as_secs_f64() * 1e6 / f64::from(count))
+    Ok(runtime::elapsed(began).as_secs_f64() * 1e6 / f64::from(count))
 }
 
 impl Comparison {

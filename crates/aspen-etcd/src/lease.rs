@@ -150,7 +150,7 @@ impl Gateway {
         for batch in ids.chunks(LEASE_LOOKUPS_MAX) {
             let lookups = batch.iter().map(|id| self.backend.leases().time_to_live(*id, false));
             let (statuses, now_ms) =
-                (try_join_all(lookups).await?, began.elapsed().as_millis() as u64);
+                (try_join_all(lookups).await?, runtime::elapsed(began).as_millis() as u64);
             let found = statuses.into_iter().zip(batch);
             deadlines.extend(
                 found.filter_map(|(status, id)| Some((now_ms + status?.remaining_ms, *id))),

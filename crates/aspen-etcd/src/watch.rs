@@ -246,7 +246,9 @@ impl WatchStream {
                 return Ok(());
             }
             Err(error) if error == Error::TOO_MANY_REQUESTS => {
-                if watch.starved_since.get_or_insert_with(runtime::now).elapsed() > MEMORY_TIMEOUT {
+                if runtime::elapsed(*watch.starved_since.get_or_insert_with(runtime::now))
+                    > MEMORY_TIMEOUT
+                {
                     return Err(error);
                 }
                 self.backlog.add(id, span);

@@ -68,7 +68,7 @@ impl Measurement {
         self.phase.set(1);
         let began = runtime::now();
         let status = runtime::spawn_blocking(move || command.status()).await??;
-        println!("the command took {:.1?}", began.elapsed());
+        println!("the command took {:.1?}", runtime::elapsed(began));
         self.phase.set(PHASES.len());
         if status.success() { Ok(()) } else { Err(format!("the command failed: {status}").into()) }
     }
@@ -83,7 +83,7 @@ impl Measurement {
                 _ => self.transfer([account(number)?, account(number + 1)?]).await?,
             }
             match self.latencies.borrow_mut()[workload].get_mut(phase) {
-                Some(latencies) => latencies.push(began.elapsed()),
+                Some(latencies) => latencies.push(runtime::elapsed(began)),
                 None => return Ok(()),
             }
             runtime::sleep(PAUSE * (runtime::random_u64() % 200) as u32 / 100).await;

@@ -135,11 +135,11 @@ async fn requests<F: Future<Output = Outcome<()>>>(
         async move {
             let started = runtime::now();
             request.await?;
-            Ok::<_, Box<dyn std::error::Error>>(started.elapsed())
+            Ok::<_, Box<dyn std::error::Error>>(runtime::elapsed(started))
         }
     });
     let latencies = timed.buffer_unordered(at_once).try_collect().await?;
-    Ok(Measured::new(workload, count * of_each, started.elapsed(), latencies))
+    Ok(Measured::new(workload, count * of_each, runtime::elapsed(started), latencies))
 }
 
 /// Measures one and the other, turn by turn.
@@ -174,7 +174,7 @@ async fn measure(store: Arc<dyn KeyValueStore>, documents: u64) -> Outcome<Vec<M
     runtime::sleep(REST).await;
     let started = runtime::now();
     plain.build_index("by_age", |_| ()).await?;
-    let build = Measured::new("index-build", documents, started.elapsed(), Vec::new());
+    let build = Measured::new("index-build", documents, runtime::elapsed(started), Vec::new());
 
     let mut measured = vec![raw, load_plain, load_indexed, build];
     let shape = (WRITES / TURNS, 1, WRITES_AT_ONCE);
@@ -298,10 +298,10 @@ fn each(
     let started = runtime::now();
     let latencies = (0..count).map(|number| {
         let started = runtime::now();
-        request(number).map(|()| started.elapsed())
+        request(number).map(|()| runtime::elapsed(started))
     });
     let latencies = latencies.collect::<rusqlite::Result<_>>()?;
-    Ok(Measured::new(workload, count * of_each, started.elapsed(), latencies))
+    Ok(Measured::new(workload, count * of_each, runtime::elapsed(started), latencies))
 }
 
 /// Rows in the fields of `aspen bench`, then the table and how the layers compare with the store.

@@ -75,7 +75,7 @@ async fn ingest(into: &TimeSeries, series: i64, points: i64) -> Outcome<Vec<Dura
         }
         let started = runtime::now();
         into.ingest(batch).await?;
-        latencies.push(started.elapsed());
+        latencies.push(runtime::elapsed(started));
         first += POINTS * SERIES / series;
     }
     Ok(latencies)
@@ -87,7 +87,7 @@ async fn ask(of: &TimeSeries, query: &Query, points: i64) -> Outcome<Vec<Duratio
     for _ in 0..QUERIES {
         let started = runtime::now();
         let groups = of.query(query).await?;
-        latencies.push(started.elapsed());
+        latencies.push(runtime::elapsed(started));
         let windows: usize = groups.iter().map(|group| group.windows.len()).sum();
         if windows as i64 != (points + 59) / 60 {
             return Err(format!("{windows} windows").into());

@@ -301,7 +301,7 @@ impl Started {
         if runtime::timeout(limit, server.drain()).await.is_err() {
             tracing::warn!(?limit, "closing the connections of etcd clients that have not left");
         }
-        self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
+        self.config.drain_ms -= runtime::elapsed(began).min(limit).as_millis() as u64;
     }
 
     /// Lets a continuous backup catch up, within a third of the time that is left for the stop.
@@ -309,7 +309,7 @@ impl Started {
         let Some(job) = self.backup.take() else { return };
         let (began, limit) = (runtime::now(), Duration::from_millis(self.config.drain_ms / 3));
         backup_job::flush(&job, limit).await;
-        self.config.drain_ms -= began.elapsed().min(limit).as_millis() as u64;
+        self.config.drain_ms -= runtime::elapsed(began).min(limit).as_millis() as u64;
     }
 
     /// Stops everything that was started, in the opposite order, within the configured time.

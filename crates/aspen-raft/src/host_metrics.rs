@@ -62,7 +62,7 @@ impl HostCounters {
         };
         let succeeded = results.iter().filter(|result| result.is_ok()).count();
         if succeeded > 0 {
-            self.proposals.record_many(began.elapsed(), succeeded as u64);
+            self.proposals.record_many(runtime::elapsed(began), succeeded as u64);
         }
         if succeeded < results.len() {
             let failed = results.iter().filter(is_failure).count();
@@ -72,7 +72,7 @@ impl HostCounters {
 
     /// Counts entries that were applied together.
     pub(crate) fn count_apply(&self, began: Instant) {
-        self.applies.record(began.elapsed());
+        self.applies.record(runtime::elapsed(began));
     }
 
     pub(crate) fn count_handover(&self) {
@@ -82,7 +82,7 @@ impl HostCounters {
     /// Counts a message to another node.
     pub(crate) fn count_message(&self, began: Instant, is_answered: bool) {
         match is_answered {
-            true => self.round_trips.record(began.elapsed()),
+            true => self.round_trips.record(runtime::elapsed(began)),
             false => _ = self.messages_failed.fetch_add(1, Relaxed),
         }
     }

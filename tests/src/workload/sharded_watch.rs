@@ -249,7 +249,7 @@ impl ShardedWatch {
         while accounts != found {
             match stream.next().await {
                 Ok(update) => apply(&mut accounts, update)?,
-                Err(WatchError::Compacted { .. }) if began.elapsed() >= context.history => {
+                Err(WatchError::Compacted { .. }) if runtime::elapsed(began) >= context.history => {
                     return Ok(false);
                 }
                 Err(error) => {

@@ -133,7 +133,7 @@ impl History {
         // A second jump ahead within a branch counts as at most two intervals.
         let kept = Duration::from_millis(KEEP_MS - 2 * BASE_EVERY_MS - 2_000);
         let due: BTreeSet<_> = (self.points.lock().iter())
-            .filter(|point| point.reported.elapsed() < kept)
+            .filter(|point| runtime::elapsed(point.reported) < kept)
             .map(|point| (point.state, point.branch.clone()))
             .collect();
         for (state, branch) in due {

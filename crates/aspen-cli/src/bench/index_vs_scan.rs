@@ -190,12 +190,12 @@ async fn measure(
     let predicate = || field("grade").lt(wanted);
     let (mut found, mut measured) = (FoundRecords::default(), Measured::new());
     let began = runtime::now();
-    while measured.operations < times_min as u64 || began.elapsed() < at_least {
+    while measured.operations < times_min as u64 || runtime::elapsed(began) < at_least {
         let started = runtime::now();
         found = look_up(collection, predicate()).await.map_err(failed)?;
         measured.record(micros_since(started), 1);
     }
-    measured.elapsed = began.elapsed();
+    measured.elapsed = runtime::elapsed(began);
     Ok((found, measured))
 }
 

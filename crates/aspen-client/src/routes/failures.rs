@@ -13,7 +13,7 @@ const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
 impl Routes {
     pub(super) fn remember_failure(&self, peer: EndpointKey, error: &CallError) {
         let failures = &mut self.table.lock().failures;
-        failures.retain(|_, (at, _)| at.elapsed() < FAILURE_LIFETIME);
+        failures.retain(|_, (at, _)| runtime::elapsed(*at) < FAILURE_LIFETIME);
         // A timeout says less than any earlier failure.
         if !error.is_timeout() || !failures.contains_key(&peer) {
             failures.insert(peer, (runtime::now(), error.clone()));
@@ -25,7 +25,8 @@ impl Routes {
         let table = self.table.lock();
         let endpoint = table.endpoint_of(node)?;
         let ((at, error), peer) = table.failures.get(&endpoint).zip(table.peers.get(&endpoint))?;
-        (at.elapsed() < FAILURE_LIFETIME).then(|| describe(Some(node), &peer.address, error))
+        (runtime::elapsed(*at) < FAILURE_LIFETIME)
+            .then(|| describe(Some(node), &peer.address, error))
     }
 
     /// Describes the most recent call to any node that failed.
@@ -33,7 +34,8 @@ impl Routes {
         let table = self.table.lock();
         let (endpoint, (at, error)) = table.failures.iter().max_by_key(|(_, (at, _))| *at)?;
         let peer = table.peers.get(endpoint)?;
-        (at.elapsed() < FAILURE_LIFETIME).then(|| describe(peer.node, &peer.address, error))
+        (runtime::elapsed(*at) < FAILURE_LIFETIME)
+            .then(|| describe(peer.node, &peer.address, error))
     }
 
     /// Describes a failed call, with the node and its addresses.

@@ -201,7 +201,9 @@ impl<'a> WatchSession<'a> {
         async move {
             let (request, began) = (EncodedRequest::new(&request).ok()?, runtime::now());
             let response = shared.channel.request(peer, request, shared.options.attempt_timeout());
-            decode_response::<QueuePolls>(response.await.ok()?).ok()?.then(|| began.elapsed())
+            decode_response::<QueuePolls>(response.await.ok()?)
+                .ok()?
+                .then(|| runtime::elapsed(began))
         }
     }
 
@@ -268,7 +270,7 @@ impl<'a> WatchSession<'a> {
         async move {
             let result =
                 Progress::default().scope(shared.channel.call(peer, request, timeout)).await;
-            PollAnswer { result, took: began.elapsed(), permit }
+            PollAnswer { result, took: runtime::elapsed(began), permit }
         }
     }
 

@@ -130,6 +130,6 @@ impl Drop for CallTimer {
         let mut methods = self.metrics.methods.lock();
         let counters = methods.entry(labels(self.method)).or_default();
         *counters.handled.entry(self.code).or_default() += 1;
-        counters.durations.record(self.started.elapsed());
+        counters.durations.record(runtime::elapsed(self.started));
     }
 }

@@ -113,7 +113,7 @@ impl Tls {
     async fn current(&self) -> Loaded {
         let (files, previous) = {
             let (read, loaded) = &mut *self.loaded.lock();
-            if read.elapsed() < RELOAD_AFTER {
+            if runtime::elapsed(*read) < RELOAD_AFTER {
                 return loaded.clone();
             }
             *read = runtime::now();

@@ -78,7 +78,11 @@ impl SendQueue {
     /// Returns whether a group's small message may bypass the queue.
     pub(crate) fn may_overtake(&self, group: GroupId) -> bool {
         let state = self.state.lock();
-        state.queued_at.values().next().is_none_or(|oldest| oldest.elapsed() < OVERTAKEN_TIME_MAX)
+        state
+            .queued_at
+            .values()
+            .next()
+            .is_none_or(|oldest| runtime::elapsed(*oldest) < OVERTAKEN_TIME_MAX)
             && state.groups.get(&Some(group)).is_none_or(|own| own.bytes <= OVERTAKEN_BYTES_MAX)
     }
 

@@ -57,7 +57,7 @@ impl Peer {
         }
         let outage =
             outage.get_or_insert_with(|| Outage { since: runtime::now(), is_logged: false });
-        if outage.is_logged || outage.since.elapsed() < OUTAGE_LOG_DELAY {
+        if outage.is_logged || runtime::elapsed(outage.since) < OUTAGE_LOG_DELAY {
             return;
         }
         outage.is_logged = true;
@@ -183,7 +183,7 @@ impl PeerTransport {
             // The peer may have received the message, which is what `Timeout` means.
             Some(Ok(None)) | None => Err(TransportError::Timeout {
                 node: target,
-                timeout_ms: u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX),
+                timeout_ms: u64::try_from(runtime::elapsed(begun).as_millis()).unwrap_or(u64::MAX),
             }),
         }
     }

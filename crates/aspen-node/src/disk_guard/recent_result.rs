@@ -25,7 +25,7 @@ impl<T: Clone + Send + Sync + 'static> RecentResult<T> {
     /// to run. Work that hangs goes on, and no other begins meanwhile.
     pub(crate) async fn get(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let (began, mut outcome) = self.begin_if_due(work);
-        let left = self.timeout.saturating_sub(began.elapsed());
+        let left = self.timeout.saturating_sub(runtime::elapsed(began));
         match runtime::timeout(left, outcome.wait_for(Option::is_some)).await {
             Ok(Ok(result)) => result.clone(),
             _ => None,
@@ -35,7 +35,7 @@ impl<T: Clone + Send + Sync + 'static> RecentResult<T> {
     fn begin_if_due(&self, work: impl FnOnce() -> T + Send + 'static) -> (Instant, Outcome<T>) {
         let mut latest = self.latest.lock();
         if let Some((began, outcome)) = &*latest
-            && (is_running(outcome) || began.elapsed() < self.interval)
+            && (is_running(outcome) || runtime::elapsed(*began) < self.interval)
         {
             return (*began, outcome.clone());
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use aspen_core::DurationCounts;
 use aspen_core::request::sql::SqlStatement;
 use aspen_core::request::{Request, RequestError};
-use aspen_core::runtime::Instant;
+use aspen_core::runtime::{self, Instant};
 use aspen_core::{
     ClientRequest, ClientResponse, DurationHistogram, ErrorKind, LatencyCounts, ReadError,
     Rejection, Reply, SqlError, Validation, WatchPollError, WriteError, WriteFailure,
@@ -127,7 +127,7 @@ impl RequestMetrics {
         }
         let mut kinds = self.encoded.lock();
         let kind = kinds.entry(label).or_default();
-        kind.durations[usize::from(error.is_some())].record(began.elapsed());
+        kind.durations[usize::from(error.is_some())].record(runtime::elapsed(began));
         if let Some(error) = error {
             kind.errors[ErrorLabel::from(error.kind()) as usize].fetch_add(1, Relaxed);
         }
@@ -140,7 +140,7 @@ impl RequestMetrics {
 
     fn record_sql(&self, began: Instant, error: Option<ErrorLabel>) {
         let kind = RequestLabel::Sql as usize;
-        self.durations[kind][usize::from(error.is_some())].record(began.elapsed());
+        self.durations[kind][usize::from(error.is_some())].record(runtime::elapsed(began));
         if let Some(error) = error {
             self.errors[kind][error as usize].fetch_add(1, Relaxed);
         }
@@ -148,7 +148,7 @@ impl RequestMetrics {
 
     /// Counts a batch that began at a time and is answered now, as a whole.
     pub(crate) fn record(&self, began: Instant, responses: &[ClientResponse]) {
-        let elapsed = began.elapsed();
+        let elapsed = runtime::elapsed(began);
         let mut counts = [[0; 2]; REQUESTS.len()];
         for response in responses {
             let (request, error) = labels(response);
@@ -164,7 +164,7 @@ impl RequestMetrics {
 
     /// Counts a read that began at a time and has succeeded.
     pub(crate) fn record_read(&self, began: Instant) {
-        self.durations[RequestLabel::Read as usize][0].record(began.elapsed());
+        self.durations[RequestLabel::Read as usize][0].record(runtime::elapsed(began));
     }
 
     /// Counts a request of this process for which it has stopped waiting after a time.

@@ -38,7 +38,7 @@ impl Notice {
             tracing::info!(shards, reason, policy.notice_ms, "automatic growth plans a resize");
             (policy, shards, runtime::now())
         });
-        policy.notice_ms.saturating_sub(millis(since.elapsed()))
+        policy.notice_ms.saturating_sub(millis(runtime::elapsed(*since)))
     }
 
     fn withdraw(&self) {
@@ -57,7 +57,7 @@ pub(crate) async fn grow(core: Arc<Core>) {
             continue;
         };
         let interval = Duration::from_millis(policy.notice_ms / 10).min(CHECK_INTERVAL_MAX);
-        if checked.is_some_and(|at| at.elapsed() < interval) {
+        if checked.is_some_and(|at| runtime::elapsed(at) < interval) {
             continue;
         }
         checked = Some(runtime::now());

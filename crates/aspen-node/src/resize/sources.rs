@@ -88,7 +88,7 @@ async fn compare_shards(
 /// Waits until an operator lifts the limit, or the clients have gone.
 async fn pacing_ends(coordinator: &Coordinator<'_>) {
     let (throttle, mut limited) = (&coordinator.throttle, runtime::now());
-    while throttle.rate() != Rate::Unlimited && limited.elapsed() < IDLE_AFTER {
+    while throttle.rate() != Rate::Unlimited && runtime::elapsed(limited) < IDLE_AFTER {
         runtime::sleep(LOOK_EVERY).await;
         coordinator.follow_rate();
         if throttle.bytes_per_s().is_some() {

@@ -145,7 +145,7 @@ impl StateAdapter {
         let replies = self.state.apply(entries).await?;
         self.counters.count_apply(began);
         let was_delayed = self.counters.slowdowns.count_storage(delays, self.state.write_delays());
-        self.meter.record(len_bytes, began.elapsed(), was_delayed);
+        self.meter.record(len_bytes, runtime::elapsed(began), was_delayed);
         self.applied.advance(last);
         answer(responders, replies)
     }

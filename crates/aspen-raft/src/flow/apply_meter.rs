@@ -45,6 +45,6 @@ impl ApplyMeter {
 
     /// Returns whether storage is slowing `apply` down.
     pub(crate) fn is_delayed(&self) -> bool {
-        self.0.lock().delayed_at.is_some_and(|at| at.elapsed() < DELAYED_FOR)
+        self.0.lock().delayed_at.is_some_and(|at| runtime::elapsed(at) < DELAYED_FOR)
     }
 }

@@ -84,6 +84,6 @@ impl Delay {
 
     fn is_current(&self) -> bool {
         self.share >= AILING_SHARE
-            && self.window.is_some_and(|(start, _)| start.elapsed() < 2 * SHARE_WINDOW)
+            && self.window.is_some_and(|(start, _)| runtime::elapsed(start) < 2 * SHARE_WINDOW)
     }
 }

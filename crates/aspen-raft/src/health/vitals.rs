@@ -132,12 +132,13 @@ impl Vitals {
             Some(PendingIo { io, group, began })
         });
         let oldest = oldest.filter(counts).min_by_key(|pending| pending.began);
-        oldest.filter(|pending| pending.began.elapsed() >= age)
+        oldest.filter(|pending| runtime::elapsed(pending.began) >= age)
     }
 
     /// Returns the longest that anything has taken lately, or is still taking.
     pub(crate) fn delay(&self) -> Duration {
-        let pending = self.oldest(Duration::ZERO, |_| true).map(|pending| pending.began.elapsed());
+        let pending =
+            self.oldest(Duration::ZERO, |_| true).map(|pending| runtime::elapsed(pending.began));
         let recent = self.timings.lock().worst.filter(|(_, until)| runtime::now() < *until);
         pending.max(recent.map(|(took, _)| took)).unwrap_or_default()
     }
@@ -238,7 +239,7 @@ impl Streak {
 
 impl PendingIo {
     pub(crate) fn ailment(&self) -> Ailment {
-        let (group, ms) = (self.group, self.began.elapsed().as_millis());
+        let (group, ms) = (self.group, runtime::elapsed(self.began).as_millis());
         let (cause, what) = match self.io {
             Io::LogWrite => (Ailment::LOG_STALLED, "a write to the log".to_owned()),
             Io::Apply => (Ailment::APPLY_STALLED, format!("applying entries of {group}")),

@@ -206,7 +206,8 @@ pub(crate) async fn would_lead_as_well(replica: &Arc<Replica>, node: NodeId) -> 
     // On a slow link, even a few entries outlast a transfer of the lead, and an election follows.
     let moved = replica.standing.replication.last();
     let matched = replica.metrics().replication.get(&node).and_then(|progress| progress.matched);
-    if matched < last_log && moved.is_some_and(|at| at.elapsed() < replica.options.append_timeout())
+    if matched < last_log
+        && moved.is_some_and(|at| runtime::elapsed(at) < replica.options.append_timeout())
     {
         return false;
     }
@@ -246,7 +247,7 @@ impl LedGroup {
 
     fn comparison(&self, lost: &BTreeSet<NodeId>, conditions: &Conditions) -> Comparison {
         let Replica { vitals, group, .. } = &*self.replica;
-        let stall = vitals.blocking(*group, vitals.stall_time).map(|io| io.began.elapsed());
+        let stall = vitals.blocking(*group, vitals.stall_time).map(|io| runtime::elapsed(io.began));
         let own = Condition::of(&self.replica, &self.members - lost);
         // An older node that answers heartbeats is taken to be well, but only in an emergency.
         let presumed = |voter| {

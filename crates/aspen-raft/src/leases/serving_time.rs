@@ -39,7 +39,8 @@ impl ServingTime {
         });
         // Slow disks, here or at the followers, are no outage: renewals still arrive.
         let cut_off = unconfirmed.filter(|time| *time > options.lease() && doubts_links(replica));
-        let stalled = vitals.blocking(*group, vitals.stall_time).map(|io| io.began.elapsed());
+        let stalled =
+            vitals.blocking(*group, vitals.stall_time).map(|io| runtime::elapsed(io.began));
         let (mut outages, now) = (self.0.lock(), runtime::now());
         let unread = now.saturating_duration_since(outages.last_read);
         let paused = Some(unread).filter(|gap| *gap > options.heartbeat() + PAUSE_MIN);

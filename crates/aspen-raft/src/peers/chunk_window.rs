@@ -34,7 +34,7 @@ pub(crate) async fn transfer_chunks<E, F: Future<Output = Result<(), E>>>(
         {
             let end = offset.saturating_add(chunk_bytes as u64).min(len_bytes);
             let (began, call) = (runtime::now(), transfer(offset..end));
-            in_flight.push(async move { call.await.map(|()| began.elapsed()) });
+            in_flight.push(async move { call.await.map(|()| runtime::elapsed(began)) });
         }
         let Some(took) = in_flight.next().await else { return Ok(()) };
         let wanted = if took? < CHUNK_TIME_TARGET { window + 1 } else { window - 1 };

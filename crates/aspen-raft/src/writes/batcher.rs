@@ -160,7 +160,7 @@ impl Batcher {
     fn refuse_if_overdue(&self, waiting: WaitingProposals) -> Option<WaitingProposals> {
         let limit = self.replica.options.proposal_timeout() / 5 * 2;
         let is_throttled = self.replica.throttle.pause().entry_bytes.is_some();
-        if !is_throttled || waiting.queued_at.elapsed() < limit {
+        if !is_throttled || runtime::elapsed(waiting.queued_at) < limit {
             return Some(waiting);
         }
         let ms = limit.as_millis();

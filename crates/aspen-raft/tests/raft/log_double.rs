@@ -42,7 +42,7 @@ impl LogDouble {
         let (disk, sync_time) = (self.disk.clone(), self.sync_time.clone());
         async move {
             let (disk, began) = (disk.lock_owned().await, runtime::now());
-            while began.elapsed() < *sync_time.lock().unwrap() {
+            while runtime::elapsed(began) < *sync_time.lock().unwrap() {
                 runtime::sleep(Duration::from_millis(10)).await;
             }
             disk

@@ -42,7 +42,7 @@ async fn time_until_seen(dir: PathBuf, interest: Interest) -> Duration {
             runtime::sleep(Duration::from_millis(1)).await;
         }
         // With the answer to the first the leader learns of the watch interest.
-        time += if number == 0 { Duration::ZERO } else { began.elapsed() };
+        time += if number == 0 { Duration::ZERO } else { runtime::elapsed(began) };
     }
     cluster.end().await;
     time / WRITES
@@ -84,7 +84,7 @@ async fn begin_to_finish(cluster: &Arc<Cluster>, leader: u64) -> JoinHandle<Dura
     let finishing = runtime::spawn(async move {
         let finish = step(CommitStep::Finish { id: ID, commit: true });
         cluster.propose(leader, finish).await.unwrap().unwrap();
-        began.elapsed()
+        runtime::elapsed(began)
     });
     runtime::sleep(Duration::from_millis(1)).await;
     finishing

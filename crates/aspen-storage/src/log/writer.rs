@@ -138,7 +138,12 @@ impl Writer {
         if needs_checkpoint {
             self.checkpoint(purged)?;
         }
-        self.core.counters.count(plan.waiters.len(), entries, plan.bytes, started.elapsed());
+        self.core.counters.count(
+            plan.waiters.len(),
+            entries,
+            plan.bytes,
+            runtime::elapsed(started),
+        );
         Ok(())
     }
 

@@ -148,7 +148,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
                 }
                 Err(CommitFailure::Final(error)) => return Err(error),
                 Err(CommitFailure::Aborted(error)) if long_lock_ms.is_none() => {
-                    long_lock_ms = self.lock_ms_for_slow_link(parts, began.elapsed()).await;
+                    long_lock_ms = self.lock_ms_for_slow_link(parts, runtime::elapsed(began)).await;
                     (long_lock_ms.is_some() || lock_wait.pause().await, error)
                 }
                 Err(CommitFailure::Aborted(error)) => (lock_wait.pause().await, error),

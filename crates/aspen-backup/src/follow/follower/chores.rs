@@ -72,7 +72,7 @@ impl Follower<'_> {
         };
         let every =
             self.plan.base_every_ms.map_or(usual, |ms| usual.min(Duration::from_millis(ms)));
-        let is_due = self.chore.is_none() && self.last_check.elapsed() >= every;
+        let is_due = self.chore.is_none() && runtime::elapsed(self.last_check) >= every;
         let Some(base) = self.last_base.as_ref().filter(|_| is_due) else { return };
         (self.checked_segments.end, self.last_check) = (end, runtime::now());
         let (base, segments) = (base.clone(), self.checked_segments.clone());

@@ -26,7 +26,7 @@ impl Follower<'_> {
             return Err(clock_went_back());
         }
         let needs_evidence =
-            self.last_base.is_some() && self.last_save.elapsed() > EVIDENCE_NEEDED_AFTER;
+            self.last_base.is_some() && runtime::elapsed(self.last_save) > EVIDENCE_NEEDED_AFTER;
         match self.lineage(point).await? {
             Lineage::Forked => return Err(start_over("the store does not continue its backup")),
             Lineage::Unknown if needs_evidence => {
@@ -43,7 +43,7 @@ impl Follower<'_> {
         if !includes(&point.revisions, witness.position_at_cut()) {
             return Ok(Lineage::Forked);
         }
-        let was_interrupted = self.last_comparison.elapsed() > INTERRUPTED_AFTER;
+        let was_interrupted = runtime::elapsed(self.last_comparison) > INTERRUPTED_AFTER;
         let may_differ = was_interrupted || point.revisions != *witness.position_at_cut();
         // First without the waiting changes, so that the earlier cuts can still be uploaded.
         let lineage = match self.last_base.as_ref().filter(|_| witness.is_empty() && may_differ) {

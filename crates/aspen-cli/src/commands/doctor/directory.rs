@@ -144,11 +144,11 @@ fn sync_p99(dir: &Path) -> io::Result<Duration> {
     let file = File::create_new(&path)?;
     fs::remove_file(path)?;
     let (mut times, began) = (Vec::new(), runtime::now());
-    while times.len() < SYNCS && began.elapsed() < SYNCS_TIME_MAX {
+    while times.len() < SYNCS && runtime::elapsed(began) < SYNCS_TIME_MAX {
         let start = runtime::now();
         file.write_all_at(&[1; 4096], 0)?;
         file.sync_data()?;
-        times.push(start.elapsed());
+        times.push(runtime::elapsed(start));
     }
     times.sort_unstable();
     Ok(times.get(times.len() * 99 / 100).copied().unwrap_or_default())

@@ -23,7 +23,7 @@ impl DiskWaits {
     pub(crate) fn time<T>(&self, lookup: impl FnOnce() -> T) -> T {
         let began = runtime::now();
         let found = lookup();
-        self.note(began.elapsed());
+        self.note(runtime::elapsed(began));
         found
     }
 
