@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use aspen_core::runtime::Instant;
+use aspen_core::runtime::{self, Instant};
 use aspen_core::{DurationCounts, DurationHistogram, ErrorKind, Reply, WriteError};
 
 use crate::flow::slowdowns::Slowdowns;
@@ -124,7 +124,7 @@ impl HostCounters {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
-    use aspen_core::{GroupId, NotLeader, WriteFailure, runtime};
+    use aspen_core::{GroupId, NotLeader, WriteFailure};
 
     use super::*;
 

@@ -1,6 +1,7 @@
 //! [`Transport`] over two connections for each peer, and warnings about peers that do not answer.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use crate::PeerAddress;
 use crate::connection::close::CloseCode;
 use crate::connection::deadline::{CallTimeout, within};
 use crate::connection::dial::{DialError, Dialer};
+use crate::connection::paths::PeerPath;
 use crate::connection::slot::ConnectionSlot;
 use crate::node::call_stream::NotSent;
 use crate::node::peer_streams::PeerStreams;
@@ -29,6 +31,11 @@ pub(crate) struct PeerTransport {
     dialer: Arc<Dialer>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
 }
+
+/// A call waits for at least this many round trips, up to a limit. Otherwise a leader would take
+/// followers behind a full buffer for dead. The estimate is smoothed, and lags a growing queue.
+const PATIENCE_ROUND_TRIPS: u32 = 4;
+const ROUND_TRIP_PATIENCE_MAX: Duration = Duration::from_secs(2);
 
 /// How long an outage lasts before it is logged. A restart is over by then.
 const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(10);
@@ -171,7 +178,15 @@ impl PeerTransport {
             .await
             .unwrap_or_else(|| Err(DialError::Unreachable("timed out connecting".to_owned())))
             .map_err(|error| dial_failure(target, error))?;
-        match timeout.limit(route.streams.exchange(&connection, lane, request, progress)).await {
+        let mut exchange = pin!(route.streams.exchange(&connection, lane, request, progress));
+        let mut outcome = timeout.limit(&mut exchange).await;
+        if outcome.is_none()
+            && let Some(path) = PeerPath::of(&connection)
+        {
+            let patience = (path.rtt * PATIENCE_ROUND_TRIPS).min(ROUND_TRIP_PATIENCE_MAX);
+            outcome = within(begun + patience, exchange).await;
+        }
+        match outcome {
             Some(Ok(Some(Ok(reply)))) => Ok(reply),
             Some(Ok(Some(Err(rejection)))) => {
                 Err(TransportError::Rejected { node: target, rejection })

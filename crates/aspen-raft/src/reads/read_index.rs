@@ -1,5 +1,6 @@
 //! Finding the read index: on the leader, or by asking it.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use aspen_core::{Lane, NodeId, PeerRejection, PeerRequest, ReadError, TransportError, runtime};
@@ -45,8 +46,28 @@ pub(crate) async fn local_index(
     if let Some(index) = confirmed_read_index(replica, asker).await {
         return Ok(index);
     }
-    let linearizer = replica.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-    Ok(linearizer.read_log_id().index())
+    index_from_heartbeats(replica).await
+}
+
+/// Waits for openraft's heartbeats, for one lease or, while a quorum answers earlier ones, for two.
+/// They are sent one at a time, so this can take two round trips.
+async fn index_from_heartbeats(
+    replica: &Replica,
+) -> Result<u64, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> {
+    let last_acked = || replica.with_metrics(|metrics| metrics.last_quorum_acked.map(|at| *at));
+    let acked_before = last_acked();
+    // An age of zero selects ReadIndex. The second request sends the heartbeat for both.
+    let patient = LinearizerOption::new(Some(Duration::ZERO), false);
+    let patient = patient.with_wait_timeout(2 * replica.options.lease());
+    let mut patient = pin!(replica.raft.get_read_linearizer(patient));
+    let linearizer = tokio::select! {
+        biased;
+        result = &mut patient => result,
+        result = replica.raft.get_read_linearizer(ReadPolicy::ReadIndex) => {
+            if result.is_err() && last_acked() > acked_before { patient.await } else { result }
+        }
+    };
+    Ok(linearizer?.read_log_id().index())
 }
 
 fn read_error(

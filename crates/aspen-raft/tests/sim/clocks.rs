@@ -21,7 +21,7 @@ async fn ten_seconds_of_a_fast_node() -> (Duration, Duration, i64) {
     let shown = node.spawn(async {
         let begun = runtime::now();
         runtime::sleep(Duration::from_secs(10)).await;
-        runtime::now() - begun
+        runtime::elapsed(begun)
     });
     let shown = shown.await.unwrap();
     (TimeHandle::current().elapsed() - start, shown, node_wall_ms - true_wall_ms)
