@@ -15,6 +15,11 @@ fn a_sick_node_does_not_hold_up_a_healthy_majority() {
 }
 
 #[test]
+fn groups_that_lose_a_member_a_heartbeat_apart_hand_over_together() {
+    passes("liveness", [882_091]);
+}
+
+#[test]
 fn slow_overload_degrades_gracefully() {
     passes("overload", 0..2);
 }

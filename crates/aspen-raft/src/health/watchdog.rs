@@ -50,7 +50,8 @@ pub(crate) async fn run(host: Weak<RaftHost>, timer: SharedTimer, interval: Dura
         let stalled = replicas.iter().filter(|replica| replica.check_storage().is_err());
         stalled.for_each(|replica| replica.standing.stalled.notify_waiters());
         let led = replicas.into_iter().filter(|replica| replica.raft.is_leader());
-        round(led.filter(needs_a_look).map(LedGroup::of).collect()).await;
+        let (suspects, others): (Vec<_>, _) = led.partition(needs_a_look);
+        round(suspects.into_iter().map(LedGroup::of).collect(), others).await;
     }
 }
 
@@ -116,9 +117,10 @@ fn seems_sick(replica: &Replica) -> bool {
         || vitals.is_disk_full.load(Relaxed)
 }
 
-async fn round(mut groups: Vec<LedGroup>) {
+async fn round(mut groups: Vec<LedGroup>, others: Vec<Arc<Replica>>) {
     let mut lost = find_lost(&groups).await;
     groups.retain(|group| group.check_majority(&lost) && group.replica.is_leader());
+    groups.extend(others.into_iter().filter_map(|replica| also_affected(replica, &lost)));
     let is_in_trouble =
         |group: &&LedGroup| !group.members.is_disjoint(&lost) || seems_sick(&group.replica);
     let troubled: Vec<&LedGroup> = groups.iter().filter(is_in_trouble).collect();
@@ -139,6 +141,18 @@ async fn round(mut groups: Vec<LedGroup>) {
     others.iter().for_each(|group| group.decide(&lost, &conditions));
     confirm_lost(&cut_off, &mut lost, &conditions, surveyed).await;
     cut_off.iter().for_each(|group| group.decide(&lost, &conditions));
+}
+
+/// Returns the group if it has a member that other groups have lost. It may notice that only a
+/// heartbeat later, and would then wait for this round to end before its own begins.
+fn also_affected(replica: Arc<Replica>, lost: &BTreeSet<NodeId>) -> Option<LedGroup> {
+    if lost.is_empty() || !replica.is_leader() {
+        return None;
+    }
+    let mut group = LedGroup::of(replica);
+    // Its other members have not been pinged, so this round cannot excuse them.
+    group.silent.retain(|member| lost.contains(member));
+    (!group.members.is_disjoint(lost) && group.has_majority(lost)).then_some(group)
 }
 
 /// Gives the members that a follower has reached the time to answer this leader too. A node that
@@ -234,10 +248,14 @@ impl LedGroup {
         voters.filter(|voter| *voter != self.replica.node && !lost.contains(voter)).collect()
     }
 
+    fn has_majority(&self, lost: &BTreeSet<NodeId>) -> bool {
+        let reached = self.members.difference(lost).map(|member| member.get()).collect();
+        is_quorum(&self.configs, &reached)
+    }
+
     /// Mutes the leader unless a majority answers it, and returns whether one does.
     fn check_majority(&self, lost: &BTreeSet<NodeId>) -> bool {
-        let reached = self.members.difference(lost).map(|member| member.get()).collect();
-        let has_majority = is_quorum(&self.configs, &reached);
+        let has_majority = self.has_majority(lost);
         self.replica.standing.muted_term.store(if has_majority { 0 } else { self.term }, SeqCst);
         if !has_majority {
             self.replica.standing.excused.lock().clear();
