@@ -33,6 +33,9 @@ const INITIAL_WINDOW_BYTES: u64 = 64 * 1024;
 /// by much of a round trip. The real window still limits the bytes in flight.
 const PACING_WINDOW_BYTES_MIN: u64 = 1024 * 1024;
 
+/// A connection that has nothing more to send, and no more than this in flight, is idle.
+const IDLE_IN_FLIGHT_BYTES_MAX: u64 = 3_000;
+
 /// Builds the controller of each path.
 #[derive(Default)]
 pub(super) struct CooperativeCubicFactory {
@@ -47,6 +50,7 @@ impl ControllerFactory for CooperativeCubicFactory {
             cubic: Arc::new(config).build(now, mtu),
             queue: QueueLimit::new(self.link.clone(), now),
             loss: RandomLoss::new(),
+            idle_at: None,
         })
     }
 }
@@ -57,6 +61,9 @@ struct CooperativeCubic {
     cubic: Box<dyn Controller>,
     queue: QueueLimit,
     loss: RandomLoss,
+    /// When the connection was last idle, or first answered. The loss of an earlier packet, such as
+    /// a handshake to a peer that was down, must not end the slow start of the next transfer.
+    idle_at: Option<Instant>,
 }
 
 impl Controller for CooperativeCubic {
@@ -72,7 +79,10 @@ impl Controller for CooperativeCubic {
         self.queue.on_sent(now, bytes.into());
     }
 
-    fn on_end_acks(&mut self, now: Instant, in_flight: u64, _: bool, _: Option<u64>) {
+    fn on_end_acks(&mut self, now: Instant, in_flight: u64, is_app_limited: bool, _: Option<u64>) {
+        if self.idle_at.is_none() || (is_app_limited && in_flight <= IDLE_IN_FLIGHT_BYTES_MAX) {
+            self.idle_at = Some(now);
+        }
         self.queue.set_in_flight(now, in_flight);
     }
 
@@ -99,7 +109,8 @@ impl Controller for CooperativeCubic {
         lost_bytes: u64,
         last_lost: u64,
     ) {
-        if !is_persistent && !is_ecn && self.loss.tolerates(lost_bytes) {
+        let was_idle = Some(sent) < self.idle_at;
+        if !is_ecn && (was_idle || (!is_persistent && self.loss.tolerates(lost_bytes))) {
             return;
         }
         self.cubic.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, last_lost);
@@ -128,6 +139,7 @@ impl Controller for CooperativeCubic {
             cubic: self.cubic.clone_box(),
             queue: self.queue.clone(),
             loss: self.loss.clone(),
+            idle_at: self.idle_at,
         })
     }
 
@@ -150,6 +162,22 @@ mod tests {
         controller.on_congestion_event(now, now, true, false, 1_200, 0);
         assert!(controller.window() < first);
         assert_eq!(controller.metrics().congestion_window, PACING_WINDOW_BYTES_MIN);
+    }
+
+    #[tokio::test]
+    async fn lost_handshakes_and_heartbeats_leave_the_window_alone() {
+        let mut sent = runtime::now().into_std();
+        let mut controller = Arc::new(CooperativeCubicFactory::default()).build(sent, 1_200);
+        let first = controller.window();
+        let acks = [(20_000, false), (200, true), (200, false)];
+        let is_kept = acks.map(|(in_flight, is_app_limited)| {
+            let now = sent + std::time::Duration::from_secs(1);
+            controller.on_end_acks(now, in_flight, is_app_limited, None);
+            controller.on_congestion_event(now, sent, true, false, in_flight, 0);
+            sent = now;
+            controller.window() == first
+        });
+        assert_eq!(is_kept, [true, true, false]);
     }
 
     #[tokio::test]
