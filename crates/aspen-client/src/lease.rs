@@ -200,11 +200,18 @@ impl Client {
 
     /// The leases and pins of the store.
     async fn pins(&self) -> Result<&dyn Pins, ReadError> {
-        let topology = self.topology().await?;
-        Ok(match topology.sharded.only() {
-            Some(shard) => &**shard,
-            None => topology.cross_shard(),
-        })
+        Ok(self.topology().await?.pins())
+    }
+
+    /// The same for pinning a revision. Leases live in the current shards, which have no history
+    /// from before the last resize.
+    async fn pins_at(&self, revision: Option<Revision>) -> Result<&dyn Pins, WriteError> {
+        let topology = self.topology().await.map_err(write_unsent)?;
+        let horizon = topology.since;
+        if let Some(requested) = revision.filter(|revision| *revision < horizon) {
+            return Err(WriteError::not_applied(Rejection::Compacted { requested, horizon }));
+        }
+        Ok(topology.pins())
     }
 
     /// Reads something of leases, wherever they are when their shards change.
@@ -269,7 +276,8 @@ impl Pins for Client {
         lease: LeaseId,
         revision: Option<Revision>,
     ) -> Result<Revision, WriteError> {
-        self.change_leases(|pins| pins.pin(lease, revision)).await
+        let attempt = || async { self.pins_at(revision).await?.pin(lease, revision).await };
+        retry_moved(&self.shared.options, attempt).await
     }
 
     async fn pin_shards(
@@ -277,6 +285,9 @@ impl Pins for Client {
         lease: LeaseId,
         revisions: BTreeMap<ShardId, Revision>,
     ) -> Result<(), WriteError> {
-        self.change_leases(|pins| pins.pin_shards(lease, revisions.clone())).await
+        let oldest = revisions.values().min().copied();
+        let attempt =
+            || async { self.pins_at(oldest).await?.pin_shards(lease, revisions.clone()).await };
+        retry_moved(&self.shared.options, attempt).await
     }
 }

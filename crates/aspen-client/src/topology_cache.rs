@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_core::runtime::{self, Instant};
-use aspen_core::{GroupId, InvalidRequest, ReadError, Revision, ShardId};
+use aspen_core::{GroupId, InvalidRequest, Pins, ReadError, Revision, ShardId};
 use aspen_sharding::ShardedStore;
 use aspen_txn::CrossShardStore;
 use parking_lot::Mutex;
@@ -39,6 +39,14 @@ impl CachedTopology {
     /// The shards as one store whose reads, writes and transactions may touch several.
     pub(crate) fn cross_shard(&self) -> &CrossShardStore<ShardClient> {
         self.cross_shard.get_or_init(|| CrossShardStore::over(&self.sharded))
+    }
+
+    /// The leases and pins of its shards.
+    pub(crate) fn pins(&self) -> &dyn Pins {
+        match self.sharded.only() {
+            Some(shard) => &**shard,
+            None => self.cross_shard(),
+        }
     }
 
     /// One of its shards.

@@ -134,8 +134,8 @@ impl Database {
     /// revision must still be readable.
     ///
     /// # Errors
-    /// Returns [`TransactionError::Compacted`] if the revision has been compacted. For other
-    /// errors, see [`Database::pinned_snapshot`].
+    /// Returns [`TransactionError::Compacted`] if the revision has been compacted or precedes a
+    /// resize. For other errors, see [`Database::pinned_snapshot`].
     pub async fn pinned_snapshot_at(
         &self,
         pins: Arc<dyn Pins>,

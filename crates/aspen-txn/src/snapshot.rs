@@ -120,7 +120,16 @@ impl Snapshot {
             |error: &_| has_moved(error) || matches!(error, TransactionError::Compacted { .. });
         let attempt = || async {
             let newest = Self::newest_of_shards(&store, range).await?;
-            Self::pinned_at(store.clone(), pins.clone(), newest).await
+            let had_one_shard = newest.is_none();
+            let pinned = Self::pinned_at(store.clone(), pins.clone(), newest).await;
+            // A store that has grown meanwhile refuses to pin a single revision.
+            if had_one_shard
+                && pinned.is_err()
+                && let Ok(grown @ Some(_)) = Self::newest_of_shards(&store, range).await
+            {
+                return Self::pinned_at(store.clone(), pins.clone(), grown).await;
+            }
+            pinned
         };
         retry_moved(is_due_to_move, attempt).await
     }

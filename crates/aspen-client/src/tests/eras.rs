@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use aspen_core::{
     ClientRequest, ClientResponse, Consistency, ControlRequest, ControlResponse, Cursor, GroupId,
-    KeyRange, KeyValue, LeaseRequest, LeaseResponse, Moved, NodeId, PartsReply, ReadError,
-    ReadReply, Revision, ScanPage, ScanRequest, ShardEra, ShardId, ShardMap, ShardStatus, SqlReply,
-    Validation, WatchChange, WatchEvent, WatchId, WatchPoll, WatchPollError, WatchPosition,
-    WatchProgress, WatchReply, WatchSet, WatchedEvent,
+    KeyRange, KeyValue, LeaseRequest, LeaseResponse, LeaseStatus, Moved, NodeId, PartsReply,
+    ReadError, ReadReply, Revision, ScanPage, ScanRequest, ShardEra, ShardId, ShardMap,
+    ShardStatus, SqlReply, Validation, WatchChange, WatchEvent, WatchId, WatchPoll, WatchPollError,
+    WatchPosition, WatchProgress, WatchReply, WatchSet, WatchedEvent,
 };
 use aspen_sharding::{Router, ShardCount};
 
@@ -119,6 +119,13 @@ impl FakeEras {
             ClientRequest::Lease { group, request: LeaseRequest::KeepAlive { leases } } => {
                 let kept = LeaseResponse::KeptAlive(vec![Some(10_000); leases.len()]);
                 ClientResponse::Lease(self.newest(*group).map(|()| kept))
+            }
+            ClientRequest::Lease { group, request: LeaseRequest::TimeToLive { lease, .. } } => {
+                let (lease, ttl_ms, keys) = (*lease, 10_000, Vec::new());
+                let status =
+                    LeaseStatus { lease, ttl_ms, remaining_ms: ttl_ms, keys_attached: 0, keys };
+                let response = LeaseResponse::TimeToLive(Some(status));
+                ClientResponse::Lease(self.newest(*group).map(|()| response))
             }
             ClientRequest::Sql { group, .. } => {
                 let (revision, columns) = (Revision::new(revision), vec!["n".to_owned()]);

@@ -195,6 +195,33 @@ async fn the_past_stays_readable() {
     }
 }
 
+/// Callers take a new snapshot after `Compacted`, but give up on an invalid request.
+#[tokio::test(start_paused = true)]
+async fn pinning_a_position_from_before_a_resize_fails_as_compacted() {
+    for (before, after) in [(4, 2), (2, 4), (1, 3), (3, 1)] {
+        let cluster = cluster_of(before);
+        let client = Arc::new(cluster.client(&[1, 2, 3]));
+        let database = Database::new(client.clone());
+        let position = database.snapshot().await.unwrap().position().clone();
+        cluster.resize(after);
+        let error = database.pinned_snapshot_at(client, position).await.err();
+        let is_compacted = matches!(error, Some(TransactionError::Compacted { .. }));
+        assert!(is_compacted, "{before} to {after} shards: {error:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_missed_a_resize_pins_the_new_shards() {
+    for (before, after) in [(1, 3), (4, 2), (3, 1)] {
+        let cluster = cluster_of(before);
+        let client = Arc::new(cluster.client(&[1, 2, 3]));
+        put(&client, 0..1).await;
+        cluster.resize(after);
+        let snapshot = Database::new(client.clone()).pinned_snapshot(client).await.unwrap();
+        assert!(snapshot.is_pinned() && snapshot.get(&name(0)).await.unwrap().is_some());
+    }
+}
+
 /// A client that has not heard of the change is told a revision that only the new shards have.
 #[tokio::test(start_paused = true)]
 async fn a_later_revision_than_the_known_shards_have_is_found() {
