@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use super::apply::applier::Applier;
 use super::body::schema::Checksums;
 use super::close::OpenConnections;
+use super::digest::PendingDigest;
 use super::files::Files;
 use super::flush::throttle::Throttle;
 use super::head::layers::{FrozenLayer, Head};
@@ -46,6 +47,8 @@ pub(super) struct StateCore {
     /// No other lock is taken under this one, or under `size`.
     pub(super) throttle: Mutex<Throttle>,
     pub(super) size: Mutex<StateSize>,
+    /// No other lock is taken under this one.
+    pub(super) pending_digest: Mutex<Option<PendingDigest>>,
     /// The newest complete snapshot.
     pub(super) snapshot: Mutex<Option<SnapshotFile>>,
     pub(super) connections: OpenConnections,

@@ -16,8 +16,9 @@ use super::body::registers::load_sessions;
 use super::body::sql::from_sql;
 use super::close::ConnectionPermit;
 use super::core::StateCore;
-use super::{broken_task, stopped};
-use crate::state::StateError;
+use super::flush::flusher::FlushJob;
+use super::{SqliteStateMachine, broken_task, stopped};
+use crate::state::{AppliedState, StateError};
 
 /// How many bytes one step hashes, unless a single row is larger.
 const STEP_BYTES: usize = 512 * 1024;
@@ -120,7 +121,7 @@ pub(super) struct Scanner {
 
 impl Scanner {
     /// Fixes the state that the body has now.
-    pub(super) fn begin(core: &StateCore) -> Result<Self, StateError> {
+    fn begin(core: &StateCore) -> Result<Self, StateError> {
         let _permit = core.connections.permit()?;
         let connection = core.open_reader(&core.body().1)?;
         connection.execute_batch("BEGIN").map_err(from_sql)?;
@@ -188,6 +189,47 @@ fn hash(row: &[u8]) -> u128 {
     blake3::hash(row).as_bytes().first_chunk().map_or(0, |half| u128::from_le_bytes(*half))
 }
 
+/// A digest that waits for the flush thread to write its state.
+pub(super) struct PendingDigest {
+    pub(super) applied: AppliedState,
+    reply: oneshot::Sender<Result<Scanner, StateError>>,
+}
+
+impl PendingDigest {
+    /// Starts the scan after the last flush that it needs, or reports that flush's failure.
+    pub(super) fn start(self, core: &StateCore, flushed: Result<(), StateError>) {
+        let scanner = flushed.and_then(|()| {
+            if core.head.read().flushed != self.applied {
+                return Err(StateError::Stopped("the state to compare was replaced".to_owned()));
+            }
+            Scanner::begin(core)
+        });
+        // The caller may have gone.
+        let _ = self.reply.send(scanner.map_err(|error| core.note_error(error)));
+    }
+}
+
+impl SqliteStateMachine {
+    /// Fixes the state of a digest without waiting for a running flush, which can take seconds.
+    /// All replicas do this at the same entry, so waiting would stall the whole group.
+    pub(super) async fn freeze_for_digest(&self) -> Result<DigestScan, StateError> {
+        let is_queued = self.core.head.read().queued.is_some();
+        if is_queued || self.core.pending_digest.lock().is_some() {
+            self.ask_flush(FlushJob::Barrier).await?;
+        }
+        let (reply, scanner) = oneshot::channel();
+        self.between_entries(|core, applier| {
+            let mut head = core.head.write();
+            applier.freeze_or_queue(core, &mut head);
+            let applied = head.registers.applied.clone();
+            *core.pending_digest.lock() = Some(PendingDigest { applied, reply });
+            Ok(())
+        })
+        .await?;
+        Ok(DigestScan::new(self.core.clone(), scanner))
+    }
+}
+
 /// The computation of a [`StateDigest`] in short steps, which the caller paces.
 pub struct DigestScan {
     /// Yields the scanner once the flush thread has written the state that it is to read.
@@ -199,10 +241,7 @@ pub struct DigestScan {
 }
 
 impl DigestScan {
-    pub(super) fn new(
-        core: Arc<StateCore>,
-        pending: oneshot::Receiver<Result<Scanner, StateError>>,
-    ) -> Self {
+    fn new(core: Arc<StateCore>, pending: oneshot::Receiver<Result<Scanner, StateError>>) -> Self {
         Self { pending: Some(pending), scanner: None, core, is_urgent: false }
     }
 

@@ -304,11 +304,9 @@ impl StateMachine for SqliteStateMachine {
     }
 
     async fn begin_digest(&self) -> Result<DigestScan, StateError> {
-        let ((frozen, is_frozen), (reply, scanner)) = (oneshot::channel(), oneshot::channel());
-        self.flush.send(FlushJob::Digest { frozen, reply }).await.map_err(|_| stopped())?;
-        // After a failure the scan reports the reason.
-        let _ = is_frozen.await;
-        Ok(DigestScan::new(self.core.clone(), scanner))
+        let scan = self.freeze_for_digest().await?;
+        self.flush.send(FlushJob::Digest).await.map_err(|_| stopped())?;
+        Ok(scan)
     }
 
     fn incoming_path(&self) -> PathBuf {

@@ -94,6 +94,7 @@ pub(super) fn open(
         }),
         throttle: Mutex::new(Throttle::new()),
         size: Mutex::new(size_of_body(&writer)?),
+        pending_digest: Mutex::new(None),
         snapshot: Mutex::new(snapshot),
         connections: OpenConnections::new(),
         pool_connections: 0.into(),

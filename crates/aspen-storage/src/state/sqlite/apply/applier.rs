@@ -39,7 +39,7 @@ pub(crate) struct Applier {
     connection: Connection,
     /// Clients whose sessions may differ between the body and `group`.
     touched: BTreeSet<ClientId>,
-    /// Clients with a session in the body or in the frozen layer.
+    /// Clients with a session in the body or in a frozen layer.
     stored: BTreeSet<ClientId>,
     /// Leases that may differ between the body and `group`.
     leases: BTreeMap<LeaseId, Option<LeaseTerms>>,
@@ -157,7 +157,21 @@ impl Applier {
         }
         let fill = core.fill(&head.active);
         core.throttle.lock().note_frozen(fill, runtime::now());
-        let frozen = Arc::new(FrozenLayer {
+        head.frozen = Some(self.take_active(head));
+        head.frozen.clone()
+    }
+
+    /// Freezes the active layer even during a flush, unless another layer is already queued.
+    pub(crate) fn freeze_or_queue(&mut self, core: &StateCore, head: &mut Head) {
+        self.freeze(core, head);
+        let is_older = |frozen: &Arc<FrozenLayer>| frozen.registers.applied != self.applied;
+        if head.queued.is_none() && head.frozen.as_ref().is_some_and(is_older) {
+            head.queued = Some(self.take_active(head));
+        }
+    }
+
+    fn take_active(&mut self, head: &mut Head) -> Arc<FrozenLayer> {
+        Arc::new(FrozenLayer {
             layer: std::mem::take(&mut head.active),
             registers: head.registers.clone(),
             sessions: self.changed_sessions(),
@@ -165,9 +179,7 @@ impl Applier {
             ended: std::mem::take(&mut self.ended),
             transactions: std::mem::take(&mut self.transactions),
             parts: std::mem::take(&mut self.parts),
-        });
-        head.frozen = Some(frozen.clone());
-        Some(frozen)
+        })
     }
 
     /// The sessions to write: those touched since, and those that ended. No command names the
@@ -210,10 +222,11 @@ impl Applier {
         leases: &[LeaseId],
     ) -> Result<Vec<Option<u64>>, StateError> {
         // Taken before the body is read, which has the layer once the head has dropped it.
-        let frozen = core.frozen();
+        let frozen: Vec<_> = core.head.read().frozen_layers().cloned().collect();
         let ttl_of = |lease: &LeaseId| {
             let in_force = self.group.leases.get(lease).map(|granted| &granted.terms.ttl_ms);
-            let ended = || self.ended.get(lease).or_else(|| frozen.as_ref()?.ended.get(lease));
+            let in_frozen = || frozen.iter().find_map(|layer| layer.ended.get(lease));
+            let ended = || self.ended.get(lease).or_else(in_frozen);
             match in_force.or_else(ended) {
                 Some(ttl_ms) => Ok(Some(*ttl_ms)),
                 None => ended_leases::ttl(&self.connection, *lease),

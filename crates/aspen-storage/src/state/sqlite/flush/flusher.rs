@@ -19,7 +19,6 @@ use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::vacuum::size_of_body;
 use crate::state::sqlite::core::StateCore;
-use crate::state::sqlite::digest::Scanner;
 use crate::state::sqlite::head::layers::FrozenLayer;
 use crate::state::sqlite::rewrite;
 use crate::state::sqlite::snapshot::install;
@@ -37,8 +36,8 @@ pub(crate) enum FlushJob {
     Checkpoint(oneshot::Sender<Result<(), StateError>>),
     /// Replace the state by a snapshot.
     Install(PathBuf, oneshot::Sender<Result<AppliedState, StateError>>),
-    /// Fix the state for a digest. The caller applies nothing until `frozen` is signalled.
-    Digest { frozen: oneshot::Sender<()>, reply: oneshot::Sender<Result<Scanner, StateError>> },
+    /// Start the pending digest, unless a flush has already done so.
+    Digest,
     /// Rewrite the body with checksums.
     AddChecksums(oneshot::Sender<Result<(), StateError>>),
     /// Flush and stop.
@@ -132,15 +131,7 @@ impl Flusher {
                 self.report(core, |_| Ok(()));
                 let _ = reply.send(result);
             }
-            FlushJob::Digest { frozen, reply } => {
-                let flushed = self.freeze_all(core).and_then(|()| {
-                    let _ = frozen.send(());
-                    self.flush_frozen(core)
-                });
-                self.report(core, |_| flushed.clone());
-                let scanner = flushed.and_then(|()| Scanner::begin(core));
-                let _ = reply.send(scanner.map_err(|error| core.note_error(error)));
-            }
+            FlushJob::Digest => self.start_digest(core),
             FlushJob::AddChecksums(reply) => {
                 let result = rewrite::add_checksums(core, &mut self.writer);
                 if result.is_ok() {
@@ -173,25 +164,45 @@ impl Flusher {
         core.frozen().map_or(Ok(()), |frozen| self.flush(core, frozen))
     }
 
-    /// Flushes everything applied so far.
-    fn flush_all(&mut self, core: &StateCore) -> Result<(), StateError> {
-        self.freeze_all(core)?;
-        self.flush_frozen(core)
+    /// Flushes the layers that are frozen now, but stops once the body is at `last`.
+    fn flush_layers(
+        &mut self,
+        core: &StateCore,
+        last: Option<&AppliedState>,
+    ) -> Result<(), StateError> {
+        core.check_sound()?;
+        let layers = core.head.read().frozen_layers().count();
+        (0..layers)
+            .take_while(|_| last != Some(&core.head.read().flushed))
+            .try_for_each(|_| self.flush_frozen(core))
     }
 
-    /// Moves everything applied so far to the body or the frozen layer.
-    fn freeze_all(&mut self, core: &StateCore) -> Result<(), StateError> {
-        core.check_sound()?;
-        self.flush_frozen(core)?;
+    /// Flushes everything applied so far.
+    fn flush_all(&mut self, core: &StateCore) -> Result<(), StateError> {
+        self.flush_layers(core, None)?;
         let mut applier = core.applier.lock();
         applier.check_running()?;
         // Does nothing if the apply thread has frozen the rest meanwhile.
         applier.freeze(core, &mut core.head.write());
-        Ok(())
+        drop(applier);
+        self.flush_frozen(core)
+    }
+
+    fn start_digest(&mut self, core: &StateCore) {
+        let Some(digest) = core.pending_digest.lock().take() else { return };
+        let flushed = self.flush_layers(core, Some(&digest.applied));
+        self.report(core, |_| flushed.clone());
+        digest.start(core, flushed);
     }
 
     /// Writes one frozen layer and releases it. After a failure it is kept for the next try.
     fn flush(&mut self, core: &StateCore, frozen: Arc<FrozenLayer>) -> Result<(), StateError> {
+        // An earlier job must not carry the body past the state of a digest.
+        let flushed = core.head.read().flushed.clone();
+        let digest = core.pending_digest.lock().take_if(|digest| digest.applied == flushed);
+        if let Some(digest) = digest {
+            digest.start(core, Ok(()));
+        }
         self.recent_pages += self.write(core, &frozen)?;
         self.chunks_owed += chunks_owed(&frozen.layer);
         keep_warm(core, &frozen);
@@ -201,7 +212,12 @@ impl Flusher {
             head.flushed = frozen.registers.applied.clone();
             head.body_revision = frozen.registers.revision;
             core.throttle.lock().note_flushed(runtime::now());
-            head.frozen.take()
+            let next = head.queued.take();
+            if let Some(next) = &next {
+                let (fill, active_fill) = (core.fill(&next.layer), core.fill(&head.active));
+                core.throttle.lock().note_dequeued(fill, active_fill, runtime::now());
+            }
+            std::mem::replace(&mut head.frozen, next)
         };
         core.announce(false);
         FaultPoint::FlushShown.reach();

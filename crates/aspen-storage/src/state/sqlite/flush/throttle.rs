@@ -75,6 +75,13 @@ impl Throttle {
         (self.frozen_at, self.frozen_fill) = (now, fill);
     }
 
+    /// Starts the schedule for a queued layer's flush where the active layer already is.
+    pub(super) fn note_dequeued(&mut self, fill: f64, active_fill: f64, now: Instant) {
+        let ahead =
+            scheduled(active_fill, self.flush_time).clamp(0.0, FLUSH_TIME_MAX.as_secs_f64());
+        self.note_frozen(fill, now.checked_sub(Duration::from_secs_f64(ahead)).unwrap_or(now));
+    }
+
     pub(super) fn note_checkpoint(&mut self) {
         (self.activity, self.flushed_memtables) = (Activity::Checkpoint, 0.0);
     }
@@ -142,7 +149,9 @@ pub(crate) async fn admit(core: &StateCore) -> Result<(), StateError> {
     while !progress.borrow_and_update().closed {
         let (fill, is_flushing) = {
             let head = core.head.read();
-            (core.fill(&head.active), head.frozen.is_some())
+            // A queued layer is the first part of the same memtable.
+            let queued = head.queued.as_ref().map_or(0.0, |queued| core.fill(&queued.layer));
+            (core.fill(&head.active) + queued, head.frozen.is_some())
         };
         let began = runtime::now();
         let delay = core.throttle.lock().delay(fill, is_flushing, began);
@@ -191,6 +200,14 @@ mod tests {
     #[test]
     fn a_writer_that_flushes_keep_up_with_never_waits() {
         assert_eq!(simulate(&[1; 5], Duration::from_millis(20)).0, Duration::ZERO);
+    }
+
+    #[test]
+    fn a_writer_does_not_wait_again_for_what_it_added_behind_a_queued_layer() {
+        let (mut throttle, now) = (Throttle::new(), runtime::now() + FLUSH_TIME_MAX);
+        throttle.note_dequeued(0.3, 0.4, now);
+        assert_eq!(throttle.delay(0.4, true, now), None);
+        assert!(throttle.delay(0.5, true, now).is_some());
     }
 
     #[test]

@@ -1,8 +1,10 @@
-//! Ranges of both layers of the head, merged by key for scans.
+//! Ranges of the head's layers, merged by key for scans.
+
+use std::collections::btree_map::Range;
 
 use aspen_core::{Key, KeyRange, Revision, ScanOrder};
 
-use super::layers::{Chain, Head, Layer};
+use super::layers::{Chain, Head};
 use crate::state::Version;
 
 /// How many keys of the head one step of a scan copies at most.
@@ -20,17 +22,24 @@ pub(crate) struct Chunk {
     pub(crate) body_revision: Revision,
 }
 
+/// A key, with its version at the scan's revision if the layers hold that.
+type KeyAt<'a> = (&'a Key, Option<&'a Version>);
+
 impl Head {
+    /// Returns a range of each layer, newest first. Those of missing layers are empty.
+    fn ranges<'a>(&'a self, range: &KeyRange) -> [Range<'a, Key, Chain>; 3] {
+        let mut layers = self.layers();
+        std::array::from_fn(|_| layers.next().map(|layer| layer.range(range)).unwrap_or_default())
+    }
+
     /// The keys of a range in the layers, ascending, each with its version at a revision if the
     /// layers hold that.
     pub(super) fn recent<'a>(
         &'a self,
         range: &KeyRange,
         at: Revision,
-    ) -> impl Iterator<Item = (&'a Key, Option<&'a Version>)> + use<'a> {
-        let frozen = self.frozen.as_ref().map(|frozen| frozen.layer.range(range));
-        let merged = merge(self.active.range(range), frozen.unwrap_or_default(), |a, b| a < b);
-        merged.map(move |(key, active, frozen)| (key, version_at([active, frozen], at)))
+    ) -> impl Iterator<Item = KeyAt<'a>> + use<'a> {
+        merge_layers(self.ranges(range), at, Key::lt)
     }
 
     /// The first chunk of a range at a revision, of at most `keys_max` keys.
@@ -42,17 +51,12 @@ impl Head {
         keys_max: usize,
     ) -> Chunk {
         let keys_max = keys_max.clamp(1, HEAD_CHUNK_KEYS_MAX);
-        let nothing = Layer::default();
-        let frozen = self.frozen.as_ref().map_or(&nothing, |frozen| &frozen.layer);
-        let (active, frozen) = (self.active.range(range), frozen.range(range));
         let mut entries = Vec::new();
         let last = match order {
-            ScanOrder::Forward => {
-                take(merge(active, frozen, |a, b| a < b), at, keys_max, &mut entries)
-            }
+            ScanOrder::Forward => take(self.recent(range, at), keys_max, &mut entries),
             ScanOrder::Reverse => {
-                let merged = merge(active.rev(), frozen.rev(), |a, b| a > b);
-                take(merged, at, keys_max, &mut entries)
+                let merged = merge_layers(self.ranges(range).map(Iterator::rev), at, Key::gt);
+                take(merged, keys_max, &mut entries)
             }
         };
         let (covers, rest) = split(range, order, last);
@@ -62,14 +66,12 @@ impl Head {
 
 /// Collects keys until there are enough; returns the last one if it stopped early.
 fn take<'a>(
-    merged: impl Iterator<Item = (&'a Key, Option<&'a Chain>, Option<&'a Chain>)>,
-    at: Revision,
+    merged: impl Iterator<Item = KeyAt<'a>>,
     keys_max: usize,
     entries: &mut Vec<(Key, Version)>,
 ) -> Option<Key> {
     let mut seen = 0;
-    for (key, active, frozen) in merged {
-        let version = version_at([active, frozen], at);
+    for (key, version) in merged {
         entries.extend(version.map(|version| (key.clone(), version.clone())));
         seen += 1;
         if seen == keys_max {
@@ -77,11 +79,6 @@ fn take<'a>(
         }
     }
     None
-}
-
-/// A key's version at a revision, from its chains in the active and the frozen layer.
-fn version_at(chains: [Option<&Chain>; 2], at: Revision) -> Option<&Version> {
-    chains.into_iter().flatten().find_map(|chain| chain.at(at))
 }
 
 /// Splits a range behind `last` in the scan's order.
@@ -101,21 +98,29 @@ fn split(range: &KeyRange, order: ScanOrder, last: Option<Key>) -> (KeyRange, Op
     (covers, Some(rest))
 }
 
-/// Merges two layers key by key; `before` is the order of both.
+/// Merges layers, newest first, key by key; `before` is the order of their keys.
+fn merge_layers<'a>(
+    layers: [impl Iterator<Item = (&'a Key, &'a Chain)>; 3],
+    at: Revision,
+    before: impl Fn(&Key, &Key) -> bool + Copy,
+) -> impl Iterator<Item = KeyAt<'a>> {
+    let [newest, middle, oldest] =
+        layers.map(move |layer| layer.map(move |(key, chain)| (key, chain.at(at))));
+    merge(newest, merge(middle, oldest, before), before)
+}
+
 fn merge<'a>(
-    active: impl Iterator<Item = (&'a Key, &'a Chain)>,
-    frozen: impl Iterator<Item = (&'a Key, &'a Chain)>,
+    newer: impl Iterator<Item = KeyAt<'a>>,
+    older: impl Iterator<Item = KeyAt<'a>>,
     before: impl Fn(&Key, &Key) -> bool,
-) -> impl Iterator<Item = (&'a Key, Option<&'a Chain>, Option<&'a Chain>)> {
-    let (mut active, mut frozen) = (active.peekable(), frozen.peekable());
+) -> impl Iterator<Item = KeyAt<'a>> {
+    let (mut newer, mut older) = (newer.peekable(), older.peekable());
     std::iter::from_fn(move || {
-        let (takes_active, takes_frozen) = match (active.peek(), frozen.peek()) {
-            (Some((a, _)), Some((b, _))) => (!before(b, a), !before(a, b)),
-            (a, b) => (a.is_some(), b.is_some()),
-        };
-        let a = if takes_active { active.next() } else { None };
-        let b = if takes_frozen { frozen.next() } else { None };
-        let key = a.or(b)?.0;
-        Some((key, a.map(|(_, chain)| chain), b.map(|(_, chain)| chain)))
+        let Some(&(key, version)) = newer.peek() else { return older.next() };
+        older.next_if(|(other, _)| before(other, key)).or_else(|| {
+            newer.next();
+            let shadowed = older.next_if(|(other, _)| *other == key);
+            Some((key, version.or_else(|| shadowed?.1)))
+        })
     })
 }

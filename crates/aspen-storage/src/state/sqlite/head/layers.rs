@@ -223,6 +223,8 @@ pub(crate) struct FrozenLayer {
 pub(crate) struct Head {
     pub(crate) active: Layer,
     pub(crate) frozen: Option<Arc<FrozenLayer>>,
+    /// A layer that a digest froze during the flush of `frozen`, and which is flushed next.
+    pub(crate) queued: Option<Arc<FrozenLayer>>,
     /// Newest versions that the body holds.
     pub(crate) warm: VersionCache<Version>,
     /// Summaries of newest versions that the body holds.
@@ -258,6 +260,7 @@ impl Head {
         Self {
             active: Layer::default(),
             frozen: None,
+            queued: None,
             warm: VersionCache::new(limits.warm_bytes),
             summaries: VersionCache::new(limits.summary_bytes),
             blocks: BlockCache::default(),
@@ -288,9 +291,9 @@ impl Head {
         }
     }
 
-    /// Bytes of both layers.
+    /// Bytes of all layers.
     pub(crate) fn bytes(&self) -> usize {
-        self.active.bytes + self.frozen.as_ref().map_or(0, |frozen| frozen.layer.bytes)
+        self.layers().map(Layer::bytes).sum()
     }
 
     /// A key's newest version at or below a revision; `None` when only the body knows.
@@ -399,7 +402,12 @@ impl Head {
     }
 
     /// Newest first.
-    pub(crate) fn layers(&self) -> impl Iterator<Item = &Layer> {
-        [&self.active].into_iter().chain(self.frozen.as_ref().map(|frozen| &frozen.layer))
+    pub(crate) fn layers(&self) -> impl DoubleEndedIterator<Item = &Layer> {
+        [&self.active].into_iter().chain(self.frozen_layers().map(|frozen| &frozen.layer))
+    }
+
+    /// Newest first.
+    pub(crate) fn frozen_layers(&self) -> impl DoubleEndedIterator<Item = &Arc<FrozenLayer>> {
+        self.queued.iter().chain(&self.frozen)
     }
 }

@@ -43,8 +43,7 @@ impl Head {
             return None;
         }
         let mut builder = ChangesBuilder::new(request);
-        let frozen = self.frozen.as_ref().map(|frozen| &frozen.layer);
-        for layer in frozen.into_iter().chain([&self.active]) {
+        for layer in self.layers().rev() {
             if !collect(layer, request, until, &mut builder) {
                 return Some(builder.cut());
             }

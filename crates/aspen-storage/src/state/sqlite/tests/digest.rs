@@ -1,13 +1,22 @@
 //! Tests of digests: equal for equal entries, however the replicas stored them.
 
-use aspen_core::{Operation, Revision, Value};
+use aspen_core::{KeyRange, Operation, Revision, Value, WatchPosition};
 use rusqlite::Connection;
 
-use super::support::{Work, compact, entry, key, open, open_without_checksums, put, transaction};
-use crate::state::{SqliteStateMachine, StateDigest, StateError, StateMachine};
+use super::support::{
+    GROUP, Work, apply_model, compact, compare, entry, key, open, open_without_checksums, options,
+    put, some_revision, transaction,
+};
+use crate::state::{
+    Change, ChangesRequest, DigestScan, MemoryTables, SqliteStateMachine, StateDigest, StateError,
+    StateMachine, StateOptions,
+};
 
 pub(super) async fn try_digest(machine: &SqliteStateMachine) -> Result<StateDigest, StateError> {
-    let mut scan = machine.begin_digest().await?;
+    finish(machine.begin_digest().await?).await
+}
+
+async fn finish(mut scan: DigestScan) -> Result<StateDigest, StateError> {
     loop {
         if let Some(digest) = scan.step().await? {
             return Ok(digest);
@@ -56,6 +65,80 @@ async fn flushes_snapshots_and_migrations_do_not_change_the_digest() {
             }
         }
     }
+}
+
+/// Freezes the active layer without waking the flush thread, like a flush that takes long.
+fn freeze(machine: &SqliteStateMachine) {
+    let core = &machine.core;
+    core.applier.lock().freeze(core, &mut core.head.write()).unwrap();
+}
+
+#[tokio::test]
+async fn a_digest_begins_while_a_flush_is_stuck() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = open(dir.path());
+    let write = |index| machine.apply(vec![entry(index, vec![transaction(vec![put(1, "v")])])]);
+    let other_writer = Connection::open(machine.core.body().1).unwrap();
+    other_writer.execute_batch("BEGIN IMMEDIATE").unwrap();
+    write(1).await.unwrap();
+    freeze(&machine);
+    write(2).await.unwrap();
+    let _scan = machine.begin_digest().await.unwrap();
+    assert_eq!(machine.core.head.read().active.changes(), 0);
+    write(3).await.unwrap();
+    other_writer.execute_batch("ROLLBACK").unwrap();
+    assert_eq!(machine.flush().await.unwrap(), machine.applied());
+}
+
+#[tokio::test]
+async fn a_layer_that_waits_behind_a_flush_is_read_and_hashed_like_any_other() {
+    for seed in 0..6 {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let roomy = StateOptions { head_bytes_max: 64 << 20, ..options() };
+        let busy = SqliteStateMachine::open(dirs[0].path(), GROUP, roomy.clone()).unwrap();
+        let idle = SqliteStateMachine::open(dirs[1].path(), GROUP, roomy).unwrap();
+        let (mut model, mut work) = (MemoryTables::new(), Work::new(seed, 60));
+        let mut write = async || {
+            for _ in 0..12 {
+                let entry = work.entry(busy.revision());
+                let replies = apply_model(&mut model, &entry);
+                idle.apply(vec![entry.clone()]).await.unwrap();
+                assert_eq!(busy.apply(vec![entry]).await.unwrap(), [replies]);
+                let at = some_revision(&model, &mut work);
+                compare(&busy, &model, &mut work, at).await;
+            }
+            assert_eq!(history(&busy).await, history(&idle).await);
+        };
+        write().await;
+        freeze(&busy);
+        write().await;
+        let (scan, expected) = (busy.freeze_for_digest().await.unwrap(), digest(&idle).await);
+        write().await;
+        assert_eq!(busy.core.head.read().layers().count(), 3);
+        // A second digest flushes all layers before the first one's job has run.
+        assert_eq!(digest(&busy).await, digest(&idle).await);
+        assert_eq!(finish(scan).await.unwrap(), expected);
+
+        write().await;
+        freeze(&busy);
+        write().await;
+        let (scan, expected) = (busy.begin_digest().await.unwrap(), digest(&idle).await);
+        write().await;
+        assert_eq!(finish(scan).await.unwrap(), expected);
+    }
+}
+
+async fn history(machine: &SqliteStateMachine) -> Vec<Change> {
+    let (until, mut history) = (machine.revision(), Vec::new());
+    let mut after = WatchPosition::through(machine.horizon());
+    while after < WatchPosition::through(until) {
+        let (range, visits_max, bytes_max) = (KeyRange::all(), 1_000, 1 << 20);
+        let request = ChangesRequest { range, after, until, visits_max, bytes_max };
+        let found = machine.changes(request).await.unwrap();
+        history.extend(found.changes);
+        after = found.through;
+    }
+    history
 }
 
 /// One replica records the deletion as the key's previous version, and the other has removed it.
