@@ -67,6 +67,9 @@ pub(crate) struct SentAppend {
     /// Whether some of the request's entries did not fit.
     pub(crate) is_cut: bool,
     pub(crate) len_bytes: usize,
+    /// Whether other members had already committed its first entry.
+    pub(crate) is_late: bool,
+    pub(crate) sent_at: Instant,
 }
 
 /// Makes the peers of one group.
@@ -200,7 +203,9 @@ impl Peer {
         let (link, timeout) = (self.link.clone(), self.append_timeout);
         let call =
             async move { link.call(Lane::Consensus, kind, payload, timeout, count > 0).await };
-        Ok((SentAppend { kind, vote, previous, last, is_cut, len_bytes }, Box::pin(call)))
+        let (is_late, sent_at) = (previous < request.leader_commit, runtime::now());
+        let sent = SentAppend { kind, vote, previous, last, is_cut, len_bytes, is_late, sent_at };
+        Ok((sent, Box::pin(call)))
     }
 
     fn entries_purged(&self, kind: MessageKind) -> RPCError<TypeConfig> {

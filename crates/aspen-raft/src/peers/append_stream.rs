@@ -12,7 +12,9 @@
 //! leases depend.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use aspen_core::runtime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, Fuse, FuturesOrdered, Stream, StreamExt};
 use openraft::errors::RPCError;
@@ -29,6 +31,20 @@ const APPENDS_IN_FLIGHT_MAX: usize = 128;
 /// long distances; less holds less memory for a slow follower.
 const APPEND_WINDOW_BYTES: usize = 2 * 1024 * 1024;
 
+/// The window of a lagging follower on a fast link. Each of its appends fills the usual window, so
+/// it would get one at a time, and fall further behind the followers whose appends overlap.
+const CATCH_UP_WINDOW_BYTES: usize = 8 * 1024 * 1024;
+
+/// A link is fast if an append that fills the usual window is answered within this time.
+const FAST_APPEND_TIME: Duration = Duration::from_secs(1);
+
+/// Returns the window after an append has been answered.
+fn window_after(sent: &SentAppend) -> usize {
+    let is_fast =
+        sent.len_bytes >= APPEND_WINDOW_BYTES && runtime::elapsed(sent.sent_at) < FAST_APPEND_TIME;
+    if sent.is_late && is_fast { CATCH_UP_WINDOW_BYTES } else { APPEND_WINDOW_BYTES }
+}
+
 /// What one request in a stream is answered.
 pub(crate) type AppendAnswer = Result<AppendResult, RPCError<TypeConfig>>;
 
@@ -41,7 +57,9 @@ where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let (input, sent, replies) = (input.fuse(), VecDeque::new(), FuturesOrdered::new());
-    let session = AppendSession { peer, input, sent, replies, matched: None, noticed: None };
+    let window_bytes = APPEND_WINDOW_BYTES;
+    let session =
+        AppendSession { peer, input, sent, replies, matched: None, window_bytes, noticed: None };
     Box::pin(async move {
         let answers = stream::unfold(Some(session), |session| async move {
             let mut session = session?;
@@ -64,6 +82,7 @@ struct AppendSession<'s, S> {
     replies: FuturesOrdered<AppendCall>,
     /// The last entry that the follower has acknowledged in this session.
     matched: Option<LogId>,
+    window_bytes: usize,
     /// The last request, if it was left to a commit notice.
     noticed: Option<AppendRequest>,
 }
@@ -76,6 +95,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
         let whole = result == Ok(sent.last) && !sent.is_cut;
         if whole {
             self.matched = sent.last;
+            self.window_bytes = window_after(&sent);
         }
         Ok(Some((result, whole)))
     }
@@ -119,7 +139,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
             && !self.input.is_done()
             && self.sent.len() < APPENDS_IN_FLIGHT_MAX
             && self.sent.back().is_none_or(|sent| !sent.is_cut)
-            && self.sent.iter().map(|sent| sent.len_bytes).sum::<usize>() < APPEND_WINDOW_BYTES
+            && self.sent.iter().map(|sent| sent.len_bytes).sum::<usize>() < self.window_bytes
     }
 
     fn send(

@@ -146,6 +146,24 @@ async fn the_window_is_bounded_by_count_and_by_bytes() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn large_appends_overlap_only_for_a_lagging_follower_on_a_fast_link() {
+    let (quick, slow) = (Duration::ZERO, FAST_APPEND_TIME);
+    for (committed, took, window) in [(9, quick, 4), (9, slow, 1), (0, quick, 1)] {
+        let (mut peer, follower) = pair(10).await;
+        let requests = (1..10).map(|index| AppendRequest {
+            leader_commit: at(committed),
+            ..entry_of_size(index, APPEND_WINDOW_BYTES)
+        });
+        let mut answers = Answers::to(&mut peer, requests.collect()).await;
+        assert_eq!(answers.ready(), (vec![], false));
+        tokio::time::advance(took).await;
+        follower.reply(0, AppendReply::Success);
+        assert_eq!(answers.ready(), (vec![1], false));
+        assert_eq!(follower.kinds().len(), 1 + window);
+    }
+}
+
 /// Reported as a conflict, it would mean that the follower has lost entry 1.
 #[tokio::test]
 async fn an_append_that_overtook_another_ends_the_stream_without_a_conflict() {
