@@ -17,7 +17,7 @@ const EVICTION_STEP_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimits {
     head_bytes: usize,
-    /// Shared by both layers of the memtable and the block cache.
+    /// Shared by the layers of the memtable and the block cache.
     pub(super) shared_bytes: usize,
     pub(super) warm_bytes: usize,
     pub(super) summary_bytes: usize,
