@@ -36,8 +36,8 @@ pub struct LogOptions {
     /// Bytes of payload after which a commit takes no further write. More shares one sync between
     /// more waiters; less bounds the memory and the length of one commit.
     pub batch_bytes_max: usize,
-    /// Rows of purged entries that one commit removes. More gives a big purge's space back in fewer
-    /// commits; less keeps the waiters of each of these commits from waiting long.
+    /// Rows of purged entries that one commit removes at most; it stops early if they take long.
+    /// More gives a big purge's space back in fewer commits; less shortens each of them.
     pub purge_chunk_rows: usize,
     /// Free bytes of the file system below which appends fail with
     /// [`LogError::DiskFull`](super::LogError::DiskFull) before they touch the file. More keeps

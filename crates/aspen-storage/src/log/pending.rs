@@ -62,9 +62,9 @@ impl Pending {
     }
 
     /// Drops those of the rows that are pending; returns the others, which are in redb's file.
-    pub(super) fn forget(&mut self, mut rows: BTreeSet<u64>) -> BTreeSet<u64> {
-        rows.retain(|row| !matches!(self.entries.remove(row), Some(Some(_))));
-        rows
+    pub(super) fn forget(&mut self, rows: &BTreeSet<u64>) -> Vec<u64> {
+        let is_in_file = |row: &u64| !matches!(self.entries.remove(row), Some(Some(_)));
+        rows.iter().copied().filter(is_in_file).collect()
     }
 
     /// Takes over a record's changes.
@@ -109,30 +109,29 @@ impl Pending {
     }
 
     /// Writes the rows into redb's file, and removes others, in one durable commit that names the
-    /// journal's pass.
-    pub(super) fn write(
+    /// journal's pass. Returns the purged rows that it had no time for.
+    pub(super) fn write<'a>(
         &self,
         database: &Database,
-        purged: &BTreeSet<u64>,
+        purged: &'a [u64],
+        removals_min: usize,
         pass: u64,
-    ) -> Result<(), LogError> {
+    ) -> Result<&'a [u64], LogError> {
         let transaction = database.begin_write()?;
-        self.write_entries(&transaction, purged)?;
+        let left =
+            purged_rows::remove_rows(&mut transaction.open_table(ENTRIES)?, purged, removals_min)?;
+        self.write_entries(&transaction)?;
         self.write_metadata(&transaction)?;
         if let Some(owner) = self.owner {
             header::write(&transaction, owner)?;
         }
         header::write_pass(&transaction, pass)?;
-        Ok(transaction.commit()?)
+        transaction.commit()?;
+        Ok(left)
     }
 
-    fn write_entries(
-        &self,
-        transaction: &WriteTransaction,
-        purged: &BTreeSet<u64>,
-    ) -> Result<(), LogError> {
+    fn write_entries(&self, transaction: &WriteTransaction) -> Result<(), LogError> {
         let mut entries = transaction.open_table(ENTRIES)?;
-        purged_rows::remove_rows(&mut entries, purged)?;
         for (&sequence, insert) in &self.entries {
             let Some(insert) = insert else {
                 entries.remove(sequence)?;
@@ -249,7 +248,7 @@ mod tests {
         pending.add(&mut Plan { inserts: [(1, insert(1)), (2, insert(2))].into(), ..plan() });
         pending.add(&mut Plan { removes: [1, 4].into(), ..Plan::default() });
         assert!(pending.entry(1).is_none() && pending.entry(2).is_some());
-        assert_eq!(pending.forget([1, 2, 5].into()), [1, 5].into());
+        assert_eq!(pending.forget(&[1, 2, 5].into()), [1, 5]);
         assert_eq!(pending.entries.keys().copied().collect::<Vec<_>>(), [3, 4]);
     }
 }

@@ -1,6 +1,6 @@
 //! Recovery: the in-memory view of every group, rebuilt from the file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aspen_core::GroupId;
 use bytes::Bytes;
@@ -39,7 +39,7 @@ pub(super) fn replay(database: &Database, journal: &mut Journal) -> Result<(), L
     let (mut pending, records) = (Pending::default(), journal.read(pass)?);
     records.iter().try_for_each(|body| pending.decode(body))?;
     if !records.is_empty() {
-        pending.write(database, &BTreeSet::new(), pass)?;
+        pending.write(database, &[], 0, pass)?;
     }
     if !journal.is_sealed() {
         journal.seal()?;

@@ -15,6 +15,7 @@ mod torn;
 mod workload;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aspen_core::{GroupId, LogIndex};
 use bytes::Bytes;
@@ -46,11 +47,11 @@ pub(super) fn group(raw: u32) -> GroupId {
 
 /// Gives the idle writer time to remove all rows of purged entries.
 pub(super) async fn remove_purged_rows(store: &RedbLogStore) {
-    for _ in 0..1_000 {
+    for _ in 0..10_000 {
         if store.metrics().rows_purgeable == 0 {
             return;
         }
-        store.flush().await.unwrap();
+        aspen_core::runtime::sleep(Duration::from_millis(5)).await;
     }
     panic!("{} rows are left", store.metrics().rows_purgeable);
 }

@@ -122,9 +122,9 @@ impl Writer {
 
     fn write(&mut self, plan: &mut Plan, idle: bool) -> Result<(), LogError> {
         self.core.stopped()?;
-        // Rows are taken before markers: a row is purgeable only after its marker is known, so that
+        // Rows are chosen before markers: a row is purgeable only after its marker is known, so that
         // no commit removes rows without the marker that explains their absence.
-        let purged = self.take_purged(idle, plan.bytes);
+        let purged = self.purged_due(idle, plan.bytes);
         self.core.add_unsaved(plan);
         let needs_checkpoint =
             !purged.is_empty() || plan.flush && !self.core.pending.read().is_empty();
@@ -136,7 +136,8 @@ impl Writer {
             needs_checkpoint || runtime::buggify("log-settle-early") || !self.journal(plan)?;
         self.core.pending.write().add(plan);
         if needs_checkpoint {
-            self.checkpoint(purged)?;
+            // However slow the disk is, removal must outpace the appends.
+            self.checkpoint(&purged, 2 * entries)?;
         }
         self.core.counters.count(
             plan.waiters.len(),
@@ -166,14 +167,15 @@ impl Writer {
 
     /// A checkpoint: writes the pending rows into redb's file, removes purged ones there, and
     /// empties the journal.
-    fn checkpoint(&mut self, purged: BTreeSet<u64>) -> Result<(), LogError> {
-        let purged = self.core.pending.write().forget(purged);
+    fn checkpoint(&mut self, purged: &BTreeSet<u64>, removals_min: usize) -> Result<(), LogError> {
+        let in_file = self.core.pending.write().forget(purged);
         let (database, pass) = (self.core.database.read(), self.journal.pass());
         let database = database.as_ref().ok_or_else(closed)?;
         // Readers go on meanwhile.
         let pending = self.core.pending.read();
-        guarded(|| pending.write(database, &purged, pass))?;
+        let left = guarded(|| pending.write(database, &in_file, removals_min, pass))?;
         drop(pending);
+        self.core.purged_rows.lock().note_removed(purged, left);
         self.journal.begin(pass.wrapping_add(1));
         *self.core.pending.write() = Pending::default();
         Ok(())
@@ -181,12 +183,12 @@ impl Writer {
 
     /// Purged rows are removed when there are many, or when no other request waits: removing a few
     /// with every commit would cost a quarter of the commits a second.
-    fn take_purged(&self, idle: bool, written_bytes: u64) -> BTreeSet<u64> {
+    fn purged_due(&self, idle: bool, written_bytes: u64) -> BTreeSet<u64> {
         let rows_max = self.core.options.purge_chunk_rows;
         let mut purged_rows = self.core.purged_rows.lock();
         purged_rows.written(written_bytes);
         let due = idle || purged_rows.are_many(rows_max) || runtime::buggify("log-sweep-early");
-        if due { purged_rows.take(rows_max) } else { BTreeSet::new() }
+        if due { purged_rows.next_chunk(rows_max) } else { BTreeSet::new() }
     }
 
     fn close(&self, responder: Responder) {

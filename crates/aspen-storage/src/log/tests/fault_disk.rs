@@ -30,6 +30,8 @@ pub(in crate::log) enum Fault {
     ReadFails(u64),
     /// This read and all later ones fail.
     ReadsFail(u64),
+    /// Every read takes a millisecond.
+    SlowReads,
 }
 
 /// One operation that the disk has carried out.
@@ -253,6 +255,8 @@ impl Medium {
             Fault::ReadFails(at) if self.reads == at => {
                 return Err(io::Error::other("the read failed"));
             }
+            #[allow(clippy::disallowed_methods, reason = "a disk blocks its thread")]
+            Fault::SlowReads => std::thread::sleep(std::time::Duration::from_millis(1)),
             Fault::ReadsFail(at) if self.reads >= at => {
                 return Err(io::Error::other("the read failed"));
             }

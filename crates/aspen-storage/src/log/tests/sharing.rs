@@ -1,5 +1,6 @@
 //! Tests of group commit, and of the space that purging frees.
 
+use super::fault_disk::Fault;
 use super::*;
 use crate::log::LogDisk;
 
@@ -50,6 +51,22 @@ async fn a_full_queue_delays_callers_and_loses_nothing() {
     for raw in 0..20 {
         assert_eq!(read_all(&store.group(group(raw))).await, records(0..3));
     }
+}
+
+#[tokio::test]
+async fn a_purge_on_a_slow_disk_is_split_into_short_commits() {
+    let disk = FaultDisk::new(Vec::new(), Fault::SlowReads);
+    let store = RedbLogStore::open_on(disk, LogOptions { cache_bytes: 0, ..options() }).unwrap();
+    let log = store.group(group(1));
+    log.append((0..=320).map(|index| record(index, vec![1; 3_000])).collect()).await.unwrap();
+    store.flush().await.unwrap();
+    let before = store.metrics().commits;
+    log.purge(LogIndex::new(319), Bytes::new()).await.unwrap();
+    remove_purged_rows(&store).await;
+    // Appends wait for one commit at a time.
+    let commits = store.metrics().commits - before;
+    assert!(commits >= 5, "{commits} commits");
+    assert_eq!(store.verify().await.unwrap().entries, 1);
 }
 
 /// Appends and purges as a node under steady load does, and returns the file's length after each
