@@ -58,7 +58,11 @@ async fn call(
                 outcome = CallerOutcome { succeeded: outcome.succeeded + 1, last: Some(n) };
             }
         } else {
-            let group = cluster.group(1 + (caller + n) as u64 % 3);
+            let id = 1 + (caller + n) as u64 % 3;
+            // Like a write, a read waits for an election to end. It would fail at once, so that the
+            // number of failures would depend on the speed of the machine.
+            cluster.wait(id, |metrics| metrics.leader.is_some()).await;
+            let group = cluster.group(id);
             let found = read(&group, &key, Consistency::Linearizable).await;
             outcome.succeeded += usize::from(found.is_ok());
         }
