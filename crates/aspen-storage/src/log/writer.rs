@@ -122,7 +122,7 @@ impl Writer {
 
     fn write(&mut self, plan: &mut Plan, idle: bool) -> Result<(), LogError> {
         self.core.stopped()?;
-        // Rows are chosen before markers: a row is purgeable only after its marker is known, so that
+        // Rows are chosen before markers: a row is purgeable only after its marker is known, so
         // no commit removes rows without the marker that explains their absence.
         let purged = self.purged_due(idle, plan.bytes);
         self.core.add_unsaved(plan);
