@@ -1,11 +1,32 @@
 //! Numbers in values: decimal text, or the 64 bits that atomic operations change.
 
 use aspen_core::LeaseId;
-pub use aspen_layers::number::{counter, decimal, is_text, number};
 
 /// The largest number that is shown to people in place of its bytes. Eight bytes that mean
 /// something else, as a float or a hash, are nearly always larger.
 const SHOWN_MAX: u64 = 1 << 48;
+
+// The next four are wrappers because `cargo xtask api` cannot follow re-exports across crates.
+
+/// Returns whether the bytes are non-blank UTF-8 with no control characters except whitespace.
+pub fn is_text(bytes: &[u8]) -> bool {
+    aspen_layers::number::is_text(bytes)
+}
+
+/// Reads eight bytes as a little-endian integer, unless they are text.
+pub fn counter(bytes: &[u8]) -> Option<i64> {
+    aspen_layers::number::counter(bytes)
+}
+
+/// Parses a canonical decimal integer (not `007`), and returns it with its line ending.
+pub fn decimal(bytes: &[u8]) -> Option<(i128, &str)> {
+    aspen_layers::number::decimal(bytes)
+}
+
+/// Reads a [`counter`] or a [`decimal`].
+pub fn number(bytes: &[u8]) -> Option<i128> {
+    aspen_layers::number::number(bytes)
+}
 
 /// A counter as people read it.
 pub fn counter_text(bytes: &[u8]) -> Option<String> {
