@@ -63,7 +63,7 @@ pub(crate) struct TsCreateArgs {
     /// The time span of each bucket. Expired points are deleted a whole bucket at a time.
     #[arg(long, default_value = "1d", value_parser = parse_width)]
     pub(crate) bucket: i64,
-    /// How long to keep points (default: forever).
+    /// How long to keep points (default: forever). Only `ts retention --run` deletes them.
     #[arg(long, value_name = "TIME", value_parser = parse_width)]
     pub(crate) retain: Option<i64>,
     /// Maintain a roll-up with this window width and optional retention period (1m, or 1m=90d).

@@ -40,6 +40,13 @@ fn options(args: &TsCreateArgs) -> TimeSeriesOptions {
 
 fn print_options(series: &TimeSeries, output: &mut Output) -> Result<(), CliError> {
     let options = series.options();
+    // Roll-ups are kept at least as long as points, so this covers their retention too.
+    if options.retention_ns.is_some() {
+        output.remark(
+            "expired points are not deleted automatically; \
+             run `aspen ts retention NAME --run` periodically",
+        );
+    }
     if output.is_json() {
         let rollups = options.rollups.iter();
         let rollups: Vec<Json> = rollups

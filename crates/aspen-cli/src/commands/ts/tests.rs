@@ -153,6 +153,27 @@ async fn retention_is_shown_changed_and_enforced() {
     assert_eq!(late, "stored 0 points, left out 4 in time ranges that have already expired\n");
 }
 
+#[tokio::test]
+async fn a_retention_period_names_the_command_that_enforces_it() {
+    let store = Arc::new(MemoryStore::new());
+    for (line, is_expected) in [
+        ("aspen ts create a --retain 7d", true),
+        ("aspen ts create b --retain 1d --rollup 1m=2d --json", true),
+        ("aspen ts create c", false),
+        ("aspen ts retention c --points 1d", true),
+        ("aspen ts retention c --points 2d --run", false),
+        ("aspen ts retention c --points forever", false),
+    ] {
+        let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
+        let remarks = Captured::default();
+        let mut output = Output::new(cli.global.json, Box::new(std::io::sink()))
+            .with_remarks(Box::new(remarks.clone()));
+        let Command::Ts(command) = cli.command else { panic!("{line}") };
+        run(store.clone(), &Default::default(), command, &mut output).await.unwrap();
+        assert_eq!(remarks.text().contains("--run"), is_expected, "{line}");
+    }
+}
+
 /// The points of a file, as `ts query --points` prints them.
 async fn stored(name: &str, content: &str, options: &str) -> Vec<Json> {
     let store = Arc::new(MemoryStore::new());
