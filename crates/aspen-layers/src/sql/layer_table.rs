@@ -217,6 +217,7 @@ impl LayerTable {
                 }
             }
         }
+        self.note_missing_id(fields.keys());
         Ok(row)
     }
 

@@ -117,6 +117,36 @@ async fn an_index_reads_only_matching_documents() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_index_hides_no_warning_about_a_column_of_mixed_types() {
+    let db = open(3).await;
+    let mut documents = Vec::from_iter((0..40).map(|n| {
+        (n, json!({"month": n % 12, "code": format!("{n:02}"), "kind": "a", "day": n, "n": n}))
+    }));
+    documents.push((99, json!({"month": "03", "code": 7, "kind": "a", "day": "03", "n": 99})));
+    collection(&db, "plain", Placement::Global, documents.clone()).await;
+    let stored = collection(&db, "indexed", Placement::Local { partitions: 3 }, documents).await;
+    for fields in [&["month"][..], &["code"], &["kind", "day"], &["n"]] {
+        stored.create_index(index(fields), drop).await.unwrap();
+    }
+    for (condition, warnings) in [
+        ("month = 3", 1),
+        ("month <= 3", 1),
+        ("month IN (3, 4)", 1),
+        ("code = '07'", 1),
+        ("code > '05'", 1),
+        ("kind = 'a' AND day = 3", 1),
+        ("kind = 'b' AND day = 3", 0),
+        ("n = 3", 0),
+        ("n < 3", 0),
+    ] {
+        for table in ["plain", "indexed"] {
+            let found = db.sql(format!("SELECT _id FROM {table} WHERE {condition}")).await.unwrap();
+            assert_eq!(found.warnings().len(), warnings, "{table}: {condition}: {found:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_join_continues_after_its_last_index_search() {
     let db = open(1).await;
     let documents = (0..300).map(|n| (n, json!({"n": n, "odd": n % 2})));

@@ -21,6 +21,12 @@ async fn comparing_text_with_a_number_warns() {
         ("1 FROM a WHERE zip > n + 1", true),
         ("1 FROM a WHERE zip IN (SELECT DISTINCT n FROM a)", true),
         ("CASE zip WHEN 1 THEN 2 END FROM a", true),
+        ("zip AS z FROM a WHERE z >= 11", true),
+        ("1 FROM (SELECT n, t.zip AS z FROM a t) s WHERE s.Z >= 11", true),
+        ("1 FROM a WHERE zip IN (SELECT value FROM json_each('[1]'))", true),
+        ("zip AS n FROM a WHERE n = 1", false),
+        ("zip, 0 + zip AS z FROM a WHERE z = 1", false),
+        ("CAST(z AS INT) AS z FROM (SELECT zip AS z FROM a) ORDER BY z > 0", false),
         ("1 FROM (SELECT CAST(zip AS INT) AS zip FROM a) s WHERE s.zip > 0", false),
         ("(SELECT zip FROM a) FROM b WHERE b.zip = 1", false),
         ("1 FROM a WHERE id = 1 AND zip = '01' AND n = 1", false),
@@ -54,6 +60,25 @@ async fn a_name_with_two_meanings_warns() {
         assert_eq!(found.rows(), [[SqlValue::Integer(value)]], "{query}");
         let text = found.warnings().concat();
         assert!(warning.map_or(text.is_empty(), |part| text.contains(part)), "{query}: {text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_in_place_of_a_missing_field_warns() {
+    let db = open(1).await;
+    let documents = [("a", json!({"Id": 7, "n": 1})), ("b", json!({"n": 2}))];
+    collection(&db, "c", Placement::Global, documents).await;
+    collection(&db, "plain", Placement::Global, [("a", json!({"n": 1}))]).await;
+    for (query, warns) in [
+        ("count(Id) FROM c", true),
+        ("n FROM c WHERE ID IS NULL", true),
+        ("* FROM c", true),
+        ("* FROM c WHERE _id = 'a'", false),
+        ("_id, _doc ->> 'Id' FROM c", false),
+        ("id FROM plain", false),
+    ] {
+        let text = db.sql(format!("SELECT {query}")).await.unwrap().warnings().concat();
+        assert_eq!(text.contains("so that column shows their id"), warns, "{query}: {text}");
     }
 }
 

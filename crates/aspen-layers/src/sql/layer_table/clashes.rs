@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aspen_core::SqlError;
 
@@ -16,6 +17,9 @@ pub(super) struct NameClashes {
     other_table: Option<String>,
     /// For each column that the query uses, a different field that has the column's name.
     fields: Vec<Option<OnceLock<String>>>,
+    /// The used column that shows a field `id`, or else the document's id, and whether it has shown
+    /// the latter.
+    mixed_id: Option<(String, AtomicBool)>,
 }
 
 impl NameClashes {
@@ -33,7 +37,12 @@ impl NameClashes {
         }
         let is_used = |name: &str| names.contains("*") || spellings(names, name).next().is_some();
         let fields = columns.iter().map(|(name, _)| is_used(name).then(OnceLock::new)).collect();
-        Ok(Self { table, other_table, fields })
+        let mixed_id = columns.iter().find(|(name, source)| {
+            matches!(source, ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId)
+                && is_used(name)
+        });
+        let mixed_id = mixed_id.map(|(name, _)| (name.clone(), AtomicBool::new(false)));
+        Ok(Self { table, other_table, fields, mixed_id })
     }
 
     pub(super) fn note(&self, column: usize, field: &str) {
@@ -46,7 +55,7 @@ impl NameClashes {
 impl LayerTable {
     /// Returns the warnings about names, for the table and the rows that were decoded so far.
     pub fn warnings(&self) -> Vec<String> {
-        let NameClashes { table, other_table, fields } = &self.clashes;
+        let NameClashes { table, other_table, fields, mixed_id } = &self.clashes;
         let (_, whole) = self.rows.built_in_names();
         let of_fields = fields.iter().enumerate().filter_map(|(position, field)| {
             let (field, column) = (field.as_ref()?.get()?, &self.columns[position].0);
@@ -60,7 +69,23 @@ impl LayerTable {
         let of_table = other_table.iter().map(|other| {
             format!("the table name `{other}` means `{table}` in this query, as SQL ignores case")
         });
-        of_fields.chain(of_table).collect()
+        let shown = mixed_id.iter().filter(|(_, has_shown)| has_shown.load(Ordering::Relaxed));
+        let of_id = shown.map(|(column, _)| {
+            format!(
+                "some documents of `{table}` have no field `{column}`, so that column shows their \
+                 id; write _doc ->> '{column}' for the field, or _id for the id"
+            )
+        });
+        of_fields.chain(of_table).chain(of_id).collect()
+    }
+
+    /// Notes a row whose id stands in for a field that other rows have.
+    pub(super) fn note_missing_id<'a>(&self, fields: impl IntoIterator<Item = &'a String>) {
+        if let Some((column, has_shown)) = &self.clashes.mixed_id
+            && spellings(fields, column).next().is_none()
+        {
+            has_shown.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Notes the clashes that a lookup may not meet in the rows that it reads.

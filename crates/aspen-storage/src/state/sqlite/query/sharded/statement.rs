@@ -109,7 +109,7 @@ impl<'a> StatementRun<'a> {
                 return Ok(None);
             }
             let mut page =
-                SqlPage { reply: rows.finish(), warnings: tables.warnings()?, next: None };
+                SqlPage { reply: rows.finish(), warnings: tables.warnings(), next: None };
             page.reply.truncated = pending.is_some();
             if pending.is_some() && is_paged {
                 page.next = Some(SqlPosition {

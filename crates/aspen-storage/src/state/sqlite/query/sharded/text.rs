@@ -3,7 +3,7 @@
 //! SQLite does not expose its syntax tree, so these come from the tokens alone. They are hints for
 //! warnings, estimates and the choice of columns, and never decide which rows match.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aspen_core::SqlParameters;
 use rusqlite::types::ValueRef;
@@ -18,6 +18,9 @@ pub(super) const TEXT: u8 = 2;
 pub(super) const NUMERIC_TEXT: u8 = 4;
 
 const LONG_SYMBOLS: [&str; 10] = ["->>", "->", "||", "<<", ">>", "<=", ">=", "<>", "!=", "=="];
+
+/// The tokens that can precede a column of a result.
+const COLUMN_STARTS: [&str; 4] = ["SELECT", "DISTINCT", "ALL", ","];
 
 /// The operators that bind more tightly than a comparison.
 const TEXT_OPERATORS: [&str; 3] = ["->>", "->", "||"];
@@ -116,6 +119,36 @@ impl QueryText {
         Self { names: names(&tokens), tokens, comparisons, shares_names: scopes > 1 }
     }
 
+    /// Returns the comparisons, with `column` in place of each `alias` that `is_alias` accepts and
+    /// that the query defines only as `column AS alias`.
+    pub(super) fn comparisons_of_sources(
+        &self,
+        is_alias: impl Fn(&str) -> bool,
+    ) -> Vec<SimpleComparison> {
+        let mut sources = BTreeMap::new();
+        for window in self.tokens.windows(4) {
+            if let [before, source, word, SqlToken::Name(alias, None)] = window
+                && word.is(&["AS"])
+            {
+                let is_column = before.is(&COLUMN_STARTS) && matches!(source, SqlToken::Name(..));
+                sources
+                    .entry(alias.to_ascii_lowercase())
+                    .and_modify(|earlier| *earlier = None)
+                    .or_insert_with(|| (is_column && is_alias(alias)).then_some(source));
+            }
+        }
+        let source = |token: &SqlToken| {
+            let SqlToken::Name(name, _) = token else { return token.clone() };
+            sources.get(&name.to_ascii_lowercase()).copied().flatten().unwrap_or(token).clone()
+        };
+        let resolve = |pair: &SimpleComparison| SimpleComparison {
+            left: source(&pair.left),
+            right: source(&pair.right),
+            is_ordering: pair.is_ordering,
+        };
+        self.comparisons.iter().map(resolve).collect()
+    }
+
     /// Returns whether the query gives something this name with `AS`.
     pub(super) fn defines(&self, name: &str) -> bool {
         self.tokens.windows(2).any(|pair| pair[0].is(&["AS"]) && pair[1].is(&[name]))
@@ -156,7 +189,7 @@ fn names(tokens: &[SqlToken]) -> BTreeSet<String> {
     let name = |pair: &[SqlToken]| match &pair[1] {
         SqlToken::Name(name, _) => Some(name.clone()),
         token => {
-            let starts_column = pair[0].is(&["SELECT", "DISTINCT", "ALL", ",", "."]);
+            let starts_column = pair[0].is(&COLUMN_STARTS) || pair[0].is(&["."]);
             (starts_column && token.is(&["*"])).then(|| "*".to_owned())
         }
     };
@@ -184,8 +217,8 @@ fn operands<'a>(
 static COMPUTED_NUMBER: SqlToken = SqlToken::Literal(NUMBER);
 
 /// Gives the `value` in `SELECT value FROM json_each(?)` the type of the list's first item.
-fn type_list_items(tokens: &mut [SqlToken], parameter: Option<ValueRef<'_>>) {
-    let Some(ValueRef::Text([b'[', list @ ..])) = parameter else { return };
+fn type_list_items(tokens: &mut [SqlToken], argument: Option<ValueRef<'_>>) {
+    let Some(ValueRef::Text([b'[', list @ ..])) = argument else { return };
     let flags = match list.trim_ascii_start() {
         [b'0'..=b'9' | b'-', ..] => NUMBER,
         [b'"', rest @ ..] => {
@@ -210,7 +243,11 @@ fn tokenize(mut rest: &str, parameters: &SqlParameters) -> Vec<SqlToken> {
         let token = match first {
             _ if first.is_ascii_whitespace() => continue,
             _ if text.starts_with("--") || text.starts_with("/*") => continue,
-            '\'' => SqlToken::Literal(type_flags(ValueRef::Text(inner().as_bytes()))),
+            '\'' => {
+                let value = ValueRef::Text(inner().as_bytes());
+                type_list_items(&mut tokens, Some(value));
+                SqlToken::Literal(type_flags(value))
+            }
             '"' => qualified(inner().replace("\"\"", "\""), &mut tokens),
             '`' | '[' => qualified(inner().to_owned(), &mut tokens),
             '0'..='9' => SqlToken::Literal(NUMBER),

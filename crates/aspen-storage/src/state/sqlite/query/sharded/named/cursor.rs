@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ffi::{CStr, c_int};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlValue};
 use rusqlite::Error;
@@ -14,7 +13,6 @@ use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::super::cursor::ShardCursor;
 use super::super::plan::{FORWARD, Table};
-use super::super::text::type_flags;
 use super::super::wanted::Wanted;
 use super::index_search;
 use super::join_index::{JoinHash, JoinIndex};
@@ -224,9 +222,7 @@ unsafe impl VTabCursor for NamedCursor {
             *row = self.table.decode(entry)?;
         }
         let value = cell(&row, column);
-        if let Some(types) = self.table.types.get(column) {
-            types.fetch_or(type_flags(value), Ordering::Relaxed);
-        }
+        self.table.note_type(column, value);
         context.set_result(value)
     }
 

@@ -3,6 +3,7 @@
 //! All indexes that fit the conditions are read side by side, and the shortest wins, so no
 //! statistics are needed. The keys are sorted, which gives the rows in the order of a scan.
 
+use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
@@ -12,9 +13,11 @@ use futures_util::future::try_join_all;
 use super::super::pushdown::Pushdown;
 use super::super::session::{Failure, QuerySession};
 use super::super::shard_sql::in_shard;
-use super::ValueRange;
+use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator, narrowed};
+use super::{ValueRange, warnings};
+use crate::state::sqlite::query::run::value_ref;
 
 /// The limits of one query on one table's indexes. Beyond them a scan or a hash join takes over, so
 /// a condition that matches most rows, or a join of many, is not much slower than without an index.
@@ -26,13 +29,19 @@ const SQL_INDEX_ENTRIES_MAX: usize = 100_000;
 const STEP_SCANS: usize = 32;
 const STEP_SCAN_BYTES: usize = 256 * 1024;
 
+/// The most key ranges and rows that are read to find values of another type in a column.
+const TYPE_SAMPLE_RANGES: usize = 256;
+const TYPE_SAMPLE_ROWS: u32 = 20;
+
 #[derive(Default)]
 pub(super) struct IndexUsage {
-    pub(super) searches: usize,
+    searches: usize,
     scans: usize,
     entries: usize,
     /// The time that searches must leave for a scan, since each waits for the network.
     reserve: Option<Duration>,
+    /// The columns that were sampled for values of another type.
+    sampled: BTreeSet<usize>,
 }
 
 /// An index that is being read.
@@ -55,10 +64,11 @@ pub(super) fn search(
     if usage.searches >= SQL_INDEX_SEARCHES_MAX || usage.reserve.is_some_and(is_late) {
         return Ok(None);
     }
+    let ranges_of = |column: &usize| value_ranges(*column, terms, values, session.pushdown);
+    let wanted_in = |columns| Vec::from_iter(narrowed(columns, terms).iter().map_while(ranges_of));
     let mut readers = Vec::new();
     for (index, (_, columns)) in table.indexes.iter().enumerate() {
-        let ranges_of = |column: &usize| value_ranges(*column, terms, values, session.pushdown);
-        let wanted: Vec<_> = narrowed(columns, terms).iter().map_while(ranges_of).collect();
+        let wanted = wanted_in(columns);
         let is_required = |column: &usize| required.is_empty() || required.contains(column);
         if columns[..wanted.len()].iter().any(is_required)
             && let Some(ranges) = table.rows.index_ranges(index, &wanted)
@@ -75,6 +85,8 @@ pub(super) fn search(
         && let Some(reader) = readers.iter_mut().min_by_key(|reader| reader.keys.len())
     {
         if reader.pending.is_empty() {
+            let wanted = wanted_in(&table.indexes[reader.index].1);
+            sample_other_types(table, reader.index, &wanted, &mut usage.sampled)?;
             reader.keys.sort_unstable();
             reader.keys.dedup();
             return Ok(Some(std::mem::take(&mut reader.keys)));
@@ -87,6 +99,34 @@ pub(super) fn search(
         }
     }
     Ok(None)
+}
+
+/// Reads some of the rows that a search skips because a value has another type than its operand, so
+/// that the query warns about them as it would after a scan.
+fn sample_other_types(
+    table: &OpenTable,
+    index: usize,
+    wanted: &[Vec<ValueRange>],
+    sampled: &mut BTreeSet<usize>,
+) -> Result<(), Failure> {
+    for (place, (column, ranges)) in table.indexes[index].1.iter().zip(wanted).enumerate() {
+        let other = ranges.first().and_then(warnings::mismatched_values);
+        let Some(other) = other.filter(|_| sampled.insert(*column)) else { continue };
+        let values = [&wanted[..place], &[vec![other]]].concat();
+        let mut ranges = table.rows.index_ranges(index, &values).unwrap_or_default();
+        ranges.truncate(TYPE_SAMPLE_RANGES);
+        let reader = IndexReader::new(&table.session, index, ranges, SQL_INDEX_SCANS_MAX)?;
+        let Some(entries) = reader.map(|reader| reader.sample(&table.session)) else { continue };
+        let keys = entries?.into_iter().filter_map(|entry| table.rows.indexed_key(index, &entry));
+        let mut rows = KeyedRows::new(table.session.clone(), keys.collect());
+        while let Some(entry) = rows.next()? {
+            // A malformed row fails the query only if the query itself reads it.
+            if let Some(value) = table.try_decode(&entry).unwrap_or_default().get(*column) {
+                table.note_type(*column, value_ref(value));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns ranges that include every value of a column that may match its terms.
@@ -149,6 +189,17 @@ impl IndexReader {
             }
         }
         Ok(Some(Self { index, pending, keys: Vec::new() }))
+    }
+
+    /// Returns a few entries, and none only if all ranges are empty.
+    fn sample(mut self, session: &QuerySession) -> Result<Vec<KeyValue>, Failure> {
+        self.pending.iter_mut().for_each(|(_, scan)| scan.limit = TYPE_SAMPLE_ROWS);
+        let mut entries = Vec::new();
+        while entries.is_empty() && !self.pending.is_empty() {
+            entries = self.step(session)?;
+        }
+        entries.truncate(TYPE_SAMPLE_ROWS as usize);
+        Ok(entries)
     }
 
     /// Reads the next page of some ranges.

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU8;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use aspen_core::request::sql::SQL_ADDED_COLUMNS_MAX;
 use aspen_core::{KeyValue, SqlError, SqlValue};
 use parking_lot::Mutex;
+use rusqlite::types::ValueRef;
 
 use super::super::session::QuerySession;
-use super::super::text::QueryText;
+use super::super::text::{QueryText, type_flags};
 use super::cursor::NamedSearch;
 use super::index_search::IndexUsage;
 use super::join_index::JoinIndex;
@@ -72,6 +73,12 @@ impl OpenTable {
     pub(super) fn add_column(&self, name: &str) {
         if !self.has_column(name) && !name.is_empty() && !name.contains('\0') {
             self.added.lock().push(name.to_owned());
+        }
+    }
+
+    pub(super) fn note_type(&self, column: usize, value: ValueRef<'_>) {
+        if let Some(types) = self.types.get(column) {
+            types.fetch_or(type_flags(value), Ordering::Relaxed);
         }
     }
 

@@ -110,7 +110,7 @@ impl<'a> NamedTables<'a> {
         columns
     }
 
-    pub(in super::super) fn warnings(&self) -> Result<Vec<String>, SqlError> {
+    pub(in super::super) fn warnings(&self) -> Vec<String> {
         warnings::collect(&self.list, &self.text)
     }
 

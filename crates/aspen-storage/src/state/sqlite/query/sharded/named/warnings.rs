@@ -1,22 +1,19 @@
 //! Warnings about results that are valid in SQLite, but probably not what the author meant.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-use aspen_core::SqlError;
 
 use super::super::text::{
     NUMBER, NUMERIC_TEXT, QueryText, SimpleComparison, SqlToken, TEXT, type_flags,
 };
+use super::ValueRange;
 use super::open_table::OpenTable;
 use crate::state::sqlite::query::run::value_ref;
 
 /// The most warnings in a reply.
 const SQL_WARNINGS_MAX: usize = 16;
-
-/// The number of rows that show a column's type when an index has found none.
-const TYPE_SAMPLE_ROWS: usize = 20;
 
 /// A column that the query compares with something.
 struct ComparedColumn<'a> {
@@ -30,22 +27,21 @@ struct ComparedColumn<'a> {
     has_text_affinity: bool,
 }
 
-pub(super) fn collect(
-    tables: &[Arc<OpenTable>],
-    text: &QueryText,
-) -> Result<Vec<String>, SqlError> {
+pub(super) fn collect(tables: &[Arc<OpenTable>], text: &QueryText) -> Vec<String> {
+    // A table's own column takes precedence over an alias.
+    let comparisons =
+        text.comparisons_of_sources(|alias| !tables.iter().any(|table| table.has_column(alias)));
     let (mut warnings, mut columns) = (BTreeSet::new(), Vec::new());
     for table in tables {
         warnings.extend(table.rows.warnings());
         warnings.extend(omitted_field(table, text));
-        columns.extend(compared_columns(table, text)?);
+        columns.extend(compared_columns(table, text, &comparisons));
     }
     let names =
         tables.iter().map(|table| table.name.as_str()).chain(["kv", "kv_raw", "kv_history"]);
     let aliases: BTreeSet<_> = names.flat_map(|name| text.aliases(name)).collect();
-    warnings
-        .extend(text.comparisons.iter().filter_map(|pair| mixed_types(pair, &columns, &aliases)));
-    Ok(warnings.into_iter().take(SQL_WARNINGS_MAX).collect())
+    warnings.extend(comparisons.iter().filter_map(|pair| mixed_types(pair, &columns, &aliases)));
+    warnings.into_iter().take(SQL_WARNINGS_MAX).collect()
 }
 
 fn omitted_field(table: &OpenTable, text: &QueryText) -> Option<String> {
@@ -63,36 +59,40 @@ fn omitted_field(table: &OpenTable, text: &QueryText) -> Option<String> {
 fn compared_columns<'a>(
     table: &'a OpenTable,
     text: &'a QueryText,
-) -> Result<Vec<ComparedColumn<'a>>, SqlError> {
-    let mut columns = Vec::new();
-    let mut may_sample = table.index_usage.lock().searches > 0;
-    for ((name, declared), types) in table.columns().into_iter().zip(&table.types) {
-        if !text.comparisons.iter().any(|pair| pair.left.is(&[name.as_str()])) {
-            continue;
-        }
-        if types.load(Ordering::Relaxed) == 0 && std::mem::take(&mut may_sample) {
-            sample_types(table)?;
-        }
-        columns.push(ComparedColumn {
+    comparisons: &[SimpleComparison],
+) -> Vec<ComparedColumn<'a>> {
+    let columns = table.columns().into_iter().zip(&table.types);
+    columns
+        .filter(|((name, _), _)| comparisons.iter().any(|pair| pair.left.is(&[name.as_str()])))
+        .map(|((name, declared), types)| ComparedColumn {
             table: &table.name,
             aliases: text.aliases(&table.name),
             is_passed_on: text.shares_names && !text.defines(&name),
             name,
             types: types.load(Ordering::Relaxed),
             has_text_affinity: declared.starts_with("TEXT"),
-        });
-    }
-    Ok(columns)
+        })
+        .collect()
 }
 
-fn sample_types(table: &OpenTable) -> Result<(), SqlError> {
-    for entry in table.sample(TYPE_SAMPLE_ROWS)? {
-        for (value, types) in table.try_decode(&entry).unwrap_or_default().iter().zip(&table.types)
-        {
-            types.fetch_or(type_flags(value_ref(value)), Ordering::Relaxed);
-        }
+/// Returns the values that [`mixed_types`] warns about in a column that is searched for a range.
+pub(super) fn mismatched_values((low, high): &ValueRange) -> Option<ValueRange> {
+    let operand = [low, high].into_iter().find_map(|bound| match bound {
+        Included(value) | Excluded(value) => Some(value),
+        Unbounded => None,
+    })?;
+    let (types, is_ordering) = (type_flags(value_ref(operand)), low != high);
+    match types {
+        NUMBER if is_ordering => Some((Included("".into()), Unbounded)),
+        // Signs sort just before the digits, and a colon follows them.
+        NUMBER => Some((Included("+".into()), Excluded(":".into()))),
+        _ => (types & text_types(is_ordering) != 0).then(|| (Unbounded, Excluded("".into()))),
     }
-    Ok(())
+}
+
+/// Nobody expects a word to equal a number, but it is also greater than every number.
+fn text_types(is_ordering: bool) -> u8 {
+    if is_ordering { TEXT } else { NUMERIC_TEXT }
 }
 
 /// Warns if the left operand is text and the right one is a number.
@@ -110,8 +110,7 @@ fn mixed_types(
         SqlToken::Literal(found) | SqlToken::Parameter(found) => found & types != 0,
         SqlToken::Name(..) | SqlToken::Symbol(_) => false,
     };
-    // Nobody expects a word to equal a number, but it is also greater than every number.
-    let text_types = if pair.is_ordering { TEXT } else { NUMERIC_TEXT };
+    let text_types = text_types(pair.is_ordering);
     let numbers = column(&pair.right, NUMBER);
     if is_constant(&pair.left, text_types) {
         let ComparedColumn { table, name, .. } = numbers?;
