@@ -42,12 +42,7 @@ pub(super) async fn create(
     let (collections, options) =
         (Collections::in_namespace(namespace), CollectionOptions::default());
     let path = collections.resolve(database, path_segments(path)).await?;
-    match Box::pin(collections.create_or_open(database, path, options)).await {
-        Err(error @ DocumentError::NoCollection { .. }) => {
-            Err(ImportError::from(error).at("its drop is unfinished (see `aspen operations`)"))
-        }
-        opened => Ok(opened?),
-    }
+    Ok(Box::pin(collections.create_or_open(database, path, options)).await?)
 }
 
 /// The names of a collection's path.
