@@ -118,7 +118,8 @@ paths:
                   cursor: {$ref: '#/components/schemas/Cursor'}
                   position:
                     type: [string, 'null']
-                    description: Pass it to /v1/watch as `after`. Null only with paged=false.
+                    description: The state that was read. Null only with paged=false.
+                  event_id: {$ref: '#/components/schemas/EventId'}
                   more: {type: boolean, description: Only with paged=false. Whether more entries follow.}
                   token: {$ref: '#/components/schemas/Token'}
         default: {$ref: '#/components/responses/Problem'}
@@ -298,7 +299,8 @@ paths:
                 required: [snapshot, position]
                 properties:
                   snapshot: {type: string, description: Pass it to reads as `snapshot`.}
-                  position: {type: string, description: Pass it to /v1/watch as `after`.}
+                  position: {type: string, description: The state of the snapshot.}
+                  event_id: {$ref: '#/components/schemas/EventId'}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/read:
@@ -337,7 +339,7 @@ paths:
                   entries:
                     type: array
                     items: {oneOf: [{$ref: '#/components/schemas/Entry'}, {type: 'null'}]}
-                  token: {$ref: '#/components/schemas/Token'}
+                  token: {type: string, description: Records the read for /v1/commit.}
         default: {$ref: '#/components/responses/Problem'}
 
   /v1/commit:
@@ -791,7 +793,8 @@ paths:
                   cursor: {$ref: '#/components/schemas/Cursor'}
                   position:
                     type: [string, 'null']
-                    description: Pass it to /v1/watch as `after`. Null only with paged=false.
+                    description: The state that was read. Null only with paged=false.
+                  event_id: {$ref: '#/components/schemas/EventId'}
                   more: {type: boolean, description: Only with paged=false. Whether more entries follow.}
                   token: {$ref: '#/components/schemas/Token'}
         default: {$ref: '#/components/responses/Problem'}
@@ -1589,6 +1592,9 @@ components:
     Token:
       type: [string, 'null']
       description: Records a read for /v1/commit. Null in the etcd keyspace, and with paged=false.
+    EventId:
+      type: string
+      description: The position and its cluster. Pass it to /v1/watch as `after`. Absent with paged=false.
     SqlParameter:
       description: A boolean is 0 or 1, and a list is its JSON text.
       oneOf:

@@ -279,13 +279,18 @@ test("a query binds its parameters, and can name its index", async () => {
     { filter: "n = ?" },
     { filter: "n = ?", params: [1, 2] },
     { filter: "n = :n", params: [1] },
-    { filter: "n = ?", params: [{}] },
     { filter: "n = ?", params: ["x".repeat(70_000)] },
     { params: [1] },
     { filter: 'name = "?"', index: "n" },
     { index: "absent" },
   ])
     await api.fails("400 invalid", `POST ${path}/find`, query);
+  for (const [query, advice] of [
+    [{ filter: "n = ?", params: [{}] }, /null for this placeholder/],
+    [{ filter: "n in :n", params: { n: 1 } }, /an array for this placeholder.*:n/],
+    [{ filter: "n in [?, ?]", params: [1, 2] }, /one placeholder for the whole/],
+  ])
+    assert.match((await api.fails("400 invalid", `POST ${path}/find`, query)).detail, advice);
 });
 
 test("headers and positions that cannot be honoured are refused", async () => {

@@ -33,6 +33,7 @@ test("a strict TypeScript program runs on generated types", async () => {
     ids: ["second", "first"],
     total: 92,
     latest: "second",
+    copy: "plain text",
   });
 });
 
@@ -43,7 +44,7 @@ async function startNginx(t, servers) {
   await once(probe.close(), "close");
   const site = readFileSync(`${ROOT}/docs/examples/nginx.conf`, "utf8")
     .replace(":8080;", `:${port};`)
-    .replace(/:738(\d);/g, (_, index) => `:${new URL(servers[index].url).port};`);
+    .replace(/:738(\d) /g, (_, index) => `:${new URL(servers[index].url).port} `);
   const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
     (name) => `${name}_temp_path ${name};`,
   );

@@ -230,9 +230,11 @@ test("a dead letter is retried", async (t) => {
   const call = (action, body) => api.ok(`POST queues/jobs${action}?namespace=d/`, body);
   const receive = async () => (await call("/receive", { attempts_max: 1 })).message;
   const { id } = await call("", "failing job");
-  await call("/extend", { receipt: (await receive()).receipt, visibility_ms: 0 });
-  assert.equal(await receive(), null);
+  for (let other = 0; other < 10; other++) await call("", "another job");
+  for (let message = await receive(); message; message = await receive())
+    await call("/extend", { receipt: message.receipt, visibility_ms: 0 });
   const { press, see } = await open(t, "Queues", ["--namespace", "d/"]);
+  await see("Dead letters in jobs (first 10 of 11)");
   await press(`Retry message ${id}`);
   await see("failing job", "Next in jobs");
 });

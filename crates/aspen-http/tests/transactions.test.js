@@ -108,7 +108,7 @@ for (const shards of [1, 4]) {
       const replies = await Promise.all(
         reads.map(([route, body]) => server.ok(route + query, body)),
       );
-      return replies.map((reply) => ({ ...reply, token: null, position: null }));
+      return replies.map((reply) => ({ ...reply, token: null, position: null, event_id: null }));
     };
     await fill("old");
     const before = await readAll(api, "");
@@ -252,6 +252,23 @@ test("servers that have not seen a resize accept new commits", async (t) => {
   await api.putAll(numbered("k/", 8));
   const { token } = await api.ok("GET count");
   await eventually(() => other.ok("POST commit", { tokens: [token] }));
+});
+
+test("a watch after a page or snapshot detects a rebuilt cluster", async (t) => {
+  const [[, api], [, rebuilt]] = [await start(t, { shards: 1 }), await start(t, { shards: 1 })];
+  await api.ok("PUT tables/t/a", 1);
+  const reads = ["GET range?prefix=k/", "GET tables/t", "POST snapshot"];
+  const pages = await Promise.all(reads.map((route) => api.ok(route)));
+  await api.ok("PUT kv/k/new", "v");
+  await eventually(async () => {
+    const { revision } = await rebuilt.ok("PUT kv/k/other", "v");
+    assert.ok(pages.every(({ position }) => Number(revision) > Number(position)));
+  });
+  for (const { event_id } of pages) {
+    const query = `prefix=k/&after=${event_id}`;
+    assert.deepEqual(keysOf((await (await api.watch(query))("change")).events), ["k/new"]);
+    await rebuilt.fails("410 compacted", `GET watch?${query}`);
+  }
 });
 
 test("compactions and restores expire tokens", async (t) => {

@@ -48,9 +48,11 @@ export function queuesView({ ticket, namespace, params, signal }) {
     );
     const rows = queues.map((queue) => queueRow(queue, queue === chosen));
     const retry = ticket.rights === "read" ? undefined : retryButton.bind(null, name);
+    const shown = dead.messages.length;
+    const part = shown < chosen.dead ? ` (first ${shown} of ${chosen.dead})` : "";
     const lists = [
       messageCard(`Next in ${escaped(name)}`, "Age", ready.messages),
-      messageCard(`Dead letters in ${escaped(name)}`, "Attempts", dead.messages, retry),
+      messageCard(`Dead letters in ${escaped(name)}${part}`, "Attempts", dead.messages, retry),
     ];
     return [
       card(

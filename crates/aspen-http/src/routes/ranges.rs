@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
 use super::keys::{deleted, token_json};
+use super::watch::event_id;
 use crate::call::Call;
 use crate::idempotency::{self, Answer};
 use crate::paging::Paging;
@@ -84,6 +85,7 @@ pub(super) async fn read_page(
     let mut covered = request.range.clone();
     let (page, position) = scan(call, request, at).await?;
     let mut json = json!({"cursor": null, "position": position.to_string()});
+    json["event_id"] = event_id(&call.caller, &position).into();
     if let Some(Cursor { last_key, .. }) = page.cursor {
         json["cursor"] = paging.encode(Some((position.encode()?, &last_key)))?.into();
         match order {

@@ -9,6 +9,7 @@ use aspen_text::txn;
 use serde_json::{Value as Json, json};
 
 use super::keys::token_json;
+use super::watch::event_id;
 use crate::call::Call;
 use crate::problem::{Result, invalid};
 use crate::reply::Reply;
@@ -19,7 +20,8 @@ pub(super) async fn snapshot(call: &mut Call) -> Result<Reply> {
     Object::new("", &call.arguments().await?, &[])?;
     let position = call.database().snapshot().await?.position().clone();
     let snapshot = Snapshot::encode(&call.caller, &position)?;
-    Ok(json!({"snapshot": snapshot, "position": position.to_string()}).into())
+    let id = event_id(&call.caller, &position);
+    Ok(json!({"snapshot": snapshot, "position": position.to_string(), "event_id": id}).into())
 }
 
 pub(super) async fn read(call: &mut Call) -> Result<Reply> {

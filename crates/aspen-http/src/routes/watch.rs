@@ -56,7 +56,7 @@ impl EventSource for WatchStream {
     }
 
     fn event_id(&self, caller: &Caller) -> Option<String> {
-        Some(format!("{}@{}", self.position()?, caller.ticket.cluster))
+        Some(event_id(caller, &self.position()?))
     }
 }
 
@@ -101,6 +101,11 @@ pub(super) async fn respond(
     };
     let rest = stream::unfold(Some(subscription), |state| async { state?.advance().await });
     Ok(Reply::events(Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>))))
+}
+
+/// Returns an id that resumes after a position, and that no other cluster accepts.
+pub(super) fn event_id(caller: &Caller, position: &Position) -> String {
+    format!("{position}@{}", caller.ticket.cluster)
 }
 
 /// Parses an event's id, or the bare position of a page or snapshot.

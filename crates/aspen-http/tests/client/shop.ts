@@ -44,6 +44,18 @@ async function ordersAbove(api: Client, total: number): Promise<string[]> {
   return ids;
 }
 
+async function copiedText(api: Client, text: string): Promise<string | undefined> {
+  const path = { key: "original" };
+  // The default serializer would store the text as JSON, with quotes.
+  const bodySerializer = (body: unknown) => body;
+  await ok(api.PUT("/v1/kv/{key}", { params: { path }, body: text, bodySerializer }));
+  const { entries, token } = await ok(api.POST("/v1/read", { body: { keys: [path.key] } }));
+  const writes = [{ put: { key: "copy", value: entries[0]?.value ?? "" } }];
+  await ok(api.POST("/v1/commit", { body: { tokens: [token], writes } }));
+  const copied = await ok(api.POST("/v1/read", { body: { keys: ["copy"] } }));
+  return copied.entries[0]?.value;
+}
+
 export async function shop(baseUrl: string, ticket: string) {
   const api = createClient<paths>({ baseUrl, headers: { authorization: `Bearer ${ticket}` } });
   const [order, params] = [
@@ -70,5 +82,6 @@ export async function shop(baseUrl: string, ticket: string) {
   const query = "SELECT sum(total) AS total FROM orders WHERE customer = ?";
   const { rows } = await ok(api.POST("/v1/sql", { body: { query, params: ["ada"] } }));
   const [event] = await firstChange(stream);
-  return { ids: await ordersAbove(api, 41), total: rows[0].total, latest: event.value };
+  const [ids, copy] = [await ordersAbove(api, 41), await copiedText(api, "plain text")];
+  return { ids, total: rows[0].total, latest: event.value, copy };
 }

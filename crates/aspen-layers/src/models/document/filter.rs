@@ -177,26 +177,18 @@ impl<'a> Parser<'a> {
         if !self.keyword("with") {
             return Err("`with`".to_owned());
         }
-        match self.value()? {
-            Value::String(text) => Ok(text),
-            _ => Err("a string before this".to_owned()),
-        }
+        self.value_as("a string", |value| value.as_str().map(str::to_owned))
     }
 
     fn scalar(&mut self) -> Result<Element, Expected> {
-        match self.value()? {
-            Value::Array(_) | Value::Object(_) => {
-                Err("a string, a number, true, false or null before this".to_owned())
-            }
-            value => Ok(element(&value)),
-        }
+        self.value_as("a string, a number, true, false or null", |value| {
+            (!value.is_array() && !value.is_object()).then(|| element(value))
+        })
     }
 
     fn list(&mut self) -> Result<Vec<Element>, Expected> {
-        let Value::Array(values) = self.value()? else {
-            return Err("an array before this".to_owned());
-        };
-        let mut elements: Vec<Element> = values.iter().map(element).collect();
+        let mut elements: Vec<Element> = self
+            .value_as("an array", |value| Some(value.as_array()?.iter().map(element).collect()))?;
         elements.sort();
         elements.dedup();
         Ok(elements)
@@ -221,6 +213,23 @@ impl<'a> Parser<'a> {
         Ok(value.clone())
     }
 
+    /// Parses a value that `convert` accepts. For a parameter, an error points at its placeholder.
+    fn value_as<T>(
+        &mut self,
+        expected: &str,
+        convert: impl FnOnce(&Value) -> Option<T>,
+    ) -> Result<T, Expected> {
+        self.skip_space();
+        let start = self.rest;
+        convert(&self.value()?).ok_or_else(|| {
+            if !start.starts_with(['?', ':']) {
+                return format!("{expected} before this");
+            }
+            self.rest = start;
+            format!("{expected} for this placeholder")
+        })
+    }
+
     /// Parses a JSON value or a placeholder.
     fn value(&mut self) -> Result<Value, Expected> {
         self.skip_space();
@@ -229,6 +238,9 @@ impl<'a> Parser<'a> {
         }
         let (text, rest) = self.rest.split_at(value_len(self.rest.as_bytes()));
         let value = shape::parse(text.as_bytes()).map_err(|error| match error {
+            DocumentError::NotJson { .. } if self.params.is_some() && text.starts_with('[') => {
+                "a value in JSON, or one placeholder for the whole array".to_owned()
+            }
             DocumentError::NotJson { .. } => "a value in JSON".to_owned(),
             error => format!("another value ({error})"),
         })?;
