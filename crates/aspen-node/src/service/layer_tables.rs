@@ -58,6 +58,10 @@ impl NamedTable for NamedLayerTable {
         self.0.warnings()
     }
 
+    fn column_warning(&self, column: usize) -> Option<String> {
+        self.0.column_warning(column)
+    }
+
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {
         self.0.indexes()
     }

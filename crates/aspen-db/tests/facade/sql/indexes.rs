@@ -135,6 +135,8 @@ async fn an_index_hides_no_warning_about_a_column_of_mixed_types() {
         ("code = '07'", 1),
         ("code > '05'", 1),
         ("kind = 'a' AND day = 3", 1),
+        ("kind = 'b' AND day = 3 OR kind = 'a' AND day = 4", 1),
+        ("n = 500 OR n = '3'", 1),
         ("kind = 'b' AND day = 3", 0),
         ("n = 3", 0),
         ("n < 3", 0),

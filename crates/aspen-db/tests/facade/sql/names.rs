@@ -25,6 +25,7 @@ async fn comparing_text_with_a_number_warns() {
         ("1 FROM (SELECT n, t.zip AS z FROM a t) s WHERE s.Z >= 11", true),
         ("1 FROM a WHERE zip IN (SELECT value FROM json_each('[1]'))", true),
         ("zip AS n FROM a WHERE n = 1", false),
+        ("zip AS value FROM a, json_each('[1]') j WHERE j.value >= 1", false),
         ("zip, 0 + zip AS z FROM a WHERE z = 1", false),
         ("CAST(z AS INT) AS z FROM (SELECT zip AS z FROM a) ORDER BY z > 0", false),
         ("1 FROM (SELECT CAST(zip AS INT) AS zip FROM a) s WHERE s.zip > 0", false),
@@ -74,7 +75,8 @@ async fn an_id_in_place_of_a_missing_field_warns() {
         ("n FROM c WHERE ID IS NULL", true),
         ("* FROM c", true),
         ("* FROM c WHERE _id = 'a'", false),
-        ("_id, _doc ->> 'Id' FROM c", false),
+        ("_id, _doc ->> 'Id' AS Id FROM c", false),
+        ("plain.id FROM plain JOIN c ON c.n > plain.n", false),
         ("id FROM plain", false),
     ] {
         let text = db.sql(format!("SELECT {query}")).await.unwrap().warnings().concat();

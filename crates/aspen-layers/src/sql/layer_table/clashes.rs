@@ -17,9 +17,10 @@ pub(super) struct NameClashes {
     other_table: Option<String>,
     /// For each column that the query uses, a different field that has the column's name.
     fields: Vec<Option<OnceLock<String>>>,
-    /// The used column that shows a field `id`, or else the document's id, and whether it has shown
-    /// the latter.
-    mixed_id: Option<(String, AtomicBool)>,
+    /// The column that shows a field `id`, or else the document's id.
+    mixed_id: Option<usize>,
+    /// Whether a decoded row had no such field.
+    lacks_id: AtomicBool,
 }
 
 impl NameClashes {
@@ -37,12 +38,10 @@ impl NameClashes {
         }
         let is_used = |name: &str| names.contains("*") || spellings(names, name).next().is_some();
         let fields = columns.iter().map(|(name, _)| is_used(name).then(OnceLock::new)).collect();
-        let mixed_id = columns.iter().find(|(name, source)| {
+        let mixed_id = columns.iter().position(|(_, source)| {
             matches!(source, ColumnSource::FieldOrId | ColumnSource::FieldOrIntegerId)
-                && is_used(name)
         });
-        let mixed_id = mixed_id.map(|(name, _)| (name.clone(), AtomicBool::new(false)));
-        Ok(Self { table, other_table, fields, mixed_id })
+        Ok(Self { table, other_table, fields, mixed_id, lacks_id: AtomicBool::new(false) })
     }
 
     pub(super) fn note(&self, column: usize, field: &str) {
@@ -55,7 +54,7 @@ impl NameClashes {
 impl LayerTable {
     /// Returns the warnings about names, for the table and the rows that were decoded so far.
     pub fn warnings(&self) -> Vec<String> {
-        let NameClashes { table, other_table, fields, mixed_id } = &self.clashes;
+        let NameClashes { table, other_table, fields, .. } = &self.clashes;
         let (_, whole) = self.rows.built_in_names();
         let of_fields = fields.iter().enumerate().filter_map(|(position, field)| {
             let (field, column) = (field.as_ref()?.get()?, &self.columns[position].0);
@@ -69,22 +68,28 @@ impl LayerTable {
         let of_table = other_table.iter().map(|other| {
             format!("the table name `{other}` means `{table}` in this query, as SQL ignores case")
         });
-        let shown = mixed_id.iter().filter(|(_, has_shown)| has_shown.load(Ordering::Relaxed));
-        let of_id = shown.map(|(column, _)| {
+        of_fields.chain(of_table).collect()
+    }
+
+    /// Returns a warning for a query that has read this column, if it shows the id of some of the
+    /// rows that were decoded so far, and a field of others.
+    pub fn column_warning(&self, column: usize) -> Option<String> {
+        let NameClashes { table, mixed_id, lacks_id, .. } = &self.clashes;
+        (*mixed_id == Some(column) && lacks_id.load(Ordering::Relaxed)).then(|| {
+            let (column, _) = &self.columns[column];
             format!(
                 "some documents of `{table}` have no field `{column}`, so that column shows their \
                  id; write _doc ->> '{column}' for the field, or _id for the id"
             )
-        });
-        of_fields.chain(of_table).chain(of_id).collect()
+        })
     }
 
     /// Notes a row whose id stands in for a field that other rows have.
     pub(super) fn note_missing_id<'a>(&self, fields: impl IntoIterator<Item = &'a String>) {
-        if let Some((column, has_shown)) = &self.clashes.mixed_id
-            && spellings(fields, column).next().is_none()
+        if let Some(column) = self.clashes.mixed_id
+            && spellings(fields, &self.columns[column].0).next().is_none()
         {
-            has_shown.store(true, Ordering::Relaxed);
+            self.clashes.lacks_id.store(true, Ordering::Relaxed);
         }
     }
 

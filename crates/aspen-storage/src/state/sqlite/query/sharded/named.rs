@@ -83,6 +83,11 @@ pub trait NamedTable: Send + Sync {
         Vec::new()
     }
 
+    /// Returns a warning about the rows so far that matters only if the query has read this column.
+    fn column_warning(&self, _column: usize) -> Option<String> {
+        None
+    }
+
     /// Returns the name and the leading columns of each index.
     fn indexes(&self) -> Vec<(String, Vec<usize>)> {
         Vec::new()

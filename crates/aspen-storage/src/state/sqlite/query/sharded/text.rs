@@ -125,8 +125,9 @@ impl QueryText {
         &self,
         is_alias: impl Fn(&str) -> bool,
     ) -> Vec<SimpleComparison> {
-        let mut sources = BTreeMap::new();
+        let (mut sources, mut depth) = (BTreeMap::new(), 0);
         for window in self.tokens.windows(4) {
+            depth += i32::from(window[0].is(&["("])) - i32::from(window[0].is(&[")"]));
             if let [before, source, word, SqlToken::Name(alias, None)] = window
                 && word.is(&["AS"])
             {
@@ -134,12 +135,15 @@ impl QueryText {
                 sources
                     .entry(alias.to_ascii_lowercase())
                     .and_modify(|earlier| *earlier = None)
-                    .or_insert_with(|| (is_column && is_alias(alias)).then_some(source));
+                    .or_insert_with(|| (is_column && is_alias(alias)).then_some((source, depth)));
             }
         }
         let source = |token: &SqlToken| {
-            let SqlToken::Name(name, _) = token else { return token.clone() };
-            sources.get(&name.to_ascii_lowercase()).copied().flatten().unwrap_or(token).clone()
+            let SqlToken::Name(name, qualifier) = token else { return token.clone() };
+            let found = sources.get(&name.to_ascii_lowercase()).copied().flatten();
+            // Only the aliases of a subquery can be qualified.
+            let found = found.filter(|(_, depth)| qualifier.is_none() || *depth > 0);
+            found.map_or(token, |(source, _)| source).clone()
         };
         let resolve = |pair: &SimpleComparison| SimpleComparison {
             left: source(&pair.left),

@@ -8,6 +8,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
 use aspen_core::{Consistency, Key, KeyRange, KeyValue, ScanRequest, ShardId, SqlValue};
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use super::super::pushdown::Pushdown;
@@ -29,7 +30,8 @@ const SQL_INDEX_ENTRIES_MAX: usize = 100_000;
 const STEP_SCANS: usize = 32;
 const STEP_SCAN_BYTES: usize = 256 * 1024;
 
-/// The most key ranges and rows that are read to find values of another type in a column.
+/// The most samples of another type's values in one table, and the key ranges and rows of each.
+const TYPE_SAMPLES_MAX: usize = 16;
 const TYPE_SAMPLE_RANGES: usize = 256;
 const TYPE_SAMPLE_ROWS: u32 = 20;
 
@@ -40,8 +42,8 @@ pub(super) struct IndexUsage {
     entries: usize,
     /// The time that searches must leave for a scan, since each waits for the network.
     reserve: Option<Duration>,
-    /// The columns that were sampled for values of another type.
-    sampled: BTreeSet<usize>,
+    /// The first key of each sample of another type's values.
+    sampled: BTreeSet<Bytes>,
 }
 
 /// An index that is being read.
@@ -107,13 +109,16 @@ fn sample_other_types(
     table: &OpenTable,
     index: usize,
     wanted: &[Vec<ValueRange>],
-    sampled: &mut BTreeSet<usize>,
+    sampled: &mut BTreeSet<Bytes>,
 ) -> Result<(), Failure> {
     for (place, (column, ranges)) in table.indexes[index].1.iter().zip(wanted).enumerate() {
         let other = ranges.first().and_then(warnings::mismatched_values);
-        let Some(other) = other.filter(|_| sampled.insert(*column)) else { continue };
+        let Some(other) = other.filter(|_| sampled.len() < TYPE_SAMPLES_MAX) else { continue };
         let values = [&wanted[..place], &[vec![other]]].concat();
         let mut ranges = table.rows.index_ranges(index, &values).unwrap_or_default();
+        if !ranges.first().is_some_and(|range| sampled.insert(range.start.clone())) {
+            continue;
+        }
         ranges.truncate(TYPE_SAMPLE_RANGES);
         let reader = IndexReader::new(&table.session, index, ranges, SQL_INDEX_SCANS_MAX)?;
         let Some(entries) = reader.map(|reader| reader.sample(&table.session)) else { continue };

@@ -34,6 +34,9 @@ pub(super) fn collect(tables: &[Arc<OpenTable>], text: &QueryText) -> Vec<String
     let (mut warnings, mut columns) = (BTreeSet::new(), Vec::new());
     for table in tables {
         warnings.extend(table.rows.warnings());
+        let is_read = |column: &usize| table.types[*column].load(Ordering::Relaxed) != 0;
+        let read = (0..table.types.len()).filter(is_read);
+        warnings.extend(read.filter_map(|column| table.rows.column_warning(column)));
         warnings.extend(omitted_field(table, text));
         columns.extend(compared_columns(table, text, &comparisons));
     }
