@@ -1,5 +1,7 @@
 //! Commands that run under a lock, with the processes that they start.
 
+mod processes;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::process::ExitStatus;
@@ -16,6 +18,10 @@ const JOB_VARIABLE: &str = "ASPEN_LOCK_JOB";
 
 /// The pauses between two looks at the processes that a command has left behind.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How many inconclusive looks in a row count as finding nothing. Without a limit, an unrelated
+/// process that hangs in `exec` would keep the lock held.
+const INCONCLUSIVE_LOOKS_MAX: u32 = 100;
 
 /// How long to wait for the end of processes that were killed.
 const KILLING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,15 +76,18 @@ impl Job {
     /// Only Linux tells which processes these are.
     async fn end_rest(&self, signal: Signal) {
         let mut signalled = BTreeSet::new();
-        loop {
+        let mut inconclusive_looks = 0;
+        while inconclusive_looks < INCONCLUSIVE_LOOKS_MAX {
             let mark = self.mark.clone();
-            let rest = runtime::spawn_blocking(move || marked_processes(&mark)).await;
-            let rest = rest.unwrap_or_default();
-            if rest.is_empty() {
-                return;
+            match runtime::spawn_blocking(move || processes::find_marked(&mark)).await {
+                Ok(Some(rest)) if rest.is_empty() => return,
+                Ok(Some(rest)) => {
+                    inconclusive_looks = 0;
+                    let new = rest.into_iter().filter(|id| signalled.insert(id.as_raw_nonzero()));
+                    new.for_each(|id| send(id, signal));
+                }
+                Ok(None) | Err(_) => inconclusive_looks += 1,
             }
-            let new = rest.into_iter().filter(|id| signalled.insert(id.as_raw_nonzero()));
-            new.for_each(|id| send(id, signal));
             runtime::sleep(LOOK_INTERVAL).await;
         }
     }
@@ -90,19 +99,6 @@ fn send(id: Pid, signal: Signal) {
         // The process may have ended meanwhile.
         let _ = kill_process(id, signal);
     }
-}
-
-/// The processes with a variable in the environment that they were started with. An ended one has
-/// none.
-fn marked_processes(mark: &str) -> Vec<Pid> {
-    let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let marked = processes.filter_map(|process| {
-        let id = process.file_name().to_str()?.parse().ok()?;
-        let environment = std::fs::read(process.path().join("environ")).ok()?;
-        let mut variables = environment.split(|byte| *byte == 0);
-        variables.any(|variable| variable == mark.as_bytes()).then(|| Pid::from_raw(id))?
-    });
-    marked.collect()
 }
 
 /// Makes the kernel kill the command when this process ends in whatever way.
