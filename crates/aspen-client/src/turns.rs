@@ -171,7 +171,9 @@ impl ShardClient {
         let deadline = Deadline::after(HINT_TIMEOUT);
         let mut attempts = Attempts::new(&self.shared, self.group(), Affinity::Leader, deadline);
         while let Some(peer) = attempts.next().await {
-            let sent = self.shared.channel.request(&peer, encoded.clone(), attempts.remaining());
+            // A former leader may have used up most of the deadline, and its successor needs a
+            // whole poll. A shorter timeout would make it look dead.
+            let sent = self.shared.channel.request(&peer, encoded.clone(), HINT_TIMEOUT);
             let error = match sent.await.map(decode_response::<R>) {
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(error)) => error,

@@ -68,6 +68,8 @@ pub(super) struct Script {
     pub(super) slow: BTreeSet<u8>,
     /// If set, requests of the open set take this long and get an empty response.
     pub(super) request_takes: Option<Duration>,
+    /// The next responses to requests of the open set, last first, and how long each takes.
+    pub(super) responses: Vec<(Duration, EncodedResponse)>,
     /// Every call: the node and the request.
     pub(super) calls: Vec<(u8, ClientRequest)>,
     pub(super) in_flight_now: usize,
@@ -245,10 +247,15 @@ impl Channel for FakeCluster {
         &self,
         peer: &PeerAddress,
         _: EncodedRequest,
-        _: Duration,
+        timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
         if self.script.lock().down.contains(&peer.endpoint.as_bytes()[0]) {
             return Err(CallError::Unreachable("connection refused".to_owned()));
+        }
+        let scripted = self.script.lock().responses.pop();
+        if let Some((takes, response)) = scripted {
+            aspen_core::runtime::sleep(takes.min(timeout)).await;
+            return if takes < timeout { Ok(response) } else { Err(CallError::Timeout) };
         }
         let takes = self.script.lock().request_takes;
         if let Some(takes) = takes {
