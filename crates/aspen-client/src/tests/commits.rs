@@ -18,7 +18,7 @@ async fn a_handover_at_the_end_of_a_poll_does_not_cost_the_turn() {
         leader: Some(NodeId::new(2)),
         address: Some((fake::endpoint(2), vec![fake::address(2)])),
     };
-    let encode = |grant: Option<Grant>| Ok(codec::encode(&grant).unwrap().into());
+    let encode = |grant: Option<Grant>| Ok(codec::encode(&grant).unwrap());
     let poll = Duration::from_millis(TURN_POLL_MS + 10);
     cluster.script.lock().responses = vec![
         (Duration::ZERO, encode(Some(Grant { waits: 1, values: None }))),
