@@ -115,18 +115,19 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Gives up moves to nodes that are lost. They were among the moves already.
+    /// Gives up moves to nodes that are removed, draining or lost. They already hold a slot.
     fn abandon_moves(&mut self) {
-        let hopeless = |node: &NodeId| match self.view.nodes.get(node) {
-            None | Some(NodeView { draining: true, .. }) => true,
-            Some(known) => known.down_for(self.view.policy.abandon_after),
+        let reason = |node: NodeId| match self.view.nodes.get(&node) {
+            None => Some(Reason::Gone),
+            Some(NodeView { draining: true, .. }) => Some(Reason::Draining),
+            Some(known) => {
+                known.down_for(self.view.policy.abandon_after).then_some(Reason::Abandoned)
+            }
         };
         let lost = self.plan.under_way.iter().filter_map(|under_way| {
-            let node = *under_way.joining.iter().find(|node| hopeless(node))?;
-            Some(Step {
-                shard: under_way.shard,
-                change: Change::Remove { node },
-                reason: Reason::Abandoned,
+            under_way.joining.iter().find_map(|&node| {
+                let change = Change::Remove { node };
+                Some(Step { shard: under_way.shard, change, reason: reason(node)? })
             })
         });
         let lost: Vec<Step> = lost.collect();

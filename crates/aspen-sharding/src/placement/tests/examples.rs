@@ -2,7 +2,9 @@
 
 use super::world::*;
 use crate::placement::policy::EMPTY_MOVES_AT_ONCE;
-use crate::placement::{Blocked, Change, PlacementPolicy, Reason, ReplicationFactor, UnderWay};
+use crate::placement::{
+    Blocked, Change, PlacementPolicy, Reason, ReplicationFactor, Step, UnderWay,
+};
 
 #[test]
 fn a_node_that_joins_gets_its_share_and_no_more_moves_than_that() {
@@ -119,6 +121,18 @@ fn a_removed_node_is_taken_off_even_without_a_spare() {
     world.converge();
     world.assert_well_placed();
     assert_eq!(world.replicas(shard(0)), ids(&[2, 3]));
+}
+
+/// A group can drop a removed voter before the planner runs. It then looks like a joining node.
+#[test]
+fn a_removed_or_draining_node_without_a_vote_is_not_reported_as_lost() {
+    let mut world = World::new(1, nodes(3, 0), 3);
+    world.voters.insert(shard(0), ids(&[2, 3]));
+    let removal = |reason| Step { shard: shard(0), change: Change::Remove { node: id(1) }, reason };
+    world.node(1).draining = true;
+    assert_eq!(world.plan().steps, [removal(Reason::Draining)]);
+    world.nodes.remove(&id(1));
+    assert_eq!(world.plan().steps, [removal(Reason::Gone)]);
 }
 
 /// Two of three are lost: the remaining one cannot commit a change of the members.
