@@ -11,8 +11,8 @@ use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, Command, CommitStep, Consistency, ControlResponse,
     ErrorKind, KeyRange, KeyValueStore, LeaseId, LeaseResponse, Leases, Operation, PartsRequest,
-    Pins, ReadRequest, Rights, ScanRequest, SessionStamp, TransactionId, Value, WatchPoll,
-    WriteCommand, codec, runtime,
+    Pins, ReadRequest, Rights, ScanRequest, SessionStamp, SqlQuery, SqlRequest, TransactionId,
+    Value, WatchPoll, WriteCommand, codec, runtime,
 };
 use aspen_net::{CallError, ClientNet, ClientNetOptions};
 use aspen_tests::ProcessCluster;
@@ -178,6 +178,9 @@ fn leaks(response: &ClientResponse, own: LeaseId) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn process_random_requests_stay_in_the_scope_and_planted_holes_are_caught() {
     let world = World::start().await;
+    // Stale SQL sees only flushed data. A linearizable query flushes a secret for it to leak.
+    world.admin.set(key(b"a"), Value::try_from(SECRET).unwrap()).await.unwrap();
+    world.admin.sql(SqlRequest::new("SELECT * FROM kv")).await.unwrap();
     for seed in 0..6 {
         assert!(world.round(seed, None).await.unwrap() > 75, "too little was served");
     }
