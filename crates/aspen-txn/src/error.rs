@@ -202,6 +202,11 @@ impl TransactionError {
             WriteFailure::Rejected(Rejection::Compacted { requested, horizon }) => {
                 Self::compacted(requested, horizon)
             }
+            // The request was valid, and whatever it pinned ends with its lease.
+            _ if has_lost_session(&error) => {
+                let failure = WriteFailure::Unavailable(error.failure.to_string());
+                Self::Pin(WriteError { failure, ..error }.into())
+            }
             _ => Self::Pin(error.into()),
         }
     }
@@ -254,6 +259,12 @@ mod tests {
 
     use super::*;
     use crate::moved::has_moved;
+
+    #[test]
+    fn a_pin_with_a_lost_session_can_be_retried() {
+        let error = TransactionError::of_pin(WriteError::maybe_applied(Rejection::SessionExpired));
+        assert!(error.is_retryable(), "{error}");
+    }
 
     #[test]
     fn a_failed_snapshot_keeps_its_kind_and_mentions_no_commit() {

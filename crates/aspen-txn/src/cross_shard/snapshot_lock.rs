@@ -9,8 +9,10 @@ use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use super::CrossShardStore;
+use super::commit::is_dropped_result;
 use super::lock_wait::{LockWait, lock_of};
 use super::resolver::unexpected_reply;
+use crate::error::has_lost_session;
 use crate::shard_access::Revisions;
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
@@ -33,8 +35,12 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             if let Err(error) = self.resolver.finish_each(id, owners, false).await {
                 tracing::debug!(%id, %error, "locks are left for others to release");
             }
-            if let Some(found) = found? {
-                return Ok(found);
+            match found {
+                Ok(Some(found)) => return Ok(found),
+                Ok(None) => {}
+                // The steps write no data, so a new attempt is safe whatever became of them.
+                Err(error) if has_lost_session(&error) || is_dropped_result(&error) => {}
+                Err(error) => return Err(error),
             }
             if !lock_wait.pause().await {
                 let detail = "the shards were not locked for long enough to read their revisions";

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use aspen_core::{Applied, Compare, KeyValueStore, Operation, Transaction, WriteCommand, runtime};
+use aspen_core::{
+    Applied, Compare, KeyRange, KeyValueStore, Operation, Transaction, WriteCommand, runtime,
+};
 use aspen_txn::TransactionError;
 
 use super::link::{Bug, Faults};
@@ -80,6 +82,34 @@ fn a_transaction_outlives_the_end_of_a_session() {
                 for key in &keys {
                     assert_eq!(cluster.stored(key).await.as_deref(), Some("1"), "step {at}");
                 }
+            });
+        }
+    }
+}
+
+/// A snapshot of busy keys failed as an invalid transaction if one of its steps lost its session or
+/// its result. The steps are three prepares, a resolve and three finishes.
+#[test]
+fn a_locked_snapshot_outlives_a_lost_session_or_result() {
+    for at in 0..7 {
+        let expiry = |arrives| Faults { expires: Some((at, arrives)), ..Faults::default() };
+        for faults in [expiry(false), expiry(true), Faults { drops: Some(at), ..Faults::default() }]
+        {
+            in_virtual_time(async {
+                let cluster = Cluster::new(3);
+                let pairs =
+                    cluster.key_in_each().into_iter().map(|key| (key, value("1"))).collect();
+                cluster.healthy().store.write(WriteCommand::SetMulti { pairs }).await.unwrap();
+                let owners = Vec::from_iter(cluster.router().count().shards());
+                let store = cluster.client(faults, 7).store;
+                let found = store.locked_snapshot(&KeyRange::all().into(), &owners).await.unwrap();
+                cluster.resolve_all().await;
+                let newest = cluster.groups.iter().map(|group| group.store.revision());
+                assert_eq!(
+                    Vec::from_iter(found.into_values()),
+                    Vec::from_iter(newest),
+                    "step {at}"
+                );
             });
         }
     }
