@@ -46,6 +46,7 @@ mod reads;
 mod recovery;
 mod relays;
 mod released;
+mod released_0_1_4;
 mod replication;
 mod resizing;
 mod sharding;

@@ -4,9 +4,10 @@
 //! kind in it: 3,000 users, a counter, a key with a TTL, 60 documents with two indexes, and 600
 //! points in two series. Formats (`docs/format.md`): directory 1 and log 1; state 4 for 5435214;
 //! state 5 and the first backup formats for a200506; directory 3, state 6 and backup file 2 for
-//! da86474; backup file 3, changes file 2 and collections' field lists for 92c0b773. Archives with
-//! an etcd keyspace are tested in `etcd::released`. A new format gets its own archive, and the
-//! earlier ones stay.
+//! da86474; backup file 3, changes file 2 and collections' field lists for 92c0b773; expiry times,
+//! the TTL clock, scheduled messages, idempotency records and backup branches for 68f65a33, which
+//! are tested in `released_0_1_4`. Archives with an etcd keyspace are tested in `etcd::released`. A
+//! new format gets its own archive, and the earlier ones stay.
 
 use std::path::Path;
 use std::process::Command;
