@@ -15,10 +15,10 @@ use crate::load::Load;
 use crate::shell::{Daemon, aspen, eventually, output, read, with};
 
 /// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = "92c0b773";
+pub(crate) const LAST_RELEASE: &str = "68f65a33";
 
 /// The version that the last release reports.
-const LAST_VERSION: &str = "0.1.3";
+const LAST_VERSION: &str = "0.1.4";
 
 const THIS_VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -91,7 +91,7 @@ async fn process_the_last_release_is_upgraded_and_downgraded_under_load() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn process_a_release_with_fewer_capabilities_is_upgraded_and_downgraded_under_load() {
-    upgrade_and_downgrade("da86474a", "0.1.2").await;
+    upgrade_and_downgrade("92c0b773", "0.1.3").await;
 }
 
 /// Finishing the upgrade enables the capabilities that were added since the version `old`. If there
