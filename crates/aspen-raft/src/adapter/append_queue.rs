@@ -34,6 +34,7 @@ impl AppendQueue {
     /// Takes everything that waits. After `None` the writer must exit.
     pub(crate) fn take(&self) -> Option<QueuedAppends> {
         let mut queue = self.0.lock();
+        debug_assert!(queue.is_some(), "a writer kept running after the queue was drained");
         let queued = queue.take().filter(|queued| !queued.callbacks.is_empty())?;
         *queue = Some(QueuedAppends::default());
         Some(queued)

@@ -47,6 +47,7 @@ impl Durability {
 
     /// Counts an append that has completed. One that failed is never durable, and none after it.
     pub(crate) fn complete(&self, outcome: &Result<(), LogError>) {
+        debug_assert!(self.completed.load(Ordering::Acquire) < self.begun());
         match outcome {
             Ok(()) => drop(self.completed.fetch_add(1, Ordering::AcqRel)),
             Err(_) => self.failed.store(true, Ordering::Release),

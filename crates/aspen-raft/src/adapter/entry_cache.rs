@@ -51,6 +51,7 @@ impl EntryCache {
 
     /// Everything before `end` is durable now; drops the oldest of it to stay within the bound.
     pub(crate) fn set_durable(&mut self, end: u64) {
+        debug_assert_eq!(self.entries.is_empty(), self.len_bytes == 0);
         self.durable_end = self.durable_end.max(end);
         while self.len_bytes > self.share_bytes && self.front_is_durable() {
             self.pop_front();
@@ -91,6 +92,7 @@ impl EntryCache {
         if skip >= self.entries.len() {
             return None;
         }
+        debug_assert_eq!(self.entries[skip].log_id.index, range.start, "the cache has a gap");
         let within = self.entries.range(skip..);
         let within = within.take_while(|entry| entry.log_id.index < range.end);
         Some(fitting(within, bytes_max).cloned().collect())

@@ -385,6 +385,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<RaftEntry> = entries.into_iter().collect();
+        debug_assert!(entries.is_sorted_by(|a, b| a.log_id.index + 1 == b.log_id.index), "a gap");
         for entry in &entries {
             if let openraft::EntryPayload::Membership(members) = &entry.payload {
                 self.shared_index.raise(entry.log_id.index);

@@ -134,6 +134,8 @@ impl StateAdapter {
         let Some(last) = entries.last().map(|entry| entry.position.index.get()) else {
             return Ok(());
         };
+        debug_assert!(!self.applied.has(entries[0].position.index.get()), "applied twice");
+        debug_assert!(entries.is_sorted_by(|a, b| a.position.index < b.position.index));
         let _timer = self.apply_timer();
         // Before the entries, so that no read and no flush can pass a dispute without the mark.
         if let Some(is_open) = entries.iter().rev().find_map(dispute_in)

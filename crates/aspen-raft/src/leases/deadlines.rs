@@ -100,6 +100,8 @@ impl LeaseDeadlines {
                 None => drop(self.remove(lease)),
             }
         }
+        debug_assert!(self.by_deadline.len() <= self.leases.len());
+        debug_assert!(self.unchecked.len() <= self.leases.len());
         if self.mark != mark_before {
             // A new shard has no lease before its mark, and must renew all when it opens.
             let is_cutover = was_serving || self.cutover.is_some();
@@ -220,6 +222,8 @@ impl LeaseDeadlines {
         while self.ending.len() < count_max {
             match self.by_deadline.first().copied() {
                 Some((deadline, lease)) if deadline <= now => {
+                    debug_assert_eq!(self.leases.get(&lease).map(|it| it.deadline), Some(deadline));
+                    debug_assert!(!self.ending.contains(&lease));
                     self.by_deadline.pop_first();
                     self.ending.insert(lease);
                 }
@@ -243,6 +247,7 @@ impl LeaseDeadlines {
         if let Some(held) = self.leases.get_mut(&lease)
             && self.ending.remove(&lease)
         {
+            debug_assert!(!self.by_deadline.contains(&(held.deadline, lease)));
             held.deadline = until;
             self.by_deadline.insert((until, lease));
         }

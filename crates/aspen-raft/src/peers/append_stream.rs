@@ -109,6 +109,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
             self.send(request, MessageKind::Append)?;
         }
         loop {
+            debug_assert_eq!(self.sent.len(), self.replies.len());
             let has_room = self.has_room();
             let unsent = end_of(self.sent.back().and_then(|sent| sent.last));
             // Polled without new entries, the input would yield a request for a commit alone.
@@ -147,6 +148,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendSession<'_, S> {
         request: AppendRequest,
         kind: MessageKind,
     ) -> Result<(), RPCError<TypeConfig>> {
+        debug_assert!(self.sent.back().is_none_or(|it| !it.is_cut), "an append follows a cut one");
         let (sent, reply) = self.peer.send_append(request, kind)?;
         self.sent.push_back(sent);
         self.replies.push_back(reply);

@@ -132,6 +132,7 @@ impl GateState {
         if self.closed.is_some() || self.open_until.is_some_and(|until| now < until) {
             return;
         }
+        debug_assert!(self.reads.iter().all(|read| read.reserved.is_none()));
         self.closed = Some((now, now + limit));
         for read in self.reads.iter_mut().filter(|read| read.is_overtaken) {
             read.reserved =

@@ -82,6 +82,7 @@ impl ReadRounds {
         })?;
         let timeline = Timeline::current().inspect(|it| it.enter(Stage::ReadIndex));
         let waiter = RoundWaiter { request, permit, timeline };
+        debug_assert!(self.queue.capacity() > 0 || self.queue.is_closed(), "a permit without room");
         self.queue.try_send(waiter).map_err(|_| stopped())
     }
 }
@@ -183,6 +184,7 @@ impl ReadBatch {
 
     async fn carry_out(self, replica: Arc<Replica>) {
         let mut replies = key_reads::read(&replica, self.requests).await.into_iter();
+        debug_assert_eq!(replies.len(), self.callers.iter().map(|it| it.0).sum::<usize>());
         for (count, answer, _permit) in self.callers {
             drop(answer.send(replies.by_ref().take(count).collect()));
         }

@@ -52,6 +52,7 @@ pub(crate) async fn keep_log_short(replica: &Replica) -> Result<(), PurgeError> 
     cover(replica, target).await?;
     // A snapshot transfer may have begun during the flush.
     let Some(upto) = limit_to_unneeded(replica, target) else { return Ok(()) };
+    debug_assert!(upto <= target, "the purge goes beyond the durable state");
     if is_over_limit(replica) {
         give_up_on_members(replica, upto);
     }

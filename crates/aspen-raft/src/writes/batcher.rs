@@ -78,6 +78,7 @@ impl Batcher {
         loop {
             let has_room = under_way.len() < EAGER_ENTRIES || under_way_bytes < ENTRY_WINDOW_BYTES;
             let in_flight = under_way.len();
+            debug_assert!(in_flight > 0 || under_way_bytes == 0);
             let paced = next.as_ref().filter(|first| {
                 let is_stalled = in_flight > 0 && first.queued_at > progressed_at + STALL_TIME;
                 !is_stalled && self.gains_from_waiting(first)
@@ -142,6 +143,7 @@ impl Batcher {
             self.deferred = Some((first, runtime::now() + FINISH_DELAY));
         }
         let (_, until) = self.deferred.as_ref()?;
+        debug_assert!(self.held.is_none(), "held proposals would be overwritten");
         tokio::select! {
             biased;
             next = self.queue.recv() => self.held = next,
@@ -210,6 +212,7 @@ async fn carry_out(replica: Arc<Replica>, mut batch: Vec<WaitingProposals>) {
     let mut callers = Vec::with_capacity(batch.len());
     for waiting in batch {
         let count = waiting.count();
+        debug_assert!(extended.is_empty() || waiting.proposals.is_empty(), "callers out of order");
         proposals.extend(waiting.proposals);
         extended.extend(waiting.extended.map(|proposal| *proposal));
         timelines.extend(waiting.timeline);

@@ -60,6 +60,7 @@ impl InFlightPermit {
 
 impl Drop for InFlightPermit {
     fn drop(&mut self) {
+        debug_assert!(self.of.count() >= self.amount, "more is released than was acquired");
         if self.of.count.fetch_sub(self.amount, Ordering::AcqRel) == self.amount {
             self.of.idle.notify_waiters();
         }
