@@ -154,6 +154,7 @@ impl LogCore {
         };
         let entries = database.begin_read()?.open_table(ENTRIES)?;
         let record = |(&(index, slot), journaled): (&(u64, Slot), Option<Insert>)| {
+            debug_assert!(journaled.iter().all(|it| (it.group, it.index) == (group, index)));
             if let Some(Insert { payload, .. }) = journaled {
                 return Ok(LogRecord { index: LogIndex::new(index), payload });
             }

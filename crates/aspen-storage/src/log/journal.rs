@@ -120,6 +120,7 @@ impl Journal {
     pub(super) fn append(&mut self, mut record: Vec<u8>, is_synced: bool) -> io::Result<()> {
         let id = RecordId { file: self.header.file, pass: self.pass, number: self.records };
         let blocks = layout::blocks_of(record.len() - RECORD_PREFIX_BYTES);
+        debug_assert!(self.blocks + blocks <= self.header.blocks as usize, "the journal is full");
         layout::seal(&mut record, id);
         self.disk.write(((HEADERS + self.blocks) * BLOCK_BYTES) as u64, &record)?;
         if is_synced {

@@ -48,6 +48,7 @@ impl Pending {
     /// Takes over the rows of a plan.
     pub(super) fn add(&mut self, plan: &mut Plan) {
         std::mem::take(&mut plan.removes).into_iter().for_each(|row| self.remove(row));
+        debug_assert!(plan.inserts.keys().all(|row| !self.entries.contains_key(row)));
         let inserts = std::mem::take(&mut plan.inserts).into_iter();
         self.entries.extend(inserts.map(|(sequence, insert)| (sequence, Some(insert))));
         self.metadata.append(&mut plan.metadata);

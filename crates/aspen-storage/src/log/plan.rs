@@ -135,6 +135,7 @@ impl Plan {
             view.slots.truncate(change.cut);
             let purged = view.purged_upto();
             for (index, slot) in change.appended {
+                debug_assert!(view.slots.is_empty() || view.slots.end() == index, "a gap");
                 if purged.is_some_and(|upto| index <= upto) || !view.slots.push(index, slot) {
                     orphan(slot.sequence);
                 }

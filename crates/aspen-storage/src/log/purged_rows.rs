@@ -83,6 +83,7 @@ pub(super) fn remove_rows<'a>(
     rows: &'a [u64],
     rows_min: usize,
 ) -> Result<&'a [u64], LogError> {
+    debug_assert!(rows.is_sorted());
     let (started, mut removed) = (runtime::now(), 0);
     for step in rows.chunks(STEP_ROWS) {
         remove_step(entries, step)?;

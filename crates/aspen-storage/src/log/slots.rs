@@ -56,6 +56,8 @@ impl Slots {
         if index != self.end() {
             return false;
         }
+        debug_assert!(self.slots.back().is_none_or(|last| last.sequence < slot.sequence));
+        debug_assert!(!self.slots.is_empty() || self.len_bytes == 0);
         self.slots.push_back(slot);
         self.len_bytes += u64::from(slot.len);
         true

@@ -69,6 +69,7 @@ impl LogView {
             )));
         }
         self.slots.purge(upto.get(), removed);
+        debug_assert!(self.slots.is_empty() || self.slots.first() == upto.get() + 1);
         self.purged = Some((upto, marker));
         Ok(true)
     }

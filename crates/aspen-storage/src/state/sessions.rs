@@ -57,6 +57,7 @@ impl Pools {
             let usage = self.0.entry(pool).or_default();
             change(usage);
             if usage.by_use.is_empty() {
+                debug_assert_eq!((usage.results, usage.results_bytes), (0, 0));
                 self.0.remove(&pool);
             }
         }
@@ -136,6 +137,8 @@ impl Sessions {
     /// Keeps the reply to a write for its retries; nothing when the session is not open.
     pub(super) fn keep(&mut self, client: ClientId, sequence: u64, reply: Reply) {
         let Some(session) = self.open.get_mut(&client) else { return };
+        debug_assert!(sequence >= session.floor, "a settled write was applied");
+        debug_assert!(!session.results.contains_key(&sequence), "a write was applied twice");
         let bytes = reply_len_bytes(&reply);
         session.results_bytes += bytes;
         session.results.insert(sequence, reply);
@@ -162,6 +165,7 @@ impl Sessions {
         else {
             return false;
         };
+        debug_assert_eq!(self.open.get(&client).map(|session| session.used_ms), Some(used_ms));
         let ended = self.open.remove(&client).unwrap_or_default();
         self.pools.update(client, |usage| {
             usage.by_use.remove(&(used_ms, client));

@@ -136,6 +136,7 @@ fn check_unlocked(group: &GroupState) -> Result<(), Rejection> {
 
 /// Moves the group to a revision that becomes its horizon.
 fn move_to<T: Tables + ?Sized>(tables: &mut T, revision: Revision) -> Result<(), StateError> {
+    debug_assert!(revision > tables.group().revision);
     tables.group_mut().revision = revision;
     tables.compact(revision)?;
     tables.group_mut().horizon = revision;

@@ -150,6 +150,7 @@ pub(super) fn commit<T: Tables + ?Sized>(
     if overlay.changes.is_empty() {
         return Ok(());
     }
+    debug_assert_eq!(overlay.revision, tables.group().revision.next());
     tables.commit(overlay.revision, overlay.changes)?;
     tables.group_mut().revision = overlay.revision;
     effects.apply(&mut tables.group_mut().leases);

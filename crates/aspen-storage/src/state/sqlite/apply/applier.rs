@@ -134,6 +134,8 @@ impl Applier {
         }
         let mut head = core.head.write();
         head.trim_blocks();
+        debug_assert!(head.registers.revision <= self.group.revision);
+        debug_assert!(self.group.horizon <= self.group.revision.max(head.registers.horizon));
         head.registers = Registers::new(&self.group, &self.applied);
         core.leases.feed(&leases);
         self.leases.extend(leases);
@@ -157,6 +159,7 @@ impl Applier {
         }
         let fill = core.fill(&head.active);
         core.throttle.lock().note_frozen(fill, runtime::now());
+        debug_assert!(head.queued.is_none(), "a newer layer would be flushed first");
         head.frozen = Some(self.take_active(head));
         head.frozen.clone()
     }
@@ -171,6 +174,8 @@ impl Applier {
     }
 
     fn take_active(&mut self, head: &mut Head) -> Arc<FrozenLayer> {
+        debug_assert!(self.failed.is_none(), "a partly applied entry would be flushed");
+        debug_assert!(head.registers.applied == self.applied, "entries are not published yet");
         Arc::new(FrozenLayer {
             layer: std::mem::take(&mut head.active),
             registers: head.registers.clone(),

@@ -208,6 +208,8 @@ impl Flusher {
         keep_warm(core, &frozen);
         let layer = {
             let mut head = core.head.write();
+            debug_assert!(head.frozen.as_ref().is_some_and(|it| Arc::ptr_eq(it, &frozen)));
+            debug_assert!(head.body_revision <= frozen.registers.revision);
             // The body first, the head second: a reader finds every change in one of them.
             head.flushed = frozen.registers.applied.clone();
             head.body_revision = frozen.registers.revision;

@@ -79,6 +79,7 @@ fn write_layer(
     let Registers { horizon, pins, .. } = &frozen.registers;
     let mut writer = LayerWriter::new(connection, pins.floor(*horizon), known)?;
     for (key, chain) in &frozen.layer.keys {
+        debug_assert!(chain.newest.mod_revision <= frozen.registers.revision);
         writer.key(key, chain)?;
         if writer.undo.len() >= UNDO_ROWS_MAX {
             writer.undo()?;

@@ -106,6 +106,7 @@ impl<K: CacheEntry> VersionCache<K> {
     fn remove_young(&mut self, key: &Key) {
         if let Some(removed) = self.young.remove(key) {
             self.young_bytes -= removed.entry_bytes(key.as_bytes().len());
+            debug_assert_eq!(self.young.is_empty(), self.young_bytes == 0);
         }
     }
 

@@ -60,6 +60,7 @@ impl Head {
             }
         };
         let (covers, rest) = split(range, order, last);
+        debug_assert!(entries.iter().all(|(key, _)| covers.contains(key.as_bytes())));
         Chunk { entries, rest, covers, body_revision: self.body_revision }
     }
 }

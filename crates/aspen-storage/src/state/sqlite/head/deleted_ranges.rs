@@ -44,6 +44,7 @@ impl DeletedRanges {
             range = KeyRange { start: range.start.min(other.start), end };
             since = since.max(other_since);
         }
+        debug_assert!(self.ranges[..at].last().is_none_or(|(before, _)| !before.overlaps(&range)));
         self.ranges.insert(at, (range, since));
         if self.ranges.len() > RANGES_MAX {
             self.evictions += 1;

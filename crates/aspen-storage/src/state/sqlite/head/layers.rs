@@ -78,6 +78,7 @@ impl Layer {
         for (key, live) in changes {
             let value_bytes = live.as_ref().map_or(0, |live| live.value.len());
             self.bytes += key.as_bytes().len() + value_bytes + VERSION_OVERHEAD_BYTES;
+            debug_assert!(self.changes.last().is_none_or(|it| (it.0, &it.1) < (revision, &key)));
             self.changes.push((revision, key.clone()));
             let lease = live.as_ref().and_then(|live| live.lease);
             if let Some(lease) = lease {
@@ -95,6 +96,7 @@ impl Layer {
                 MapEntry::Occupied(mut entry) => {
                     let chain = entry.get_mut();
                     let superseded = std::mem::replace(&mut chain.newest, version);
+                    debug_assert!(superseded.mod_revision < revision);
                     let before = superseded.live.as_ref().and_then(|live| live.lease);
                     chain.older.push(superseded);
                     if let Some(before) = before.filter(|before| Some(*before) != lease) {
@@ -278,6 +280,7 @@ impl Head {
     /// Puts the keys of a load in place. No revision hides them from readers, so the load's own
     /// revision and horizon are shown with them.
     pub(crate) fn load(&mut self, revision: Revision, versions: Vec<(Key, Version)>) {
+        debug_assert!(versions.iter().all(|(_, version)| version.mod_revision < revision));
         self.active.load(versions);
         (self.registers.revision, self.registers.horizon) = (revision, revision);
         self.loaded = revision;

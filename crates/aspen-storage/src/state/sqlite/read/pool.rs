@@ -103,6 +103,7 @@ impl ReadPool {
         mut wanted: Vec<KeyLookup>,
         found: Vec<ReadBytes>,
     ) -> Result<Vec<KeyResult>, StateError> {
+        debug_assert!(wanted.is_sorted_by_key(|lookup| lookup.request));
         if !self.core.waits_for_disk() {
             let (reply, answer) = oneshot::channel();
             self.send(ReadJob::Keys(KeysJob { wanted, found, reply })).await?;
