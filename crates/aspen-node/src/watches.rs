@@ -101,6 +101,7 @@ impl Watches {
         let quota_name = "a ticket's quota of WATCH_SESSIONS_MAX";
         make_room(&mut sessions, is_own, quota_name, quota(WATCH_SESSIONS_MAX))?;
         make_room(&mut sessions, |_| true, "WATCH_SESSIONS_MAX", WATCH_SESSIONS_MAX)?;
+        debug_assert!(sessions.len() < WATCH_SESSIONS_MAX);
         let of_ticket = tag.map(|_| {
             let own = sessions.iter().find(|(key, _)| is_own(key));
             own.and_then(|(_, it)| it.counts.of_ticket.clone()).unwrap_or_default()

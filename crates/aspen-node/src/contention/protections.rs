@@ -43,6 +43,7 @@ impl Protections {
             let is_same = |other: &Protection| other.claim.is(claim.owner, claim.id);
             let earlier =
                 protections.iter().position(is_same).map(|index| protections.remove(index));
+            debug_assert!(!protections.iter().any(is_same), "a claim was protected twice");
             claim.check_room(protections.iter().map(|protection| &*protection.claim))?;
             let expires = earlier.as_ref().map_or(now + claim.hold, |earlier| earlier.expires);
             protections.push(Protection { claim, expires });

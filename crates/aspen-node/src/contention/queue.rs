@@ -139,6 +139,7 @@ impl TurnQueue {
     /// Removes the entries whose time is up. The other waiters of a client whose turn has expired
     /// must ask again before they get theirs, so that a dead client delays others only once.
     pub(super) fn expire(&mut self, now: Instant, counters: &ContentionCounters) {
+        debug_assert!(self.next_expiry.is_some() || self.entries().next().is_none());
         if self.next_expiry.is_none_or(|next| now < next) {
             return;
         }
@@ -211,6 +212,7 @@ impl TurnQueue {
 
     /// Grants a turn to every waiter that nothing blocks.
     fn schedule(&mut self, now: Instant) {
+        debug_assert!(self.waiters.is_sorted_by(|a, b| a.arrival < b.arrival));
         let overtaken_max = OVERDUE_FACTOR * (self.holders.len() + self.waiters.len()) as u64;
         let mut index = 0;
         while let Some(waiter) = self.waiters.get_mut(index) {
@@ -229,6 +231,7 @@ impl TurnQueue {
     }
 
     fn grant(&mut self, mut entry: Contender, now: Instant) {
+        debug_assert!(entry.blocker.is_none() && !entry.is_suspect && !entry.is_late);
         entry.expires = now + entry.claim.hold / LATE_AFTER_PART;
         entry.wake.notify_one();
         self.expires_by(entry.expires);

@@ -46,6 +46,7 @@ impl WatchCounts {
 
     pub(super) fn remove(&self, watches: usize) {
         for count in self.of_ticket.iter().chain([&self.of_node]) {
+            debug_assert!(count.load(Ordering::Acquire) >= watches);
             count.fetch_sub(watches, Ordering::AcqRel);
         }
     }

@@ -153,6 +153,7 @@ impl Session {
             later.as_mut().enable();
             let (front, newest) = (state.front.clone(), group.state().revision());
             round::run(group, &mut state, &mut reply).await?;
+            debug_assert!(state.unsynced.keys().all(|id| state.watchers.contains_key(id)));
             if !reply.is_empty() || poll.sequence < self.waits_from.load(Ordering::Acquire) {
                 break;
             }
@@ -203,6 +204,7 @@ impl SessionState {
         if self.watchers.is_empty() {
             self.front = WatchPosition::through(group.state().revision());
         }
+        debug_assert_eq!(self.synced.hull().is_some(), self.unsynced.len() < self.watchers.len());
         // One read for all: changes from before the poll was sent are not delivered.
         let fresh = match adds.iter().any(|add| add.after.is_none()) {
             true => group.read_revision().await?,
