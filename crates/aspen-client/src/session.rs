@@ -81,6 +81,7 @@ impl Session {
         }
         window.next += 1;
         window.used = runtime::now();
+        debug_assert!(window.outstanding.last().is_none_or(|last| *last < sequence));
         window.outstanding.insert(sequence);
         let settled_below = window.lowest();
         let stamp = SessionStamp { client: self.client, sequence, settled_below };
@@ -91,6 +92,7 @@ impl Session {
     fn finish(&self, sequence: u64) {
         let mut window = self.window.lock();
         let lowest = window.lowest();
+        debug_assert!(window.outstanding.contains(&sequence), "a write finished twice");
         window.outstanding.remove(&sequence);
         if window.lowest() != lowest {
             self.advanced.notify_waiters();

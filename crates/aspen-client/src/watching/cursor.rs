@@ -60,6 +60,7 @@ impl FeedCursor {
     /// The progress update for a reader that wants it, when there was progress.
     pub(super) fn progress(&mut self) -> Option<WatchUpdate> {
         let (known, revision) = (self.progress.as_mut()?, self.taken?);
+        debug_assert!(*known <= Some(revision), "progress would go backwards");
         let is_news = *known < Some(revision);
         *known = Some(revision);
         is_news.then_some(WatchUpdate::Progress { revision })

@@ -239,6 +239,7 @@ impl HubState {
             return;
         }
         if feed.is_shared() {
+            debug_assert!(self.shared.get(&feed.key).is_some_and(|shared| shared.id == feed.id));
             self.shared.remove(&feed.key);
         }
         if !self.to_add.remove(&feed.id) {
@@ -248,6 +249,7 @@ impl HubState {
 
     /// Makes a feed the shared one of its key.
     fn share(&mut self, feed: &Arc<Feed>) {
+        debug_assert!(self.feeds.contains_key(&feed.id), "an ended feed would be shared");
         feed.is_shared.store(true, Ordering::Release);
         if let Some(before) = self.shared.insert(feed.key.clone(), feed.clone()) {
             before.is_shared.store(false, Ordering::Release);

@@ -276,6 +276,7 @@ impl<'a> WatchSession<'a> {
 
     /// Handles an answer; `false` ends the session.
     fn answered(&mut self, answer: PollAnswer<'_>) -> Result<bool, WatchError> {
+        debug_assert!(self.answers < self.sequence, "an answer without a poll");
         let poll = self.answers;
         self.answers += 1;
         let error = match answer.result {
@@ -347,6 +348,7 @@ impl<'a> WatchSession<'a> {
 
     /// Distributes the events of a reply to the feeds, and wakes their readers.
     fn distribute(&mut self, reply: WatchReply) {
+        debug_assert!(self.unfinished.iter().all(|id| self.feeds.contains_key(id)));
         let mut touched = std::mem::take(&mut self.unfinished);
         let (changes, mut woken) = (reply.events.len(), 0);
         for watched in reply.events {
