@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use aspen_core::pacing::Throttle;
 use aspen_core::{
-    Consistency, InvalidRequest, Key, KeyRange, KeyValue, LOAD_LEASES_MAX, LoadEntry, Projection,
-    ReadError, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder, ScanRequest, ShardId, runtime,
+    Consistency, ConsistentCut, InvalidRequest, Key, KeyRange, KeyValue, LOAD_LEASES_MAX,
+    LoadEntry, Projection, ReadError, ReadRequest, Revision, SCAN_RESULTS_MAX, ScanOrder,
+    ScanRequest, ShardId, runtime,
 };
 use futures_util::future::{join_all, try_join};
 use tokio::sync::{mpsc, oneshot};
@@ -106,7 +107,7 @@ async fn write_keyspace<W: Send + 'static>(
     let parts = store.iter().map(|(shard, _)| Part { shard, range: KeyRange::all() });
     let reading = Arc::new(Reading {
         store: store.clone(),
-        revisions: moment.header.revisions.clone(),
+        cut: ConsistentCut::assume_all_keys(moment.header.revisions.clone()),
         parts: PartQueue::new(parts),
         is_stale: moment.header.is_stale,
         label,
@@ -229,7 +230,7 @@ impl<W> Drop for CloseOnDrop<W> {
 /// What the readers share.
 struct Reading<W> {
     store: StoreShards,
-    revisions: std::collections::BTreeMap<ShardId, Revision>,
+    cut: ConsistentCut,
     parts: PartQueue,
     is_stale: bool,
     /// What the file calls the shard, if not by its own number.
@@ -255,7 +256,7 @@ impl<W: Send + 'static> Reading<W> {
         let missing = || BackupError::Bug(format!("there is no shard {}", part.shard));
         let shard = self.store.sharded.shard(part.shard).ok_or_else(missing)?;
         loop {
-            let page = shard.scan(self.page(&part, SCAN_RESULTS_MAX, ScanOrder::Forward));
+            let page = shard.scan(self.page(&part, SCAN_RESULTS_MAX, ScanOrder::Forward)?);
             let (last, page) = try_join(self.last_key_if_wanted(&**shard, &part), page).await?;
             let rest = page.cursor.map(|cursor| cursor.last_key.successor());
             let keys = page.entries.len();
@@ -299,7 +300,7 @@ impl<W: Send + 'static> Reading<W> {
         if !self.parts.is_wanted() {
             return Ok(None);
         }
-        let last = self.page(part, 1, ScanOrder::Reverse);
+        let last = self.page(part, 1, ScanOrder::Reverse)?;
         let mut last = shard.scan(ScanRequest { projection: Projection::KeysOnly, ..last }).await?;
         Ok(last.entries.pop().map(|entry| entry.key))
     }
@@ -312,15 +313,10 @@ impl<W: Send + 'static> Reading<W> {
         }
     }
 
-    fn page(&self, part: &Part, limit: u32, order: ScanOrder) -> ScanRequest {
-        let at = self.revisions.get(&part.shard).copied().unwrap_or_default();
-        ScanRequest {
-            order,
-            limit,
-            bytes_max: PAGE_BYTES.min(self.writer.throttle.step_bytes()),
-            consistency: Consistency::AtRevision(at),
-            ..ScanRequest::new(part.range.clone())
-        }
+    fn page(&self, part: &Part, limit: u32, order: ScanOrder) -> Result<ScanRequest, ReadError> {
+        let bytes_max = PAGE_BYTES.min(self.writer.throttle.step_bytes());
+        let scan = ScanRequest { order, limit, bytes_max, ..ScanRequest::new(part.range.clone()) };
+        Ok(self.cut.scan(part.shard, scan)?)
     }
 }
 

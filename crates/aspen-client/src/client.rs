@@ -26,7 +26,7 @@ use crate::topology_cache::{CachedTopology, TopologyCache};
 use crate::{Channel, ClientOptions};
 
 /// How long closing waits for transactions to finish. Nodes resolve the rest after a few seconds.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client that accesses a cluster as a [`KeyValueStore`]. Clones are handles to the same client.
 /// Share one client between tasks, so that their concurrent requests are batched.
@@ -138,8 +138,8 @@ impl Client {
     /// Closes the client and all its clones. In-flight requests fail at their next attempt, and
     /// later requests fail too.
     ///
-    /// It first waits up to a second for acknowledged cross-shard transactions to release their
-    /// locks, and for transactions to give up their turns.
+    /// It first waits up to three seconds for acknowledged cross-shard transactions to release
+    /// their locks and records, and for transactions to give up their turns.
     pub async fn close(&self) {
         if let Some(topology) = self.shards.latest() {
             let finished = join(topology.cross_shard().finish_commits(), self.shared.claims.idle());
@@ -259,6 +259,10 @@ impl KeyValueStore for Client {
 
     async fn latencies(&self, clients: Clients) -> Option<ClusterLatencies> {
         self.shared.latencies(clients).await
+    }
+
+    fn cluster_time_ms(&self) -> u64 {
+        self.shared.clock.now_ms()
     }
 
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {

@@ -85,7 +85,13 @@ impl ControlCall<'_> {
             let request = ClientRequest::Control(self.request.clone());
             let answer = self.shared.channel.call(&peer, request, self.attempt_timeout()).await;
             match answer {
-                Ok(ClientResponse::Control(Ok(response))) => return Ok(self.learn(response)),
+                Ok(ClientResponse::Control(Ok(response))) => {
+                    // Every first request waits for the shards, and so has the right time.
+                    if matches!(response, ControlResponse::Shards(_)) {
+                        self.shared.check_clock(&peer).await;
+                    }
+                    return Ok(self.learn(response));
+                }
                 Ok(ClientResponse::Control(Err(error))) => self.refused(&peer, error)?,
                 Ok(_) => {
                     let detail = "the response type does not match the request";

@@ -50,6 +50,10 @@ impl KeyValueStore for CachedTopology {
         self.cross_shard().shards()
     }
 
+    fn cluster_time_ms(&self) -> u64 {
+        self.sharded.cluster_time_ms()
+    }
+
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
         self.sharded.shard(shard)?.turns(shard)
     }

@@ -69,6 +69,7 @@ mod backoff;
 mod breaker;
 mod channel;
 mod client;
+mod clock;
 mod cluster_access;
 mod compaction;
 mod control;

@@ -105,7 +105,8 @@ impl Shared {
             let timeout = self.options.attempt_timeout().max(STATUS_TIMEOUT_MIN);
             match self.channel.call(&peer, request, timeout).await {
                 Ok(ClientResponse::Control(Ok(ControlResponse::Status(status)))) => {
-                    return self.routes.learn(&status);
+                    self.routes.learn(&status);
+                    return self.check_clock(&peer).await;
                 }
                 Ok(other) => tracing::debug!(?other, "a node gave no status"),
                 Err(error) => {

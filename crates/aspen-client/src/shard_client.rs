@@ -65,6 +65,10 @@ impl KeyValueStore for ShardClient {
         self.shared.latencies(clients).await
     }
 
+    fn cluster_time_ms(&self) -> u64 {
+        self.shared.clock.now_ms()
+    }
+
     fn turns(&self, _: aspen_core::ShardId) -> Option<&dyn Turns> {
         Some(self)
     }

@@ -11,6 +11,7 @@ use aspen_net::Ticket;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use crate::clock::ClusterClock;
 use crate::group::ClientGroup;
 use crate::refresh::RefreshGate;
 use crate::routes::Routes;
@@ -27,6 +28,7 @@ pub(crate) struct Shared {
     /// A named ticket's keys, which never change.
     pub(crate) readable_keys: OnceLock<KeySet>,
     pub(crate) refresh: RefreshGate,
+    pub(crate) clock: ClusterClock,
     /// One permit for each watch poll that is queued behind another.
     pub(crate) queued_polls: Semaphore,
     pub(crate) claims: ClaimLimits,
@@ -55,6 +57,7 @@ impl Shared {
             has_named_ticket: ticket.grant.as_ref().is_some_and(|grant| grant.id().is_named()),
             readable_keys: OnceLock::new(),
             refresh: RefreshGate::default(),
+            clock: ClusterClock::default(),
             queued_polls: Semaphore::new(QUEUED_POLLS_MAX),
             loaded_bytes: AtomicU64::default(),
             claims: ClaimLimits::new(),

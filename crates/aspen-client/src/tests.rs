@@ -1,6 +1,7 @@
 //! The client against a scripted cluster in this process.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+mod clocks;
 mod commits;
 mod eras;
 mod fake;

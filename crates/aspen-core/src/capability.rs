@@ -42,6 +42,8 @@ capabilities! {
     UNLOGGED_READS = "unlogged-reads";
     /// TTLs that continue across restarts, failovers and resizes, and expiry by the wall clock.
     TTL_CLOCK = "ttl-clock";
+    /// Cross-shard transactions that lock any number of ranges.
+    RANGE_LOCKS = "range-locks";
 }
 
 impl fmt::Display for Capability {

@@ -163,8 +163,15 @@ impl Command {
                 LoadEntry::Delete { .. } => None,
             });
         }
-        let transaction = self.transaction()?;
-        transaction.success.iter().chain(&transaction.failure).find_map(|step| match step {
+        self.transaction()?.tagged_ttl()
+    }
+}
+
+impl crate::Transaction {
+    /// See [`Command::tagged_ttl`].
+    #[doc(hidden)]
+    pub fn tagged_ttl(&self) -> Option<u64> {
+        self.success.iter().chain(&self.failure).find_map(|step| match step {
             Operation::PutTtl { ttl_ms, .. } if KeyTtl::is_tagged(*ttl_ms) => Some(*ttl_ms),
             _ => None,
         })

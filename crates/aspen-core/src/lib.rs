@@ -59,6 +59,7 @@ pub mod turn;
 
 mod cluster;
 mod command;
+mod consistent_cut;
 mod duration_histogram;
 mod error;
 pub mod expiry;
@@ -104,6 +105,8 @@ pub use command::{
     Rejection, Reply, Resolution, Span, TRANSACTION_BYTES_MAX, TRANSACTION_OPERATIONS_MAX,
     Transaction, TransactionId, TransactionOutcome, WriteCommand,
 };
+#[doc(hidden)]
+pub use consistent_cut::ConsistentCut;
 pub use duration_histogram::{DurationCounts, DurationHistogram};
 pub use error::classified::ClassifiedError;
 #[doc(hidden)]

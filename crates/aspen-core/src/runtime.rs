@@ -233,6 +233,17 @@ pub const fn planted(_bug: &'static str) -> bool {
 #[cfg(madsim)]
 pub use sim::planted;
 
+/// Returns `usual`, except in simulated runs that replace the limit `name` by `small`, so that they
+/// reach it. The result is the same for all nodes, and throughout a run.
+#[cfg(not(madsim))]
+#[doc(hidden)]
+#[inline(always)]
+pub const fn limit(_name: &'static str, usual: usize, _small: usize) -> usize {
+    usual
+}
+#[cfg(madsim)]
+pub use sim::limit;
+
 #[cfg(all(test, not(madsim), target_os = "linux"))]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]

@@ -91,6 +91,13 @@ pub trait KeyValueStore: Send + Sync {
         None
     }
 
+    /// Returns the Unix time in milliseconds for anything that other clients compare with theirs.
+    /// A client whose own clock is wrong uses that of the nodes, once it has learned the shards.
+    #[doc(hidden)]
+    fn cluster_time_ms(&self) -> u64 {
+        crate::runtime::unix_time_ms()
+    }
+
     /// Returns a view of this store with a fixed set of shards: the current ones, or those at a
     /// position. Related requests, such as those of a transaction, need it in case of a concurrent
     /// resize: reads at a revision are still served, and other requests are rejected as moved.

@@ -113,7 +113,7 @@ impl WatchRequest {
 pub enum WatchError {
     /// Changes that the watch had not yet delivered have been compacted. Read the state again and
     /// watch from there.
-    #[error("revision {requested} is compacted; the oldest revision to watch from is {oldest}")]
+    #[error("{}", describe_compacted(*.requested, *.oldest))]
     Compacted {
         /// The first revision that was yet to be delivered.
         requested: Revision,
@@ -151,6 +151,13 @@ pub enum WatchError {
     /// automatically.
     #[error("the keys have moved to other shards as of epoch {}", .0.epoch)]
     Moved(Moved),
+}
+
+fn describe_compacted(requested: Revision, oldest: Revision) -> String {
+    if requested >= Revision::OF_SEVERAL_SHARDS {
+        return "the changes after the watch's position are compacted".to_owned();
+    }
+    format!("revision {requested} is compacted; the oldest revision to watch from is {oldest}")
 }
 
 impl WatchError {

@@ -23,7 +23,6 @@
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
-use aspen_core::runtime;
 use aspen_layers::time_series::{
     self as layer, Query, READ_POINTS_MAX, TimeSeriesError, TimeSeriesOptions,
 };
@@ -184,8 +183,7 @@ impl TimeSeries {
     /// Deletes the buckets (days, by default) that are past their retention. Call it regularly. It
     /// is safe in several processes at once, and the next call finishes an interrupted one.
     pub async fn expire(&self) -> Result<Expired> {
-        let now_ns = saturating_nanos(Duration::from_millis(runtime::unix_time_ms()));
-        Ok(self.if_open()?.expire(now_ns).await?)
+        Ok(self.if_open()?.expire_now().await?)
     }
 
     /// Returns the underlying collection, for grouping by tag and removing series.

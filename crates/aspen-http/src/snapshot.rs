@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aspen_client::Grant;
+use aspen_client::{Grant, txn};
 use aspen_core::{
     InvalidRequest, KeyRange, KeyValueStore, Position, ReadError, ReadReply, ReadRequest, Revision,
     ScanPage, ScanRequest, ShardId, TransactionOutcome, WriteCommand, WriteError, WriteFailure,
@@ -15,7 +15,7 @@ use crate::clients::Caller;
 use crate::opaque;
 use crate::params::Params;
 use crate::problem::{Code, Result, invalid};
-use crate::transaction::{read_at, scan_at};
+use crate::transaction::read_error;
 
 const EXPIRED: &str = "the snapshot has expired; take a new one";
 
@@ -25,8 +25,7 @@ const ONLY_REVISION: Revision = Revision::new(1);
 /// One state of the cluster, as a read-only store of one shard. Layers use it like any other store,
 /// so they also find their directories and indexes as they were in that state.
 pub(crate) struct Snapshot {
-    cluster: Arc<dyn KeyValueStore>,
-    pub(crate) position: Position,
+    state: txn::Snapshot,
     has_expired: AtomicBool,
 }
 
@@ -51,10 +50,14 @@ impl Snapshot {
             invalid("snapshot", "expected a `snapshot` that /v1/snapshot returned for this ticket")
         })?;
         Ok(Some(Arc::new(Self {
-            cluster: caller.database.store().clone(),
-            position: Position::decode(&position)?,
+            // It was taken of all the keys that the ticket may read.
+            state: caller.database.resume_snapshot(Position::decode(&position)?, KeyRange::all()),
             has_expired: AtomicBool::new(false),
         })))
+    }
+
+    pub(crate) fn position(&self) -> &Position {
+        self.state.position()
     }
 
     /// Fails if a read has found that the state is gone.
@@ -66,7 +69,8 @@ impl Snapshot {
     }
 
     /// Makes an expiry final. A transaction would retry `Compacted`, expecting a newer state.
-    fn read_error(&self, error: ReadError) -> ReadError {
+    fn read_error(&self, error: txn::TransactionError) -> ReadError {
+        let error = read_error(error);
         if !matches!(error, ReadError::Compacted { .. } | ReadError::Moved(_)) {
             return error;
         }
@@ -80,12 +84,12 @@ impl KeyValueStore for Snapshot {
         &'a self,
         request: ReadRequest,
     ) -> BoxFuture<'f, Result<ReadReply, ReadError>> {
-        Box::pin(async {
+        Box::pin(async move {
             // A read of no keys only asks for the revision.
             if request.keys.is_empty() {
                 return Ok(ReadReply { revision: ONLY_REVISION, values: Vec::new() });
             }
-            let values = read_at(&self.cluster, request.keys, &self.position).await;
+            let values = self.state.get_many(&request.keys).await;
             let values = values.map_err(|error| self.read_error(error))?;
             Ok(ReadReply { revision: ONLY_REVISION, values })
         })
@@ -97,7 +101,7 @@ impl KeyValueStore for Snapshot {
     ) -> BoxFuture<'f, Result<ScanPage, ReadError>> {
         let request = ScanRequest { range: request.remaining_range(), cursor: None, ..request };
         Box::pin(async {
-            let page = scan_at(&self.cluster, request, &self.position).await;
+            let page = self.state.scan(request).await;
             let page = page.map_err(|error| self.read_error(error))?;
             Ok(ScanPage { revision: ONLY_REVISION, ..page })
         })

@@ -17,5 +17,5 @@ mod token;
 pub(crate) use apply::{apply, range_of, require_current};
 pub(crate) use commit::commit;
 pub(crate) use lease_check::LeaseCheck;
-pub(crate) use read::{read_at, read_keys, scan, scan_at};
+pub(crate) use read::{read_error, read_keys, scan};
 pub(crate) use token::{Reads, Token};

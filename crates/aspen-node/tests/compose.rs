@@ -11,6 +11,9 @@ mod disk;
 mod growing;
 #[path = "compose/joining.rs"]
 mod joining;
+#[cfg(not(madsim))]
+#[path = "compose/large_transactions.rs"]
+mod large_transactions;
 #[path = "compose/leases.rs"]
 mod leases;
 #[path = "compose/memory_net.rs"]

@@ -99,6 +99,7 @@ impl Group {
             let detail = format!("`{needed}` is not enabled yet; finish the upgrade first");
             return Err(WriteError::not_applied(WriteFailure::Unavailable(detail)));
         }
+        ttl_clock::start_for(&self.leases, &self.proposer, &proposal.command).await?;
         self.proposer.propose_extended(proposal).await
     }
 

@@ -136,4 +136,9 @@ impl<S: KeyValueStore + ?Sized> KeyValueStore for ShardedStore<S> {
     fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
         self.router.shards_for_range(range).sole()
     }
+
+    fn cluster_time_ms(&self) -> u64 {
+        let first = self.shard(ShardId::default());
+        first.map_or_else(aspen_core::runtime::unix_time_ms, |shard| shard.cluster_time_ms())
+    }
 }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aspen_core::{
-    Access, Applied, CommitHints, InvalidRequest, KeyRange, KeyValueStore, Operation, Rejection,
-    Revision, ShardId, Shards, Span, TRANSACTION_BYTES_MAX, Transaction, WriteError, WriteFailure,
+    Access, Applied, CommitHints, KeyRange, KeyValueStore, Operation, Rejection, Revision, ShardId,
+    Shards, Span, Transaction, WriteError, WriteFailure,
 };
 use futures_util::future::BoxFuture;
 
@@ -79,7 +79,8 @@ impl Inner {
             return Ok(None);
         };
         self.stored().check_age()?;
-        check_limits(&commit.parts)?;
+        commit.parts.values().try_for_each(Transaction::validate)?;
+        Transaction::check_bytes_of_parts(&commit.parts)?;
         let mut hints = CommitHints::default();
         hints.read_revisions.clone_from(&commit.read_revisions);
         hints.avoids_read_locks = commit.avoids_read_locks;
@@ -139,13 +140,6 @@ fn owners(shards: ShardAccess<'_>, operation: &Operation) -> Vec<ShardId> {
             Span::Range(range) => shards.owners(&range),
         },
     }
-}
-
-/// Checks each part, and the size of all parts together.
-fn check_limits(parts: &BTreeMap<ShardId, Transaction>) -> Result<(), InvalidRequest> {
-    parts.values().try_for_each(Transaction::validate)?;
-    let bytes: usize = parts.values().map(Transaction::len_bytes).sum();
-    InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, bytes)
 }
 
 /// The revision of a transaction that has committed but whose results were too large to keep. They

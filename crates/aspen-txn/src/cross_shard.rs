@@ -123,7 +123,8 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let stores = sharded.router().count().shards();
         let stores = stores.filter_map(|shard| sharded.shard(shard).cloned());
         let resolver = Resolver::new(stores.collect());
-        Self::assembled(sharded, resolver, CommitOptions::default())
+        let coordinator = Coordinator::new(resolver.clone());
+        Self::assembled(sharded, resolver, coordinator)
     }
 
     /// Returns a handle to the same store with different options.
@@ -133,15 +134,19 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     pub fn with_options(&self, options: CommitOptions) -> Result<Self, InvalidRequest> {
         options.validate()?;
         let sharded = self.routed.map(|_, store| store.store().clone());
-        Ok(Self::assembled(&sharded, self.resolver.clone(), options))
+        Ok(Self::assembled(&sharded, self.resolver.clone(), self.coordinator.with(options)))
     }
 
-    fn assembled(sharded: &ShardedStore<S>, resolver: Resolver<S>, options: CommitOptions) -> Self {
+    fn assembled(
+        sharded: &ShardedStore<S>,
+        resolver: Resolver<S>,
+        coordinator: Coordinator<S>,
+    ) -> Self {
+        let options = coordinator.options();
         let routed = sharded.map(|shard, store| {
             let (store, resolver, options) = (store.clone(), resolver.clone(), options.clone());
             Arc::new(LockWaitingStore::new(shard, store, resolver, options))
         });
-        let coordinator = Coordinator::new(resolver.clone(), options);
         Self { routed, resolver, coordinator, lease_shards: Arc::default() }
     }
 
@@ -159,10 +164,11 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         self.resolver.resolve_all(shard, held).await
     }
 
-    /// Waits until acknowledged cross-shard transactions have been applied in all their shards.
-    /// A process that exits earlier loses nothing, but leaves keys locked for a few seconds.
+    /// Waits until acknowledged cross-shard transactions have been applied in all their shards, and
+    /// their records are removed. A process that exits earlier loses nothing, but leaves keys
+    /// locked for a few seconds.
     pub async fn finish_commits(&self) {
-        self.coordinator.finisher.idle().await;
+        self.coordinator.finisher.flush().await;
     }
 
     /// The former name of [`CrossShardStore::resolve`].
@@ -209,6 +215,10 @@ impl<S: Participant + ?Sized + 'static> KeyValueStore for CrossShardStore<S> {
 
     fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
         self.routed.sole_shard(range)
+    }
+
+    fn cluster_time_ms(&self) -> u64 {
+        self.resolver.cluster_time_ms()
     }
 
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {

@@ -84,8 +84,8 @@ impl Database {
     }
 
     /// Takes a snapshot of a range. If the store has multiple shards, only those that may hold keys
-    /// in the range must be available, and only keys in those shards can be read. Consistency is
-    /// guaranteed only for keys in the range, and only writes to the range delay the snapshot.
+    /// in the range must be available, and only writes to the range delay the snapshot. It is then
+    /// consistent only for that range, and refuses to read other keys.
     ///
     /// A cross-shard snapshot takes two requests per shard if the range is not being written. If
     /// writes keep interfering, it locks the range against writes for a few more requests.
@@ -141,7 +141,8 @@ impl Database {
         pins: Arc<dyn Pins>,
         revision: impl Into<Position>,
     ) -> Result<Snapshot, TransactionError> {
-        Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into())).await
+        let all = KeyRange::all().into();
+        Snapshot::pinned_at(self.store.clone(), pins, Some(revision.into()), all).await
     }
 
     /// Returns a snapshot at the revision of a transaction or of another snapshot. Pass a single
@@ -150,6 +151,12 @@ impl Database {
     /// With several shards, only a snapshot's position is a state that existed, and only for that
     /// snapshot's keys. The others can lack an earlier commit, or part of one.
     pub fn snapshot_at(&self, revision: impl Into<Position>) -> Snapshot {
-        Snapshot::new(self.store.clone(), revision.into())
+        self.resume_snapshot(revision.into(), KeyRange::all())
+    }
+
+    /// Returns a snapshot of `range` that was taken earlier, as for the next page of a cursor.
+    #[doc(hidden)]
+    pub fn resume_snapshot(&self, position: Position, range: KeyRange) -> Snapshot {
+        Snapshot::at(self.store.clone(), position, range.into())
     }
 }

@@ -247,7 +247,7 @@ pub(crate) fn extent(request: &ScanRequest, page: &ScanPage) -> KeyRange {
 }
 
 /// The part of `range` up to and including `key`, in the order of the scan.
-fn through(range: &KeyRange, key: &Key, order: ScanOrder) -> KeyRange {
+pub(crate) fn through(range: &KeyRange, key: &Key, order: ScanOrder) -> KeyRange {
     match order {
         ScanOrder::Forward => KeyRange { end: Some(key.successor()), ..range.clone() },
         ScanOrder::Reverse => KeyRange { start: key.clone().into_bytes(), ..range.clone() },

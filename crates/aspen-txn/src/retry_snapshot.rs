@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aspen_core::access::KeySet;
-use aspen_core::{Access, KeyRange, KeyValueStore, ReadConflict, ShardId};
+use aspen_core::{Access, ConsistentCut, KeyRange, KeyValueStore, ReadConflict, ShardId};
 use aspen_sharding::partition;
 
 use crate::TransactionError;
@@ -16,14 +16,13 @@ use crate::commit::Commit;
 use crate::moved::{has_moved, retry_moved};
 use crate::range_set::intersection;
 use crate::read_set::Conflicts;
-use crate::shard_access::{Revisions, ShardAccess};
+use crate::shard_access::ShardAccess;
 use crate::stored_reads::StoredReads;
 
 pub(crate) struct RetrySnapshot {
     /// The store with the shards of the revisions.
     pub(crate) store: Arc<dyn KeyValueStore>,
-    pub(crate) revisions: Revisions,
-    keys: KeySet,
+    pub(crate) cut: ConsistentCut,
 }
 
 impl RetrySnapshot {
@@ -32,9 +31,9 @@ impl RetrySnapshot {
     /// Its revisions precede its instant, so another key that is still unchanged had the same value
     /// then. Another shard was read after that instant, so all reads must still be unchanged.
     pub(crate) fn reads_to_check(&self, mut reads: Conflicts) -> Conflicts {
-        if reads.keys().all(|shard| self.revisions.contains_key(shard)) {
+        if reads.keys().all(|shard| self.cut.unchecked_revisions().contains_key(shard)) {
             reads.retain(|_, reads| {
-                reads.retain(|read| !self.keys.covers(&range_of(read)));
+                reads.retain(|read| !self.cut.covers(&range_of(read)));
                 !reads.is_empty()
             });
         }
@@ -82,9 +81,9 @@ impl LostReads {
                 readable
             }
         };
-        let revisions = shards.snapshot_of_keys(&keys, &optional).await;
-        let revisions = revisions.map_err(TransactionError::of_write)?;
-        Ok(Some(RetrySnapshot { store: newest.fixed_store(), revisions, keys }))
+        let cut = ConsistentCut::of_keys(shards, keys, &optional).await;
+        let cut = cut.map_err(TransactionError::of_write)?;
+        Ok(Some(RetrySnapshot { store: newest.fixed_store(), cut }))
     }
 }
 

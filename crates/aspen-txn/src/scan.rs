@@ -3,6 +3,7 @@
 use aspen_core::{KeyValue, Position, Projection, SCAN_RESULTS_MAX, ScanPage, ScanRequest};
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 
+use crate::range_read::through;
 use crate::{Database, RangeQuery, TransactionError};
 
 type Entries = BoxStream<'static, Result<KeyValue, TransactionError>>;
@@ -46,7 +47,10 @@ impl Database {
                 } else {
                     Position::OfShards(cursor.shards.into())
                 };
-                return Ok(self.snapshot_at(position).stream(query));
+                // The position is a state only up to the last key.
+                let range = through(&query.range, &cursor.last_key, query.order);
+                let snapshot = self.resume_snapshot(position, range.clone());
+                return Ok(snapshot.stream(RangeQuery { range, ..query }));
             }
         }
         Ok(self.snapshot_of(&query.range).await?.stream(query))

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use aspen_core::access::KeySet;
 use aspen_core::{
-    Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Projection, Revision,
-    ScanOrder, ScanPage, ScanRequest,
+    ConsistentCut, Key, KeyRange, KeyValue, KeyValueStore, LeaseId, Pins, Position, Projection,
+    Revision, ScanOrder, ScanPage, ScanRequest,
 };
 use futures_util::stream::{self, BoxStream};
 
@@ -15,14 +15,15 @@ use crate::inner::Isolation;
 use crate::moved::{has_moved, retry_moved};
 use crate::pin::Pin;
 use crate::range_query::{RangePage, RangeQuery};
-use crate::shard_access::ShardAccess;
+use crate::shard_access::{SOLE_SHARD, ShardAccess};
 use crate::stored_reads::StoredReads;
 
 /// A view of the store at one revision, for reads that exceed the time limit of a transaction.
 ///
 /// In a store with cross-shard transactions, a snapshot has one revision per shard ([`Position`]).
 /// Together they form a consistent state at some instant while the snapshot was being taken: it
-/// includes every write acknowledged before then, and either all or none of each transaction.
+/// includes every write acknowledged before then, and either all or none of each transaction. That
+/// holds only for the keys that the snapshot was taken of, so it refuses to read any others.
 ///
 /// A snapshot from [`Database::snapshot`](crate::Database::snapshot) holds no server resources: the
 /// revision stays readable for as long as the group retains its history (5 minutes by default). One
@@ -46,8 +47,21 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(crate) fn new(store: Arc<dyn KeyValueStore>, revision: Position) -> Self {
-        let stored = Arc::new(StoredReads::at(store, revision.clone()));
+    /// Reads `keys` at a position that is a state of them.
+    pub(crate) fn at(store: Arc<dyn KeyValueStore>, position: Position, keys: KeySet) -> Self {
+        let revisions = match position.clone() {
+            Position::Sole(revision) => [(SOLE_SHARD, revision)].into(),
+            Position::OfShards(revisions) => revisions.into(),
+        };
+        Self::new(store, position, ConsistentCut::assume(keys, revisions))
+    }
+
+    fn of_cut(store: Arc<dyn KeyValueStore>, cut: ConsistentCut) -> Self {
+        Self::new(store, position_of(&cut), cut)
+    }
+
+    fn new(store: Arc<dyn KeyValueStore>, revision: Position, cut: ConsistentCut) -> Self {
+        let stored = Arc::new(StoredReads::at(store, revision.clone(), cut));
         Self { stored, revision, pin: None }
     }
 
@@ -69,14 +83,20 @@ impl Snapshot {
             let ShardAccess::All(shards) = newest.shards().await? else {
                 return Self::newest_once(newest.fixed_store(), &KeyRange::all()).await;
             };
-            let keys = match &keys {
-                None => shards.readable_keys().await.map_err(TransactionError::of_read)?,
-                given => given.clone(),
+            let cut = match keys.clone() {
+                Some(keys) => ConsistentCut::of_keys(shards, keys, &[]).await,
+                None => {
+                    let readable =
+                        shards.readable_keys().await.map_err(TransactionError::of_read)?;
+                    let readable = readable.unwrap_or_else(|| KeyRange::all().into());
+                    // The nodes deny reads of other keys, which tells the caller more.
+                    shards
+                        .snapshot_of_keys(&readable, &[])
+                        .await
+                        .map(ConsistentCut::assume_all_keys)
+                }
             };
-            let keys = keys.unwrap_or_else(|| KeyRange::all().into());
-            let revisions = shards.snapshot_of_keys(&keys, &[]).await;
-            let revisions = revisions.map_err(TransactionError::of_snapshot)?;
-            Ok(Self::new(newest.fixed_store(), Position::OfShards(revisions.into())))
+            Ok(Self::of_cut(newest.fixed_store(), cut.map_err(TransactionError::of_snapshot)?))
         };
         retry_moved(has_moved, attempt).await
     }
@@ -86,27 +106,15 @@ impl Snapshot {
         range: &KeyRange,
     ) -> Result<Self, TransactionError> {
         let newest = StoredReads::new(store, None);
-        if let ShardAccess::All(shards) = newest.shards().await? {
-            let revisions = shards.snapshot(range).await.map_err(TransactionError::of_snapshot)?;
-            return Ok(Self::new(newest.fixed_store(), Position::OfShards(revisions.into())));
+        if let Some(cut) = newest_cut(&newest, range).await? {
+            return Ok(Self::of_cut(newest.fixed_store(), cut));
         }
         let revision = newest.revision_of(range).await?;
-        let snapshot = Self::new(newest.fixed_store(), revision.into());
+        // Without cross-shard transactions, a revision is a state of its whole shard.
+        let snapshot = Self::at(newest.fixed_store(), revision.into(), KeyRange::all().into());
         snapshot.stored.shards().await?;
         snapshot.stored.bind(range)?;
         Ok(snapshot)
-    }
-
-    /// The newest state of a store of several shards; `None` when it has one.
-    async fn newest_of_shards(
-        store: &Arc<dyn KeyValueStore>,
-        range: &KeyRange,
-    ) -> Result<Option<Position>, TransactionError> {
-        let newest = StoredReads::new(store.clone(), None);
-        let ShardAccess::All(shards) = newest.shards().await? else { return Ok(None) };
-        let revisions = shards.snapshot(range).await;
-        let revisions = revisions.map_err(TransactionError::of_snapshot)?;
-        Ok(Some(Position::OfShards(revisions.into())))
     }
 
     /// Pins the newest state of a range, and reads at it.
@@ -118,16 +126,21 @@ impl Snapshot {
         // The newest revision is compacted only if the keys have moved since it was read.
         let is_due_to_move =
             |error: &_| has_moved(error) || matches!(error, TransactionError::Compacted { .. });
+        let newest = || async { newest_cut(&StoredReads::new(store.clone(), None), range).await };
+        let pin = |cut: Option<ConsistentCut>| {
+            let keys = if cut.is_some() { range.clone() } else { KeyRange::all() };
+            Self::pinned_at(store.clone(), pins.clone(), cut.as_ref().map(position_of), keys.into())
+        };
         let attempt = || async {
-            let newest = Self::newest_of_shards(&store, range).await?;
-            let had_one_shard = newest.is_none();
-            let pinned = Self::pinned_at(store.clone(), pins.clone(), newest).await;
+            let cut = newest().await?;
+            let had_one_shard = cut.is_none();
+            let pinned = pin(cut).await;
             // A store that has grown meanwhile refuses to pin a single revision.
             if had_one_shard
                 && pinned.is_err()
-                && let Ok(grown @ Some(_)) = Self::newest_of_shards(&store, range).await
+                && let Ok(grown @ Some(_)) = newest().await
             {
-                return Self::pinned_at(store.clone(), pins.clone(), grown).await;
+                return pin(grown).await;
             }
             pinned
         };
@@ -138,6 +151,7 @@ impl Snapshot {
         store: Arc<dyn KeyValueStore>,
         pins: Arc<dyn Pins>,
         revision: Option<Position>,
+        keys: KeySet,
     ) -> Result<Self, TransactionError> {
         let pin = match Pin::new(pins.clone(), revision.clone()).await {
             // Whatever the first attempt has left behind ends with its lease.
@@ -145,7 +159,7 @@ impl Snapshot {
             pinned => pinned,
         };
         let pin = pin.map_err(TransactionError::of_pin)?;
-        let snapshot = Self::new(store, pin.revision.clone());
+        let snapshot = Self::at(store, pin.revision.clone(), keys);
         Ok(Self { pin: Some(Arc::new(pin)), ..snapshot })
     }
 
@@ -194,8 +208,9 @@ impl Snapshot {
     /// Reads a key.
     ///
     /// # Errors
-    /// Returns [`TransactionError::Compacted`] if the revision has been compacted. Other errors are
-    /// the same as for any read.
+    /// Returns [`TransactionError::Compacted`] if the revision has been compacted, and
+    /// [`TransactionError::Invalid`] if the snapshot does not cover the key. Other errors are the
+    /// same as for any read.
     pub async fn get(&self, key: &Key) -> Result<Option<KeyValue>, TransactionError> {
         let mut values = self.get_many(std::slice::from_ref(key)).await?;
         Ok(values.pop().flatten())
@@ -226,7 +241,7 @@ impl Snapshot {
         }
         let order = query.order;
         let request = ScanRequest { order, limit: wanted, ..ScanRequest::new(query.range.clone()) };
-        let page = self.stored.scan(request, Isolation::Snapshot).await?;
+        let page = self.scan(request).await?;
         let rest = page.cursor.is_some().then(|| rest_of(&query.range, &page, order));
         let next = rest.and_then(|rest| query.rest(rest, page.entries.len()));
         Ok(RangePage { entries: page.entries, next })
@@ -238,7 +253,16 @@ impl Snapshot {
     /// See [`Snapshot::get`].
     pub async fn count(&self, range: KeyRange) -> Result<u64, TransactionError> {
         let request = ScanRequest { projection: Projection::CountOnly, ..ScanRequest::new(range) };
-        Ok(self.stored.scan(request, Isolation::Snapshot).await?.count)
+        Ok(self.scan(request).await?.count)
+    }
+
+    /// Reads the first page of a scan. The request's consistency and cursor are ignored.
+    ///
+    /// # Errors
+    /// See [`Snapshot::get`].
+    #[doc(hidden)]
+    pub async fn scan(&self, request: ScanRequest) -> Result<ScanPage, TransactionError> {
+        self.stored.scan(request, Isolation::Snapshot).await
     }
 
     /// Reads a range page by page, as the stream is polled.
@@ -260,6 +284,19 @@ impl Snapshot {
         });
         Box::pin(futures_util::TryStreamExt::try_flatten(pages))
     }
+}
+
+/// Takes the newest state of a range in a store of several shards. Returns `None` if it has one.
+async fn newest_cut(
+    newest: &StoredReads,
+    range: &KeyRange,
+) -> Result<Option<ConsistentCut>, TransactionError> {
+    let ShardAccess::All(shards) = newest.shards().await? else { return Ok(None) };
+    ConsistentCut::of_range(shards, range).await.map(Some).map_err(TransactionError::of_snapshot)
+}
+
+fn position_of(cut: &ConsistentCut) -> Position {
+    Position::OfShards(cut.unchecked_revisions().clone().into())
 }
 
 /// The part of a range after a page.

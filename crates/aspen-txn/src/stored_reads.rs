@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aspen_core::{
-    Consistency, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position, Projection,
-    ReadError, Revision, ScanPage, ScanRequest, ShardId, runtime,
+    Consistency, ConsistentCut, InvalidRequest, Key, KeyRange, KeyValue, KeyValueStore, Position,
+    Projection, ReadError, Revision, ScanPage, ScanRequest, ShardId, runtime,
 };
 use futures_util::future::BoxFuture;
 
@@ -17,7 +17,7 @@ use crate::TransactionError;
 use crate::inner::Isolation;
 use crate::range_read::extent;
 use crate::retry_snapshot::RetrySnapshot;
-use crate::shard_access::{Revisions, SOLE_SHARD, ShardAccess};
+use crate::shard_access::{Revisions, ShardAccess};
 
 /// Reads of a store. The first read of a shard sets the revision of all others there.
 /// If the store's transactions cannot span shards, only one shard may be read: the first.
@@ -30,7 +30,8 @@ pub(crate) struct StoredReads {
     count: OnceLock<usize>,
     /// The state that is read, if it was given.
     position: Option<Position>,
-    scope: Scope,
+    /// The keys that may be read at `position`.
+    cut: Option<ConsistentCut>,
     /// How long after the first read others are allowed.
     age_ms_max: Option<u64>,
     /// The shard of all reads, if only one may be read.
@@ -50,21 +51,22 @@ pub(crate) struct Prefetched {
     pub(crate) values: BTreeMap<Key, Option<KeyValue>>,
 }
 
-/// The shards that may be read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
-    /// All that a transaction of the store can span.
-    Any,
-    /// The one that is read first.
-    One,
-    /// Those whose revisions are given.
-    Known,
-}
-
 impl StoredReads {
     /// Reads whose first read of each shard sets the revision.
     pub(crate) fn new(store: Arc<dyn KeyValueStore>, age_ms_max: Option<u64>) -> Self {
-        Self::of(store, None, Scope::Any, Revisions::new(), age_ms_max)
+        Self {
+            store,
+            fixed: OnceLock::new(),
+            count: OnceLock::new(),
+            position: None,
+            cut: None,
+            age_ms_max,
+            bound: OnceLock::new(),
+            progress: parking_lot::Mutex::default(),
+            prefetched: BTreeMap::new(),
+            snapshot: None,
+            allows_lease_reads: false,
+        }
     }
 
     /// Reads of a transaction that is retried on a snapshot.
@@ -77,37 +79,15 @@ impl StoredReads {
         self.snapshot.as_ref()
     }
 
-    /// Reads of a given state.
-    pub(crate) fn at(store: Arc<dyn KeyValueStore>, position: Position) -> Self {
-        let (scope, revisions) = match position.clone() {
-            Position::Sole(revision) => (Scope::One, Revisions::from([(SOLE_SHARD, revision)])),
-            Position::OfShards(revisions) => (Scope::Known, revisions.into()),
-        };
-        Self::of(store, Some(position), scope, revisions, None)
-    }
-
-    fn of(
+    /// Reads of a given state. `cut` has the revisions of `position`.
+    pub(crate) fn at(
         store: Arc<dyn KeyValueStore>,
-        position: Option<Position>,
-        scope: Scope,
-        revisions: Revisions,
-        age_ms_max: Option<u64>,
+        position: Position,
+        cut: ConsistentCut,
     ) -> Self {
-        let progress =
-            parking_lot::Mutex::new(ReadProgress { revisions, ..ReadProgress::default() });
-        Self {
-            store,
-            fixed: OnceLock::new(),
-            count: OnceLock::new(),
-            position,
-            scope,
-            age_ms_max,
-            bound: OnceLock::new(),
-            progress,
-            prefetched: BTreeMap::new(),
-            snapshot: None,
-            allows_lease_reads: false,
-        }
+        let mut reads = Self::new(store, None);
+        reads.progress.get_mut().revisions.clone_from(cut.unchecked_revisions());
+        Self { position: Some(position), cut: Some(cut), ..reads }
     }
 
     /// Lets checked reads of keys rely on leaders' leases, if they will need validation anyway.
@@ -142,7 +122,7 @@ impl StoredReads {
         let shards = self.shards_known();
         self.check_count(shards)?;
         match shards {
-            ShardAccess::One(_) if self.scope == Scope::Known => {
+            ShardAccess::One(_) if matches!(self.position, Some(Position::OfShards(_))) => {
                 Err(InvalidRequest::new("the snapshot belongs to a store with several shards")
                     .into())
             }
@@ -181,7 +161,7 @@ impl StoredReads {
     }
 
     fn shards_known(&self) -> ShardAccess<'_> {
-        match self.store().shards().filter(|_| self.scope != Scope::One) {
+        match self.store().shards().filter(|_| !matches!(self.position, Some(Position::Sole(_)))) {
             Some(shards) => ShardAccess::All(shards),
             None => ShardAccess::One(self.store()),
         }
@@ -262,7 +242,7 @@ impl StoredReads {
     /// The shards of a range.
     ///
     /// # Errors
-    /// When one of them may not be read.
+    /// When the range may not be read.
     fn owners(
         &self,
         shards: ShardAccess<'_>,
@@ -272,14 +252,11 @@ impl StoredReads {
             self.bind(range)?;
         }
         let owners = shards.owners(range);
-        let progress = self.progress.lock();
-        match owners.iter().find(|shard| !progress.revisions.contains_key(shard)) {
-            Some(shard) if self.scope == Scope::Known => {
-                let detail = format!("the snapshot's range does not include shard {shard}");
-                Err(InvalidRequest::new(detail).into())
-            }
-            _ => Ok(owners),
+        // In a store of one shard, every revision is a state of all keys.
+        if let Some(cut) = self.cut.as_ref().filter(|_| !self.is_one_shard()) {
+            owners.iter().try_for_each(|shard| cut.revision(*shard, range).map(drop))?;
         }
+        Ok(owners)
     }
 
     /// Restricts all reads to the shard of a range.
@@ -367,7 +344,9 @@ impl StoredReads {
         let all = owners.is_empty().then(|| self.shards_known().owners(&KeyRange::all()));
         let owners = all.as_deref().unwrap_or(owners);
         if let Some(snapshot) = &self.snapshot {
-            let known = owners.iter().filter_map(|shard| snapshot.revisions.get_key_value(shard));
+            // The commit validates the reads that the cut does not cover.
+            let revisions = snapshot.cut.unchecked_revisions();
+            let known = owners.iter().filter_map(|shard| revisions.get_key_value(shard));
             self.progress.lock().revisions.extend(known);
         }
         // Locked in the order of the shards, so that concurrent reads cannot deadlock.

@@ -190,6 +190,10 @@ impl StateMachine for ObservedState {
         self.inner.held_transactions()
     }
 
+    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
+        self.inner.future_outcomes(after_ms, id)
+    }
+
     async fn validate(
         &self,
         reads: Vec<ReadConflict>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use aspen_core::runtime::sim as seam;
 use aspen_core::{KeyValueStore, Pins, Watch};
-use madsim::runtime::{Handle, Runtime};
+use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::task::JoinHandle;
 use madsim::time::TimeHandle;
 use serde::{Deserialize, Serialize};
@@ -154,6 +154,7 @@ async fn supervise(
 ) -> (Result<(), Violation>, u64) {
     let setup = Arc::new(plan.setup);
     setup.buggify();
+    setup.small_limits.into_iter().for_each(seam::shrink_limits);
     if let Some(bug) = &setup.plant {
         seam::plant(bug);
     }
@@ -235,7 +236,10 @@ fn start_clients(
     stop: &Stop,
 ) -> Clients {
     let machine = Handle::current().create_node().name("clients").build();
+    let wrong = cluster.setup.has_wrong_client_clock();
+    let wrong = wrong.then(|| with_jumping_clock(cluster.setup.seed, stop.clone()));
     let start = |client| {
+        let machine = wrong.as_ref().filter(|_| client == 0).unwrap_or(&machine);
         let (workload, context) = (workload.clone(), context(cluster, recorder, stop, client));
         let oracle = cluster.oracle.clone();
         machine.spawn(async move {
@@ -248,6 +252,20 @@ fn start_clients(
     };
     let reader = cluster.setup.checks_read_paths().then_some(workload::READ_ONLY_CLIENT);
     (0..cluster.setup.clients).chain(reader).map(start).collect()
+}
+
+/// Creates a machine whose wall clock jumps every few seconds, until the clients stop.
+fn with_jumping_clock(seed: u64, stop: Stop) -> NodeHandle {
+    let machine = Handle::current().create_node().name("wrong clock").build();
+    let (id, random) = (machine.id(), SeededRandom::new(seed ^ 0x1a3b));
+    machine.spawn(async move {
+        while !stop.is_set() {
+            let wall_ms = [0, -600_000, 600_000, 3_600_000][random.below(4) as usize];
+            seam::set_clock(id, seam::Skew { wall_ms, rate_ppm: 0 });
+            seam::sleep(Duration::from_millis(1_000 + random.below(8_000))).await;
+        }
+    });
+    machine
 }
 
 async fn end_clients(clients: Clients) -> Result<(), Violation> {

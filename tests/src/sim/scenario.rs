@@ -143,6 +143,7 @@ impl Scenario {
             latency,
             disk_us_max: 2_000,
             buggify_per_mille: (0, 0),
+            small_limits: None,
             ..Setup::draw(seed, workload)
         }
     }

@@ -56,6 +56,9 @@ pub struct Setup {
     /// A rare path that is taken every time.
     #[serde(default)]
     pub(crate) buggify_always: Option<String>,
+    /// Selects the fixed limits that are small in this run.
+    #[serde(default)]
+    pub(crate) small_limits: Option<u64>,
     /// What follows the faults in the workloads `liveness`, `overload` and `slow_links`.
     #[serde(default)]
     pub(crate) trial: Option<Trial>,
@@ -98,6 +101,7 @@ impl Setup {
             disk_us_max: [0, 2_000, 10_000][random.below(3) as usize],
             buggify_per_mille: [(0, 0), (250, 50), (500, 10)][random.below(3) as usize],
             buggify_always: None,
+            small_limits: small_limits(seed, workload),
             trial: None,
             plant: None,
         };
@@ -145,6 +149,13 @@ impl Setup {
         self.workload == "sharded_lists"
     }
 
+    /// Returns whether the wall clock of the first client jumps.
+    pub(crate) fn has_wrong_client_clock(&self) -> bool {
+        let workload = self.workload.as_str();
+        (OF_SEVERAL_SHARDS.contains(&workload) || matches!(workload, "indexes" | "bank" | "watch"))
+            && SeededRandom::new(self.seed ^ 0xc10c).one_in(2)
+    }
+
     /// Whether the number of shards may change during the run.
     pub(crate) fn may_resize(&self) -> bool {
         !OF_ONE_SHARD.contains(&self.workload.as_str())
@@ -184,6 +195,14 @@ fn shards(random: &SeededRandom, workload: &str) -> u16 {
         return 1;
     }
     2 + random.below(3) as u16
+}
+
+/// Half of the runs have small limits, except those that judge how fast requests are served.
+fn small_limits(seed: u64, workload: &str) -> Option<u64> {
+    let random = SeededRandom::new(seed ^ 0x5a11);
+    let is_timed = matches!(workload, "contention" | "liveness" | "slow_links" | "overload");
+    let choice = if random.one_in(4) { u64::MAX } else { random.next_u64() };
+    (!is_timed && random.one_in(2)).then_some(choice)
 }
 
 /// The workloads whose clients ask for the revision of the whole store, which several shards do not

@@ -85,6 +85,10 @@ impl KeyValueStore for ThinkingStore {
         self.store.latencies(clients).await
     }
 
+    fn cluster_time_ms(&self) -> u64 {
+        self.store.cluster_time_ms()
+    }
+
     fn turns(&self, shard: ShardId) -> Option<&dyn Turns> {
         self.store.turns(shard)
     }

@@ -8,6 +8,7 @@
 //! from the text of its position. Reading at that position gives the state that it has reached.
 //! The writers also append to a [`stamped_log`] and read its tail.
 
+mod resumption;
 mod stamped_log;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use aspen_core::{
 use aspen_txn::TransactionError;
 use async_trait::async_trait;
 
+use self::resumption::{QuietFeed, check_order};
 use self::stamped_log::{StampedLog, Tail};
 use super::key_space::{KeySpace, number, text};
 use super::write_outcome::WriteOutcome;
@@ -125,6 +127,7 @@ impl ShardedWatch {
                     break;
                 }
                 position = stream.position().unwrap_or(position);
+                check_order(&resumed, &position)?;
                 self.check_position(context, &position, &accounts).await?;
                 context.think().await;
             }
@@ -297,7 +300,7 @@ impl Workload for ShardedWatch {
         let followed = runtime::timeout(DELIVERY_TIMEOUT, async {
             while !self.log.read(context, &mut Tail::default()).await? {}
             while !self.follows_transfers(context).await? {}
-            Ok(())
+            QuietFeed { before: &self.before, context }.check().await
         });
         followed.await.unwrap_or_else(|_| {
             Err(Violation::new("a watch tells what is there", "not within its time".to_owned()))

@@ -85,6 +85,11 @@ fn slow_a_watch_that_splits_a_transaction_is_found() {
 }
 
 #[test]
+fn slow_a_position_that_is_born_expired_is_found() {
+    is_found("position-of-last-change", "sharded_watch", 20);
+}
+
+#[test]
 fn slow_a_snapshot_of_two_moments_is_found() {
     is_found("snapshot-of-two-moments", "sharded_watch", 20);
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::request::{EncodedRequest, EncodedResponse, RequestError};
+use aspen_core::request::health::GetTime;
+use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError};
 use aspen_core::{
     ClientId, ClientRequest, ClientResponse, ClusterId, ClusterStatus, Command, CommitReply,
     CommitStep, ControlRequest, ControlResponse, EndpointKey, GroupId, GroupMetrics, GroupRole,
@@ -70,6 +71,8 @@ pub(super) struct Script {
     pub(super) request_takes: Option<Duration>,
     /// The next responses to requests of the open set, last first, and how long each takes.
     pub(super) responses: Vec<(Duration, EncodedResponse)>,
+    /// How far each node's clock is ahead, in milliseconds.
+    pub(super) ahead_ms: BTreeMap<u8, u64>,
     /// Every call: the node and the request.
     pub(super) calls: Vec<(u8, ClientRequest)>,
     pub(super) in_flight_now: usize,
@@ -246,11 +249,16 @@ impl Channel for FakeCluster {
     async fn request(
         &self,
         peer: &PeerAddress,
-        _: EncodedRequest,
+        request: EncodedRequest,
         timeout: Duration,
     ) -> Result<EncodedResponse, CallError> {
         if self.script.lock().down.contains(&peer.endpoint.as_bytes()[0]) {
             return Err(CallError::Unreachable("connection refused".to_owned()));
+        }
+        if request.id() == GetTime::SPEC.id {
+            let ahead_ms = self.script.lock().ahead_ms.get(&peer.endpoint.as_bytes()[0]).copied();
+            let now_ms = aspen_core::runtime::unix_time_ms() + ahead_ms.unwrap_or_default();
+            return Ok(Ok(aspen_core::codec::encode(&now_ms).unwrap()));
         }
         let scripted = self.script.lock().responses.pop();
         if let Some((takes, response)) = scripted {

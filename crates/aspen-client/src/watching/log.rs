@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 
-use aspen_core::{Revision, WatchBatch, WatchError, WatchEvent, WatchUpdate};
+use aspen_core::{Revision, WatchBatch, WatchError, WatchEvent, WatchUpdate, runtime};
 
 use super::cursor::{FeedCursor, TakeResult};
 
@@ -163,7 +163,7 @@ impl FeedLog {
     /// Drops the slots that only the slowest readers still need until there is room. Returns
     /// whether there is: there is none when all readers are equally slow.
     fn make_room(&mut self) -> bool {
-        while self.bytes >= LOG_BYTES_MAX {
+        while self.bytes >= runtime::limit("LOG_BYTES_MAX", LOG_BYTES_MAX, 2_000) {
             if self.slots.front().is_none_or(|slot| slot.readers == self.readers) {
                 return false;
             }

@@ -118,7 +118,7 @@ impl Transaction {
         conflicts.chain(compares).chain(steps)
     }
 
-    /// Returns how many of its accesses are ranges, which count against [`crate::RANGE_LOCKS_MAX`].
+    /// Returns how many of its accesses are ranges; see [`crate::RANGE_LOCKS_MAX`].
     pub fn range_count(&self) -> usize {
         self.accesses().filter(|access| matches!(access.span, Span::Range(_))).count()
     }

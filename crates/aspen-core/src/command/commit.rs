@@ -33,9 +33,9 @@ pub const PREPARED_COUNT_MAX: usize = 10_000;
 /// bytes. Further transactions are rejected as for [`PREPARED_COUNT_MAX`].
 pub const PREPARED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The maximum total number of ranges that a shard's prepared transactions may lock. Further
-/// transactions are rejected as for [`PREPARED_COUNT_MAX`]. Every write is checked against all
-/// locked ranges.
+/// The maximum number of a shard's prepared transactions that lock ranges. Further ones are
+/// rejected as for [`PREPARED_COUNT_MAX`]. Every write is checked against each of them. Until the
+/// capability `range-locks` is enabled, this limits the total number of their ranges instead.
 pub const RANGE_LOCKS_MAX: usize = 1_000;
 
 /// The maximum number of commit records per shard. A further one is rejected with an error that
@@ -182,14 +182,7 @@ impl CommitStep {
     /// Returns an error that names the exceeded limit.
     pub fn validate(&self) -> Result<(), InvalidRequest> {
         match self {
-            Self::Prepare { lock_ms, transaction, .. } => {
-                validate_part(*lock_ms, transaction)?;
-                InvalidRequest::check_limit(
-                    "RANGE_LOCKS_MAX",
-                    RANGE_LOCKS_MAX,
-                    transaction.range_count(),
-                )
-            }
+            Self::Prepare { lock_ms, transaction, .. } => validate_part(*lock_ms, transaction),
             Self::Decide { participants, lock_ms, transaction, .. } => {
                 let count = participants.len();
                 InvalidRequest::check_limit("PARTICIPANTS_MAX", PARTICIPANTS_MAX, count)?;
@@ -345,7 +338,6 @@ mod tests {
         };
         for (step, name) in [
             (prepare(LOCK_MS_MAX + 1, Transaction::default()), "LOCK_MS_MAX"),
-            (prepare(1, ranges), "RANGE_LOCKS_MAX"),
             (prepare(1, compares), "no compares"),
             (decide(PARTICIPANTS_MAX + 1), "PARTICIPANTS_MAX"),
             (decide(0), "one shard"),
@@ -353,7 +345,7 @@ mod tests {
             let error = step.validate().unwrap_err().to_string();
             assert!(error.contains(name), "{error}");
         }
-        prepare(LOCK_MS_MAX, Transaction::default()).validate().unwrap();
+        prepare(LOCK_MS_MAX, ranges).validate().unwrap();
     }
 
     #[test]

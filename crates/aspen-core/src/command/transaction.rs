@@ -1,12 +1,14 @@
 //! The transaction: the form in which every write is replicated.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::ser::Error as _;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::codec::bounded;
 use crate::error::InvalidRequest;
-use crate::{Compare, Operation, ReadConflict};
+use crate::{Compare, KeyRange, Operation, ReadConflict, ShardId};
 
 /// How many compares, read conflicts and operations a transaction may have, together.
 pub const TRANSACTION_OPERATIONS_MAX: usize = 10_000;
@@ -55,6 +57,35 @@ impl Transaction {
         let bytes = self.len_bytes();
         InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, bytes)?;
         self.success.iter().chain(&self.failure).try_for_each(Operation::validate)
+    }
+
+    /// Checks the size of a transaction that is split into a part for each shard. A range counts
+    /// once, as it does on one shard, although each of its shards gets a copy.
+    ///
+    /// # Errors
+    /// Returns an error that names the exceeded limit.
+    #[doc(hidden)]
+    pub fn check_bytes_of_parts(parts: &BTreeMap<ShardId, Self>) -> Result<(), InvalidRequest> {
+        let mut bytes: usize = parts.values().map(Self::len_bytes).sum();
+        if bytes > TRANSACTION_BYTES_MAX {
+            let mut seen = BTreeSet::new();
+            for copy in parts.values().flat_map(Self::ranges).filter(|range| !seen.insert(*range)) {
+                bytes -= copy.len_bytes();
+            }
+        }
+        InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, bytes)
+    }
+
+    /// Returns the ranges that its read conflicts and its first branch name.
+    fn ranges(&self) -> impl Iterator<Item = &KeyRange> {
+        let read = self.read_conflicts.iter().filter_map(|conflict| match conflict {
+            ReadConflict::Range { range, .. } => Some(range),
+            ReadConflict::Key { .. } => None,
+        });
+        read.chain(self.success.iter().filter_map(|operation| match operation {
+            Operation::DeleteRange { range } | Operation::Scan { range, .. } => Some(range),
+            _ => None,
+        }))
     }
 
     fn check_count(&self) -> Result<(), InvalidRequest> {

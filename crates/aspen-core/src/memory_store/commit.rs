@@ -102,10 +102,10 @@ impl Transactions {
             })
         };
         let bytes: usize = parts().map(Transaction::len_bytes).sum();
-        let locked: usize = parts().map(Transaction::range_count).sum();
+        let with_ranges = parts().filter(|part| part.range_count() > 0).count();
         let full = parts().count() >= PREPARED_COUNT_MAX
             || bytes + more.len_bytes() > PREPARED_BYTES_MAX
-            || locked + more.range_count() > RANGE_LOCKS_MAX;
+            || (more.range_count() > 0 && with_ranges >= RANGE_LOCKS_MAX);
         let oldest = self.held(|record| matches!(record, Record::Prepared { .. })).next();
         oldest.filter(|_| full).map_or(Ok(()), Err)
     }

@@ -1,4 +1,4 @@
-//! Requests about sick nodes and their successors.
+//! Requests about sick nodes, their successors, and clocks.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,26 @@ impl Request for GetLeader {
     const SPEC: RequestSpec = RequestSpec {
         id: RequestId(27),
         label: "get_leader",
+        rights: Rights::Read,
+        batch: BatchClass::Local,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
+/// Asks a node for its wall clock, in Unix milliseconds. Nodes before 0.1.5 do not support it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetTime;
+
+impl Request for GetTime {
+    type Response = u64;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(49),
+        label: "get_time",
         rights: Rights::Read,
         batch: BatchClass::Local,
         capability: None,

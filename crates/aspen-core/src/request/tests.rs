@@ -294,3 +294,8 @@ fn sql_statements_are_pinned() {
         &[0, 1, 4, 0, 0, 1, 1, 1, b'w', 1, 1, 4, 5, 1, 6, 1, 1, b't', 1, b'c', 0],
     );
 }
+
+#[test]
+fn the_time_request_is_pinned() {
+    pin(&health::GetTime, &[49, 0], &7, &[7]);
+}

@@ -10,6 +10,7 @@ pub(super) mod backend;
 mod blocking;
 mod clock;
 mod faults;
+mod limits;
 mod sleep;
 
 pub use blocking::set_blocking_time;
@@ -18,6 +19,7 @@ pub use faults::{
     buggified, buggify, buggify_at, buggify_everywhere, buggify_nowhere, plant, planted,
     planted_reached, uproot,
 };
+pub use limits::{limit, shrink_limits};
 pub use sleep::{Sleep, sleep, sleep_until};
 
 pub use madsim::task::NodeId;

@@ -40,7 +40,7 @@ fn start(call: &Call, range: &KeyRange) -> Result<Option<FeedPosition>> {
     if let Some(id) = call.header("last-event-id")?.or(after) {
         return Ok(Some(id.parse()?));
     }
-    let snapshot = call.snapshot.as_ref().map(|snapshot| snapshot.position.clone());
+    let snapshot = call.snapshot.as_ref().map(|snapshot| snapshot.position().clone());
     Ok(snapshot.map(|position| FeedPosition::new(call.client(), range, position)))
 }
 

@@ -43,7 +43,7 @@ pub(super) async fn delete(call: &Call) -> Result<Reply> {
 pub(super) async fn read(call: &Call, key: Key) -> Result<(KeyValue, Json)> {
     let mut reply = call.store().await?.read(ReadRequest::one(key.clone())).await?;
     let position = match &call.snapshot {
-        Some(snapshot) => snapshot.position.clone(),
+        Some(snapshot) => snapshot.position().clone(),
         None => reply.revision.into(),
     };
     let token = token_json(call, &Token::of_keys(position, &[key], &reply.values))?;

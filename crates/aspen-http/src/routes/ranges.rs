@@ -114,7 +114,7 @@ async fn scan(
     at: Option<Position>,
 ) -> Result<(ScanPage, Position)> {
     match &call.snapshot {
-        Some(snapshot) => Ok((snapshot.scan(request).await?, snapshot.position.clone())),
+        Some(snapshot) => Ok((snapshot.scan(request).await?, snapshot.position().clone())),
         None => transaction::scan(&call.store().await?, request, at).await,
     }
 }

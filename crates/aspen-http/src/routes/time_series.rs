@@ -59,7 +59,7 @@ pub(super) async fn remove(call: &Call) -> Result<Reply> {
 
 pub(super) async fn expire(call: &mut Call) -> Result<Reply> {
     Object::new("", &call.arguments().await?, &[])?;
-    let expired = open(call).await?.expire(now_ns()).await.map_err(Problem::of_partial)?;
+    let expired = open(call).await?.expire_now().await.map_err(Problem::of_partial)?;
     Ok(json!({"series": expired.series, "keys": expired.keys}).into())
 }
 

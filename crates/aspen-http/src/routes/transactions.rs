@@ -35,7 +35,7 @@ pub(super) async fn read(call: &mut Call) -> Result<Reply> {
             let request =
                 ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
             let found = snapshot.read(request).await?.values;
-            let token = Token::of_keys(snapshot.position.clone(), &keys, &found);
+            let token = Token::of_keys(snapshot.position().clone(), &keys, &found);
             (found, token)
         }
         None => read_keys(&call.caller, &keys).await?,

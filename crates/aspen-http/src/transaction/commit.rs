@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aspen_core::{
     Applied, InvalidRequest, KeyRange, KeyValueStore, Operation, Participant, Position,
-    ReadConflict, ReadError, Rejection, Revision, ShardId, TRANSACTION_BYTES_MAX, Transaction,
-    Validation, WriteCommand, WriteError, WriteFailure,
+    ReadConflict, ReadError, Rejection, Revision, ShardId, Transaction, Validation, WriteCommand,
+    WriteError, WriteFailure,
 };
 
 use super::read::fixed;
@@ -53,8 +53,7 @@ async fn commit_to(
     let mut plan = Plan { store, parts: BTreeMap::new(), items: 0 };
     tokens.iter().try_for_each(|token| plan.add_reads(token, writes.is_empty()))?;
     writes.iter().try_for_each(|write| plan.add_write(write))?;
-    let bytes = plan.parts.values().map(Transaction::len_bytes).sum();
-    InvalidRequest::check_limit("TRANSACTION_BYTES_MAX", TRANSACTION_BYTES_MAX, bytes)?;
+    Transaction::check_bytes_of_parts(&plan.parts)?;
     if writes.is_empty() {
         return plan.validate(caller).await.map(|()| None);
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use aspen_client::txn::Database;
+use aspen_client::txn::{Database, TransactionError};
 use aspen_core::{
     Consistency, Key, KeyRange, KeyValue, KeyValueStore, Position, ReadError, ReadRequest,
     Revision, ScanPage, ScanRequest, ShardRevisions,
@@ -89,41 +89,25 @@ pub(crate) async fn scan(
             return Ok((page, position));
         }
     }
-    let position = match at {
-        Some(position) => position,
-        None => Database::new(store.clone()).snapshot_of(&request.range).await?.position().clone(),
+    let database = Database::new(store.clone());
+    let snapshot = match at {
+        Some(position) => database.resume_snapshot(position, request.range.clone()),
+        None => database.snapshot_of(&request.range).await?,
     };
-    match scan_at(store, request, &position).await {
-        Err(ReadError::Moved(_)) => {
-            Err(Code::Compacted.because("the cursor's shards were resized"))
+    let page = snapshot.scan(request).await.map_err(read_error)?;
+    Ok((page, snapshot.position().clone()))
+}
+
+/// Converts the error of a snapshot's read, which has nothing to do with a transaction.
+pub(crate) fn read_error(error: TransactionError) -> ReadError {
+    match error {
+        TransactionError::Read(error) => error,
+        TransactionError::Invalid(invalid) => invalid.into(),
+        TransactionError::Compacted { read_revision, horizon } => {
+            ReadError::Compacted { requested: read_revision, horizon }
         }
-        page => Ok((page?, position)),
+        other => ReadError::Bug(other.to_string()),
     }
-}
-
-pub(crate) async fn scan_at(
-    store: &Arc<dyn KeyValueStore>,
-    request: ScanRequest,
-    at: &Position,
-) -> Result<ScanPage, ReadError> {
-    let store = fixed(store, Some(at)).await?;
-    if let (Some(shards), Position::OfShards(revisions)) = (store.shards(), at) {
-        return Ok(shards.scan_at(request, &revisions.clone().into()).await?.found);
-    }
-    store.scan(ScanRequest { consistency: Consistency::AtRevision(at.revision()), ..request }).await
-}
-
-pub(crate) async fn read_at(
-    store: &Arc<dyn KeyValueStore>,
-    keys: Vec<Key>,
-    at: &Position,
-) -> Result<Vec<Option<KeyValue>>, ReadError> {
-    let store = fixed(store, Some(at)).await?;
-    if let (Some(shards), Position::OfShards(revisions)) = (store.shards(), at) {
-        return Ok(shards.read_at(keys, &revisions.clone().into()).await?.found);
-    }
-    let consistency = Consistency::AtRevision(at.revision());
-    Ok(store.read(ReadRequest { keys, consistency }).await?.values)
 }
 
 /// Returns the store with shards that a concurrent resize does not change.

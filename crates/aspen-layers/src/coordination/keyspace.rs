@@ -68,6 +68,11 @@ impl Keyspace {
     pub(super) fn store(&self) -> &Arc<dyn KeyValueStore> {
         self.coordinator.database.store()
     }
+
+    /// Returns the Unix time in milliseconds, as the store's other clients see it.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.store().cluster_time_ms()
+    }
 }
 
 impl std::fmt::Debug for Keyspace {

@@ -190,7 +190,10 @@ impl Queue {
     }
 
     fn make_ready(&self, tx: &Transaction, id: MessageId) -> Result<(), CoordinationError> {
-        tx.set(self.keyspace.message_key(keys::READY, id), keys::ready_now()?)?;
+        tx.set(
+            self.keyspace.message_key(keys::READY, id),
+            keys::ready_since(self.keyspace.now_ms())?,
+        )?;
         Ok(tx.set_with_ttl(
             self.keyspace.revival_mark(),
             Value::default(),

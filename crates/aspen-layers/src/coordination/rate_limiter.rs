@@ -69,12 +69,12 @@ pub enum RateDecision {
 
 /// A token bucket that all clients share.
 ///
-/// **Clocks:** each caller measures elapsed time with its own wall clock. The bucket's time never
-/// moves backwards, so the fastest clock refills it, and callers with slower clocks see the state
-/// that it left. Over any interval T on that clock, at most `burst + permits * T / period` permits
-/// are granted. A caller whose clock is ahead by D gains `permits * D / period` once, and one that
-/// is behind waits for up to D longer. Keep clocks synchronized to within the time that a burst
-/// takes to refill. For a limit that must hold regardless of clocks, use a [`super::Semaphore`].
+/// **Clocks:** each caller measures elapsed time with its own wall clock, or with the nodes' if its
+/// own is over a second off. The bucket's time never moves backwards, so the fastest clock refills
+/// it, and callers with slower clocks see the state that it left. Over any interval T on that
+/// clock, at most `burst + permits * T / period` permits are granted. A caller whose clock is ahead
+/// by D gains `permits * D / period` once, and one that is behind waits for up to D longer. For a
+/// limit that must hold regardless of clocks, use a [`super::Semaphore`].
 ///
 /// Each decision is a transaction: a read and, when permits are taken, a write.
 #[derive(Clone, Debug)]
@@ -94,7 +94,7 @@ impl RateLimiter {
     /// If `permits` is 0 or exceeds the burst; see also [`CoordinationError`]. If
     /// `may_have_applied` is true, the permits may have been taken.
     pub async fn try_acquire(&self, permits: u32) -> Result<RateDecision, CoordinationError> {
-        self.try_acquire_at(permits, runtime::unix_time_ms()).await
+        self.acquire_once(permits, None).await
     }
 
     /// Like [`RateLimiter::try_acquire`], but the caller supplies the time, in milliseconds since
@@ -107,6 +107,14 @@ impl RateLimiter {
         permits: u32,
         unix_time_ms: u64,
     ) -> Result<RateDecision, CoordinationError> {
+        self.acquire_once(permits, Some(unix_time_ms)).await
+    }
+
+    async fn acquire_once(
+        &self,
+        permits: u32,
+        unix_time_ms: Option<u64>,
+    ) -> Result<RateDecision, CoordinationError> {
         if permits == 0 || permits > self.limit.burst {
             let detail =
                 format!("permits must be between 1 and {}, got {permits}", self.limit.burst);
@@ -116,7 +124,9 @@ impl RateLimiter {
         let run = self.keyspace.coordinator.database.run(async |tx| {
             let found = tx.get(&key).await?;
             let mut bucket = Bucket::from_value(found.as_ref());
-            let decision = bucket.take(&self.limit, permits, unix_time_ms);
+            // After the read, a new client has compared its clock with the nodes'.
+            let now_ms = unix_time_ms.unwrap_or_else(|| self.keyspace.now_ms());
+            let decision = bucket.take(&self.limit, permits, now_ms);
             if decision == RateDecision::Admitted {
                 tx.set(key.clone(), bucket.to_value())?;
             }

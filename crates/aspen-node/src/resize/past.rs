@@ -12,9 +12,12 @@ use crate::registry::{self, Registry};
 /// How long the groups of earlier shards answer at least: longer than any request is retried.
 const PAST_KEPT_MIN: Duration = Duration::from_secs(10 * 60);
 
+/// How long after the cutover a watch may still hand out a position of the earlier shards.
+const CUTOVER_GRACE: Duration = Duration::from_secs(15);
+
 /// Returns how long earlier shards are kept.
 pub(super) fn kept_for(core: &Core) -> Duration {
-    core.history.max(PAST_KEPT_MIN)
+    (core.history + CUTOVER_GRACE).max(PAST_KEPT_MIN)
 }
 
 /// When this node first saw each set of earlier shards, by epoch. The registry's deadline alone

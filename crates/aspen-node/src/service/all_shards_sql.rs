@@ -295,6 +295,16 @@ impl QueriedShards for ClientShards {
         Ok([(only, self.scan(only, probe()).await?.revision)].into())
     }
 
+    async fn snapshot_of_shard(
+        &self,
+        shard: ShardId,
+    ) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
+        match &self.revisions {
+            Some(revisions) => Ok(revisions.clone()),
+            None => self.whole.snapshot_of_shard(shard).await,
+        }
+    }
+
     async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {
         self.shard(shard)?.scan(request).await
     }

@@ -19,7 +19,7 @@ use super::closed_shard::RestoreGuard;
 use super::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::damage;
 use super::waiting_snapshots::SnapshotLock;
-use super::{Service, closed_shard, control, owners};
+use super::{Service, client_clocks, closed_shard, control, owners};
 use crate::contention::led_shard;
 use crate::core::Core;
 use crate::metrics::foreground::Served;
@@ -48,7 +48,8 @@ impl Batch {
         requests.push(request);
     }
 
-    /// Adds a write, unless the disk has no room for it, or a read or snapshot goes first.
+    /// Adds a write, unless the disk or the shard has no room for it, or a read or snapshot goes
+    /// first.
     pub(super) fn propose(
         &mut self,
         position: usize,
@@ -57,7 +58,8 @@ impl Batch {
         command: Command,
         core: &Core,
     ) {
-        if let Err(refusal) = core.guard.admit(&command) {
+        let admitted = client_clocks::admit(core, group, &command).map_err(WriteError::from);
+        if let Err(refusal) = admitted.and_then(|()| core.guard.admit(&command)) {
             return self.answer(position, ClientResponse::Propose(Err(refusal)));
         }
         if let Some(held) = core.waiting_snapshots.overtaken_by(group, &command) {
@@ -137,7 +139,7 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers = super::unlogged_reads::propose(core, &group, proposals).await;
+            let answers = super::extended_commits::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.waiting_snapshots.record(id, lock, reply);

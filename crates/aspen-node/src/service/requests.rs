@@ -16,7 +16,7 @@ use aspen_core::request::etcd::{
     CreateEtcdKeyspace, DefragmentEtcd, GetEtcdAlarms, HasEtcdKeyspace, ProposeEtcd, SwapEtcdAuth,
 };
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
-use aspen_core::request::health::{GetAilments, GetLeader};
+use aspen_core::request::health::{GetAilments, GetLeader, GetTime};
 use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
@@ -115,6 +115,7 @@ handlers! {
     TakeSnapshot => super::shared_snapshots::take,
     ValidateNow => super::unlogged_reads::validate_now,
     RenewLocks => super::renewed_locks::renew,
+    GetTime => super::client_clocks::time,
 }
 
 fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {

@@ -198,7 +198,7 @@ async fn changes(
         range,
         after: after.clone(),
         until,
-        visits_max: REPLY_VISITS,
+        visits_max: runtime::limit("REPLY_VISITS", REPLY_VISITS, 16),
         bytes_max: reply.room_bytes().max(1),
     };
     match group.state().changes(request).await {

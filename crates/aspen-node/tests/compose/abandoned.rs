@@ -128,3 +128,28 @@ async fn an_expired_lease_aborts_only_the_transaction_that_locks_its_key() {
     assert_eq!(holders, ids[..1], "the older lock has not timed out");
     stop(running).await;
 }
+
+/// A client of an earlier release does not correct its clock, and may close before it forgets.
+#[cfg(not(madsim))]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fast_clock_cannot_fill_the_table_of_outcomes() {
+    use futures_util::{StreamExt, TryStreamExt, stream};
+
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(&machines::<1>(&dir), 2).await;
+    let (coordinator, client) = (ShardId::new(0), running[0].node.client());
+    let (shard, key) = key_in(&client, coordinator).await;
+    let now_ms = runtime::unix_time_ms();
+    let commit = async |begun_ms| {
+        let id = TransactionId { begun_ms, nonce: [7; 16] };
+        let (participants, transaction) = (vec![ShardId::new(1)], put(&key));
+        let step = CommitStep::Decide { id, coordinator, participants, lock_ms: 1, transaction };
+        shard.commit_step(step).await?;
+        shard.commit_step(CommitStep::Forget { id, told: false }).await.map(drop)
+    };
+    let future = (0..3_000).map(|number| commit(now_ms + 600_000 + number));
+    let error = stream::iter(future).buffered(100).try_collect::<()>().await.unwrap_err();
+    assert!(error.to_string().contains("FUTURE_OUTCOMES_MAX"), "{error}");
+    commit(now_ms).await.unwrap();
+    stop(running).await;
+}

@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use aspen_core::capability::Capability;
-use aspen_core::{Proposal, ReadError, WriteError, WriteFailure, runtime};
+use aspen_core::{Proposal, ReadError, Transaction, WriteError, WriteFailure, runtime};
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 
 use super::clock::{LeaseKeeper, leading};
@@ -115,6 +115,19 @@ pub(crate) async fn start_and_propose(
     let refusal = Err(WriteError::not_applied(failure));
     let result = |is_refused| if is_refused { Some(refusal.clone()) } else { results.next() };
     refused.into_iter().filter_map(result).collect()
+}
+
+/// Starts the clock if `command` needs it.
+pub(crate) async fn start_for(
+    keeper: &LeaseKeeper,
+    proposer: &Proposer,
+    command: &ExtendedCommand,
+) -> Result<(), WriteError> {
+    let needs_clock = command.transaction().and_then(Transaction::tagged_ttl).is_some();
+    if needs_clock && !is_started(keeper) {
+        start(keeper, proposer).await.map_err(WriteError::not_applied)?;
+    }
+    Ok(())
 }
 
 async fn start(keeper: &LeaseKeeper, proposer: &Proposer) -> Result<(), WriteFailure> {

@@ -17,8 +17,13 @@ use crate::upkeep::purge::{keep_log_short, shorten_log};
 /// How often the log's length is checked. That reads only memory when there is nothing to do.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How often the current revision is sampled: the precision to which history is compacted.
+/// How often the current revision is sampled: the precision to which history is compacted. A
+/// shorter history is sampled four times.
 const SAMPLE: Duration = Duration::from_secs(10);
+
+/// How much longer than `history_ms` history is kept. A watch learns of a shard's progress about
+/// once a second, so a position is already a little old when it is handed out.
+const GRACE: Duration = Duration::from_secs(3);
 
 /// Runs until the group is dropped or stopping.
 pub(crate) async fn run(group: Weak<Group>, timer: SharedTimer) {
@@ -58,11 +63,12 @@ struct HistoryCompactor {
 impl HistoryCompactor {
     async fn tick(&mut self, group: &Group) {
         let now = runtime::now();
-        let due = self.samples.back().is_none_or(|(at, _)| now.duration_since(*at) >= SAMPLE);
-        if due {
+        let history = Duration::from_millis(group.replica.options.history_ms);
+        let interval = SAMPLE.min(history / 4);
+        if self.samples.back().is_none_or(|(at, _)| now.duration_since(*at) >= interval) {
             self.samples.push_back((now, group.replica.state.revision()));
         }
-        let age = Duration::from_millis(group.replica.options.history_ms);
+        let age = history + GRACE.min(history);
         if let Some(horizon) = self.take_older_than(now, age) {
             self.compact(group, horizon).await;
         }

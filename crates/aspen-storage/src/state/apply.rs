@@ -32,6 +32,7 @@ pub use extended::{ExtendedCommand, ExtendedProposal};
 pub use log_batch::LogBatch;
 pub(super) use results::reply_len_bytes;
 
+use super::transactions::RangeLimit;
 use super::{StateError, Tables};
 
 /// Applies the proposals of one log entry in order; answers one reply for each.
@@ -75,7 +76,7 @@ fn apply_proposal<T: Tables + ?Sized>(
     {
         return Ok(reply);
     }
-    apply_once(tables, session, |tables| apply_command(tables, command))
+    apply_once(tables, session, |tables| apply_command(tables, command, RangeLimit::Ranges))
 }
 
 /// Runs `apply`, unless the session already has a reply for this stamp.
@@ -99,6 +100,7 @@ fn apply_once<T: Tables + ?Sized>(
 fn apply_command<T: Tables + ?Sized>(
     tables: &mut T,
     command: Command,
+    rule: RangeLimit,
 ) -> Result<Reply, StateError> {
     if let Some(reply) = load::refuse(tables.group(), &command) {
         return Ok(reply);
@@ -118,7 +120,7 @@ fn apply_command<T: Tables + ?Sized>(
         Command::PinRevision { lease, revision } => {
             Ok(pins::pin(tables.group_mut(), lease, revision))
         }
-        Command::Commit(step) => commit::apply(tables, step),
+        Command::Commit(step) => commit::apply(tables, step, rule),
         Command::Load(step) => load::apply(tables, step),
     }
 }

@@ -1,10 +1,11 @@
 //! The locks that transactions over several shards hold on keys and ranges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aspen_core::access::KeySet;
 use aspen_core::{
-    Access, Key, KeyRange, LockHeld, LockMode, ShardId, Span, Transaction, TransactionId, runtime,
+    Access, Key, LockHeld, LockMode, ShardId, Span, Transaction, TransactionId, runtime,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,9 +33,30 @@ pub struct LockTable {
     prepares: u64,
     /// The holders of a key, in the order of ids, each once with its strictest mode.
     keys: BTreeMap<Key, Vec<(TransactionId, LockMode)>>,
-    /// Few, so that a lookup searches all of them.
-    ranges: Vec<(KeyRange, LockMode, TransactionId)>,
+    /// Few transactions lock ranges, so a lookup searches all of them.
+    ranges: BTreeMap<TransactionId, RangeLocks>,
     records: BTreeMap<TransactionId, Arc<CommitRecord>>,
+    /// The aborted and finished transactions whose outcomes are kept.
+    outcomes: BTreeSet<TransactionId>,
+}
+
+/// The ranges that one transaction locks.
+#[derive(Clone, Debug)]
+struct RangeLocks {
+    shared: KeySet,
+    exclusive: KeySet,
+    /// See [`Transaction::range_count`].
+    count: usize,
+}
+
+impl RangeLocks {
+    fn block(&self, wanted: &Access) -> bool {
+        let overlaps = |keys: &KeySet| match &wanted.span {
+            Span::Key(key) => keys.contains(key.as_bytes()),
+            Span::Range(range) => keys.overlaps(range),
+        };
+        overlaps(&self.exclusive) || (wanted.mode == LockMode::Exclusive && overlaps(&self.shared))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -68,6 +90,11 @@ impl LockTable {
 
     /// How many ranges are locked.
     pub fn ranges(&self) -> usize {
+        self.ranges.values().map(|locks| locks.count).sum()
+    }
+
+    /// How many transactions lock ranges.
+    pub(super) fn range_holders(&self) -> usize {
         self.ranges.len()
     }
 
@@ -77,11 +104,18 @@ impl LockTable {
         if runtime::planted("locks-released-early") {
             return;
         }
+        let (mut shared, mut exclusive) = (Vec::new(), Vec::new());
         for access in prepared.transaction.accesses() {
-            match access.span {
-                Span::Key(key) => hold(self.keys.entry(key).or_default(), id, access.mode),
-                Span::Range(range) => self.ranges.push((range, access.mode, id)),
+            match (access.span, access.mode) {
+                (Span::Key(key), mode) => hold(self.keys.entry(key).or_default(), id, mode),
+                (Span::Range(range), LockMode::Shared) => shared.push(range),
+                (Span::Range(range), LockMode::Exclusive) => exclusive.push(range),
             }
+        }
+        let count = shared.len() + exclusive.len();
+        if count > 0 {
+            let [shared, exclusive] = [shared, exclusive].map(KeySet::from_iter);
+            self.ranges.insert(id, RangeLocks { shared, exclusive, count });
         }
         self.prepares += 1;
         self.holders.insert(id, Holder { prepared, number: self.prepares });
@@ -91,6 +125,18 @@ impl LockTable {
     pub fn keep_record(&mut self, id: TransactionId, record: Arc<CommitRecord>) {
         self.remove(id);
         self.records.insert(id, record);
+    }
+
+    /// Notes that the outcome of a transaction is kept.
+    pub(super) fn keep_outcome(&mut self, id: TransactionId) {
+        self.remove(id);
+        self.outcomes.insert(id);
+    }
+
+    /// Counts the kept outcomes of transactions that began after `after_ms`, and before `id`.
+    pub(super) fn outcomes_between(&self, after_ms: u64, id: TransactionId) -> usize {
+        let earlier = self.outcomes.range(..id).rev();
+        earlier.take_while(|outcome| outcome.begun_ms > after_ms).count()
     }
 
     /// The transactions with a commit record, oldest first.
@@ -112,6 +158,7 @@ impl LockTable {
     /// Releases a transaction's locks, or drops its record.
     pub fn remove(&mut self, id: TransactionId) {
         self.records.remove(&id);
+        self.outcomes.remove(&id);
         let Some(holder) = self.holders.remove(&id) else { return };
         for access in holder.prepared.transaction.accesses() {
             let Span::Key(key) = access.span else { continue };
@@ -122,7 +169,8 @@ impl LockTable {
                 }
             }
         }
-        self.ranges.retain(|(_, _, holder)| *holder != id);
+        self.ranges.remove(&id);
+        debug_assert!(!self.is_empty() || (self.keys.is_empty() && self.ranges.is_empty()));
     }
 
     /// The oldest transaction whose lock is in the way of an access, among the first `prepares`.
@@ -140,12 +188,8 @@ impl LockTable {
                 inside.flat_map(|(_, holders)| holders).filter_map(in_the_way).min()
             }
         };
-        let overlapping = self.ranges.iter().filter(|(range, mode, id)| {
-            mode.excludes(wanted.mode)
-                && counts(id)
-                && wanted.span.overlaps(&Span::Range(range.clone()))
-        });
-        let on_ranges = overlapping.map(|(_, _, id)| *id).min();
+        let on_ranges = self.ranges.iter().find(|(id, locks)| locks.block(wanted) && counts(id));
+        let on_ranges = on_ranges.map(|(id, _)| *id);
         self.held_by(on_keys.into_iter().chain(on_ranges).min()?)
     }
 
@@ -193,7 +237,7 @@ fn hold(holders: &mut Vec<(TransactionId, LockMode)>, id: TransactionId, mode: L
 
 #[cfg(test)]
 mod tests {
-    use aspen_core::{Operation, Value};
+    use aspen_core::{KeyRange, Operation, Value};
 
     use super::*;
 

@@ -166,6 +166,13 @@ pub trait StateMachine: Send + Sync + 'static {
     /// be finished everywhere, from memory; oldest first.
     fn held_transactions(&self) -> Vec<LockHeld>;
 
+    /// Counts the kept outcomes of transactions that began before `id`, but after both `after_ms`
+    /// and the group's clock. The default reports none.
+    #[doc(hidden)]
+    fn future_outcomes(&self, _after_ms: u64, _id: aspen_core::TransactionId) -> usize {
+        0
+    }
+
     /// Returns the lease of each pin, for quotas. The default reports none.
     fn pinning_leases(&self) -> Vec<LeaseId> {
         Vec::new()

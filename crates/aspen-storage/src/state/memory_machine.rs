@@ -165,6 +165,12 @@ impl StateMachine for MemoryStateMachine {
         self.handle.peek().tables.group().transactions.locks().held()
     }
 
+    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
+        let state = self.handle.peek();
+        let group = state.tables.group();
+        group.transactions.locks().outcomes_between(after_ms.max(group.clock_ms), id)
+    }
+
     async fn validate(
         &self,
         reads: Vec<ReadConflict>,

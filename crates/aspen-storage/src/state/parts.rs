@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use aspen_core::{PARTS_KEPT_MAX, PARTS_LISTED_MAX, Revision, TransactionId, TransactionPart};
+use aspen_core::{
+    PARTS_KEPT_MAX, PARTS_LISTED_MAX, Revision, TransactionId, TransactionPart, runtime,
+};
 
 use super::StateError;
 
@@ -36,10 +38,11 @@ impl PartTable {
     /// Adds a part, and drops the oldest when there are too many.
     pub(super) fn add(&mut self, part: TransactionPart) {
         self.insert(part);
-        if self.parts.len() > PARTS_KEPT_MAX
-            && let Some((revision, _)) = self.parts.keys().next().copied()
+        if self.parts.len() > runtime::limit("PARTS_KEPT_MAX", PARTS_KEPT_MAX, 500)
+            && let Some(((revision, transaction), _)) = self.parts.pop_first()
         {
-            self.forget(revision);
+            self.revisions.remove(&transaction);
+            self.floor = self.floor.max(revision);
         }
     }
 
@@ -48,11 +51,14 @@ impl PartTable {
         self.parts.insert((part.revision, part.transaction), part);
     }
 
-    /// Drops the parts up to a revision.
+    /// Drops the parts up to a revision. Those that changed nothing and followed it stay: in an
+    /// idle shard they may be recent, and watches before 0.1.5 fail without their participants.
     pub(super) fn forget(&mut self, revision: Revision) {
         self.floor = self.floor.max(revision);
-        while let Some(first) = self.parts.first_entry().filter(|it| it.key().0 <= revision) {
-            self.revisions.remove(&first.remove().transaction);
+        let end = (revision.next(), TransactionId::default());
+        let is_old = |part: &TransactionPart| part.has_changes || part.revision < revision;
+        for (_, part) in self.parts.extract_if(..end, |_, part| is_old(part)) {
+            self.revisions.remove(&part.transaction);
         }
     }
 
@@ -77,10 +83,11 @@ impl PartTable {
         let first = (after.next(), TransactionId { begun_ms: 0, nonce: [0; 16] });
         let later = self.parts.range(first..).map(|(_, part)| part);
         let inside = later.take_while(|part| part.revision <= through);
-        let listed = inside.filter(|part| part.has_changes).take(PARTS_LISTED_MAX);
+        let listed_max = runtime::limit("PARTS_LISTED_MAX", PARTS_LISTED_MAX, 2);
+        let listed = inside.filter(|part| part.has_changes).take(listed_max);
         let listed: Vec<TransactionPart> = listed.cloned().collect();
         let through = match listed.last() {
-            Some(last) if listed.len() == PARTS_LISTED_MAX => last.revision,
+            Some(last) if listed.len() == listed_max => last.revision,
             _ => through,
         };
         Ok((listed, through))
@@ -114,6 +121,18 @@ mod tests {
         table.forget(Revision::new(50));
         let (listed, through) = table.between(Revision::new(50), Revision::new(52)).unwrap();
         assert_eq!((listed, through), (vec![part(51), part(52)], Revision::new(52)));
+    }
+
+    #[test]
+    fn a_part_without_changes_outlives_the_revision_before_it() {
+        let (revision, empty) =
+            (Revision::new(1), TransactionPart { has_changes: false, ..part(9) });
+        let empty = TransactionPart { revision, ..empty };
+        let mut table = PartTable::load(Revision::ZERO, vec![part(1), empty.clone()]);
+        table.forget(revision);
+        assert_eq!(Vec::from_iter(table.iter()), [&empty]);
+        table.forget(revision.next());
+        assert_eq!(table.of(empty.transaction), None);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use aspen_core::access::TicketTag;
+use aspen_core::runtime::limit;
 use aspen_core::{
     ABORT_RECORDS_MAX, COMMIT_RECORDS_MAX, FINISHED_RECORDS_MAX, LockHeld, PREPARED_BYTES_MAX,
     PREPARED_COUNT_MAX, PartState, PartsReply, PartsRequest, RANGE_LOCKS_MAX, Revision, ShardId,
@@ -39,6 +40,26 @@ pub enum TransactionState {
     Aborted,
     /// It was committed here, and every participant has finished it.
     Finished,
+}
+
+/// What [`RANGE_LOCKS_MAX`] counts. The log entry of a prepare says which rule applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RangeLimit {
+    /// Every range, as up to version 0.1.4.
+    Ranges,
+    /// Every transaction that locks ranges.
+    Transactions,
+}
+
+impl RangeLimit {
+    /// Returns whether `more` would exceed `limit`, beside `holders` that lock `ranges` in all.
+    fn is_exceeded(self, limit: usize, holders: usize, ranges: usize, more: &Transaction) -> bool {
+        match (self, more.range_count()) {
+            (_, 0) => false,
+            (Self::Ranges, more) => ranges + more > limit,
+            (Self::Transactions, _) => holders >= limit,
+        }
+    }
 }
 
 /// A transaction after its last change; `None` when its record was removed.
@@ -161,11 +182,17 @@ impl TransactionTable {
 
     /// # Errors
     /// Names the oldest prepared transaction when there is no room for one more.
-    pub(super) fn check_room(&self, id: TransactionId, more: &Transaction) -> Result<(), LockHeld> {
-        self.blocked_by(self.quotas.blocks_prepare(id, more))?;
-        let full = self.locks.len() >= PREPARED_COUNT_MAX
+    pub(super) fn check_room(
+        &self,
+        id: TransactionId,
+        more: &Transaction,
+        rule: RangeLimit,
+    ) -> Result<(), LockHeld> {
+        self.blocked_by(self.quotas.blocks_prepare(id, more, rule))?;
+        let (locks, range_limit) = (&self.locks, limit("RANGE_LOCKS_MAX", RANGE_LOCKS_MAX, 2));
+        let full = locks.len() >= limit("PREPARED_COUNT_MAX", PREPARED_COUNT_MAX, 3)
             || self.prepared_bytes + more.len_bytes() > PREPARED_BYTES_MAX
-            || self.locks.ranges() + more.range_count() > RANGE_LOCKS_MAX;
+            || rule.is_exceeded(range_limit, locks.range_holders(), locks.ranges(), more);
         match self.locks.oldest().filter(|_| full) {
             Some(oldest) => Err(oldest),
             None => Ok(()),
@@ -177,7 +204,7 @@ impl TransactionTable {
     pub(super) fn check_records(&self, id: TransactionId) -> Result<(), LockHeld> {
         self.blocked_by(self.quotas.blocks_commit(id))?;
         let mut records = self.locks.records();
-        let full = records.len() >= COMMIT_RECORDS_MAX;
+        let full = records.len() >= limit("COMMIT_RECORDS_MAX", COMMIT_RECORDS_MAX, 8);
         records.next().filter(|_| full).map_or(Ok(()), Err)
     }
 
@@ -193,16 +220,19 @@ impl TransactionTable {
 
     /// Keeps a transaction as prepared.
     pub(super) fn prepare(&mut self, id: TransactionId, prepared: Prepared) {
+        debug_assert!(!self.states.contains_key(&id), "a transaction is prepared once");
         self.set(id, TransactionState::Prepared(Arc::new(prepared)));
     }
 
     /// Writes a commit record.
     pub(super) fn commit(&mut self, id: TransactionId, record: CommitRecord) {
+        debug_assert!(!self.aborted.contains(&id), "a transaction has one outcome");
         self.set(id, TransactionState::Committed(Arc::new(record)));
     }
 
     /// Writes an abort record, and drops the oldest when there are too many.
     pub(super) fn abort(&mut self, id: TransactionId) {
+        debug_assert!(!self.finished.contains(&id), "a transaction has one outcome");
         self.set(id, TransactionState::Aborted);
         self.evict(id);
     }
@@ -233,10 +263,10 @@ impl TransactionTable {
             let floor = TransactionId { begun_ms, nonce: tag.floor_nonce() };
             self.set(floor, TransactionState::Aborted);
         }
-        let oldest = self.aborted.first().copied();
-        self.drop_record(oldest.filter(|_| self.aborted.len() > ABORT_RECORDS_MAX));
-        let oldest = self.finished.first().copied();
-        self.drop_record(oldest.filter(|_| self.finished.len() > FINISHED_RECORDS_MAX));
+        let is_full = self.aborted.len() > limit("ABORT_RECORDS_MAX", ABORT_RECORDS_MAX, 1);
+        self.drop_record(self.aborted.first().copied().filter(|_| is_full));
+        let is_full = self.finished.len() > limit("FINISHED_RECORDS_MAX", FINISHED_RECORDS_MAX, 1);
+        self.drop_record(self.finished.first().copied().filter(|_| is_full));
     }
 
     /// Drops a record, and with it whatever began no later and is not decided.
@@ -252,26 +282,27 @@ impl TransactionTable {
         let removed = self.states.remove(&id)?;
         self.changed.insert(id);
         self.quotas.remove(id, &removed);
+        self.locks.remove(id);
         match &removed {
             TransactionState::Prepared(prepared) => {
-                self.locks.remove(id);
                 self.prepared_bytes -= prepared.transaction.len_bytes();
             }
-            TransactionState::Committed(_) => self.locks.remove(id),
+            TransactionState::Committed(_) => {}
             TransactionState::Aborted => drop(self.aborted.remove(&id)),
             TransactionState::Finished => drop(self.finished.remove(&id)),
         }
+        debug_assert!(!self.states.is_empty() || self.prepared_bytes == 0);
         Some(removed)
     }
 
     fn set(&mut self, id: TransactionId, state: TransactionState) {
         self.remove(id);
+        self.locks.set(id, &state);
         match &state {
             TransactionState::Prepared(prepared) => {
-                self.locks.insert(id, prepared.clone());
                 self.prepared_bytes += prepared.transaction.len_bytes();
             }
-            TransactionState::Committed(record) => self.locks.keep_record(id, record.clone()),
+            TransactionState::Committed(_) => {}
             TransactionState::Aborted => drop(self.aborted.insert(id)),
             TransactionState::Finished => drop(self.finished.insert(id)),
         }
@@ -292,10 +323,17 @@ impl LockTable {
     pub(super) fn follow(&mut self, changes: &[TransactionChange]) {
         for (id, state) in changes {
             match state {
-                Some(TransactionState::Prepared(prepared)) => self.insert(*id, prepared.clone()),
-                Some(TransactionState::Committed(record)) => self.keep_record(*id, record.clone()),
-                _ => self.remove(*id),
+                Some(state) => self.set(*id, state),
+                None => self.remove(*id),
             }
+        }
+    }
+
+    fn set(&mut self, id: TransactionId, state: &TransactionState) {
+        match state {
+            TransactionState::Prepared(prepared) => self.insert(id, prepared.clone()),
+            TransactionState::Committed(record) => self.keep_record(id, record.clone()),
+            TransactionState::Aborted | TransactionState::Finished => self.keep_outcome(id),
         }
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aspen_core::{
@@ -15,6 +14,7 @@ use aspen_core::{
 use aspen_sharding::SHARDS_ASKED_MAX;
 use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
+use parking_lot::Mutex;
 
 use super::CommitOptions;
 use super::finisher::Finisher;
@@ -57,9 +57,9 @@ pub(super) struct Coordinator<S: ?Sized> {
     resolver: Resolver<S>,
     pub(super) finisher: Finisher<S>,
     options: CommitOptions,
-    /// The highest floor that a shard has reported. Transactions that began at or before it are
-    /// refused, so the next one must begin later.
-    floor_ms: Arc<AtomicU64>,
+    /// The highest floor that each shard has reported. It refuses to decide transactions that began
+    /// at or before it. Another shard's floor is not used, because it may lie in the future.
+    floors_ms: Arc<Mutex<BTreeMap<ShardId, u64>>>,
 }
 
 impl<S: ?Sized> Clone for Coordinator<S> {
@@ -68,7 +68,7 @@ impl<S: ?Sized> Clone for Coordinator<S> {
             resolver: self.resolver.clone(),
             finisher: self.finisher.clone(),
             options: self.options.clone(),
-            floor_ms: self.floor_ms.clone(),
+            floors_ms: self.floors_ms.clone(),
         }
     }
 }
@@ -116,9 +116,14 @@ impl CommitFailure {
 }
 
 impl<S: Participant + ?Sized + 'static> Coordinator<S> {
-    pub(super) fn new(resolver: Resolver<S>, options: CommitOptions) -> Self {
+    pub(super) fn new(resolver: Resolver<S>) -> Self {
         let finisher = Finisher::new(resolver.clone());
-        Self { resolver, finisher, options, floor_ms: Arc::default() }
+        Self { resolver, finisher, options: CommitOptions::default(), floors_ms: Arc::default() }
+    }
+
+    /// Returns the same coordinator with other options.
+    pub(super) fn with(&self, options: CommitOptions) -> Self {
+        Self { options, ..self.clone() }
     }
 
     pub(super) fn options(&self) -> &CommitOptions {
@@ -184,7 +189,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         unlogged: Option<&UnloggedReads>,
         lock_ms: u64,
     ) -> Result<Results, CommitFailure> {
-        let id = self.new_id();
+        let id = self.new_id(parts.deciding_shard);
         let locks_all_writes = unlogged.is_some() && !runtime::planted("deciding-shard-unlocked");
         let mut participants: Vec<ShardId> = parts.parts.keys().copied().collect();
         participants.retain(|shard| locks_all_writes || *shard != parts.deciding_shard);
@@ -210,9 +215,9 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         self.conclude(id, parts.deciding_shard, participants, results, answer).await
     }
 
-    fn new_id(&self) -> TransactionId {
-        let floor_ms = self.floor_ms.load(Ordering::Relaxed);
-        let begun_ms = runtime::unix_time_ms().max(floor_ms.saturating_add(1));
+    pub(super) fn new_id(&self, deciding_shard: ShardId) -> TransactionId {
+        let floor_ms = self.floors_ms.lock().get(&deciding_shard).copied().unwrap_or_default();
+        let begun_ms = self.resolver.cluster_time_ms().max(floor_ms.saturating_add(1));
         TransactionId { begun_ms, nonce: runtime::random_bytes() }
     }
 
@@ -268,6 +273,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         parts: &Parts,
         participants: &[ShardId],
     ) -> Result<CommitReply, WriteError> {
+        debug_assert!(participants.iter().all(|shard| parts.parts.contains_key(shard)));
         let deciding_shard = parts.deciding_shard;
         let unprepared =
             parts.parts.get(&deciding_shard).filter(|_| !participants.contains(&deciding_shard));
@@ -296,7 +302,7 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
             Ok(other) => return Err(CommitFailure::Final(unexpected_reply(&other))),
             Err(error) if is_dropped_result(&error) => None,
             Err(error) if error.applied == Applied::No => {
-                self.learn_floor(&error);
+                self.learn_floor(deciding_shard, &error);
                 self.release(id, participants).await;
                 return Err(CommitFailure::new(deciding_shard, error));
             }
@@ -345,9 +351,11 @@ impl<S: Participant + ?Sized + 'static> Coordinator<S> {
         }
     }
 
-    fn learn_floor(&self, error: &WriteError) {
+    fn learn_floor(&self, shard: ShardId, error: &WriteError) {
         if let WriteFailure::Rejected(Rejection::Aborted { floor_ms }) = &error.failure {
-            self.floor_ms.fetch_max(*floor_ms, Ordering::Relaxed);
+            let mut floors_ms = self.floors_ms.lock();
+            let known_ms = floors_ms.entry(shard).or_default();
+            *known_ms = (*known_ms).max(*floor_ms);
         }
     }
 }

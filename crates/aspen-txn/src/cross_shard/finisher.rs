@@ -35,7 +35,7 @@ impl<S: ?Sized> Clone for Finisher<S> {
 impl<S: Participant + ?Sized + 'static> Finisher<S> {
     pub(super) fn new(resolver: Resolver<S>) -> Self {
         let forget_queue = ForgetQueue::new(resolver.clone());
-        Self { resolver, forget_queue, permits: Arc::new(Semaphore::new(BACKGROUND_MAX)) }
+        Self { resolver, forget_queue, permits: Arc::new(Semaphore::new(background_max())) }
     }
 
     /// Finishes a committed transaction at its participants. Where that fails, whoever meets its
@@ -75,9 +75,10 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
         self.run(released).await;
     }
 
-    /// Waits until nothing runs in the background.
-    pub(super) async fn idle(&self) {
-        let _ = self.permits.acquire_many(BACKGROUND_MAX as u32).await;
+    /// Waits until nothing runs in the background, and has all records forgotten.
+    pub(super) async fn flush(&self) {
+        let _ = self.permits.acquire_many(background_max() as u32).await;
+        self.forget_queue.flush().await;
     }
 
     async fn run(&self, work: impl Future<Output = ()> + Send + 'static) {
@@ -91,6 +92,10 @@ impl<S: Participant + ?Sized + 'static> Finisher<S> {
             Err(_) => work.await,
         }
     }
+}
+
+fn background_max() -> usize {
+    runtime::limit("BACKGROUND_MAX", BACKGROUND_MAX, 1)
 }
 
 fn report(id: TransactionId, result: Result<(), WriteError>) {

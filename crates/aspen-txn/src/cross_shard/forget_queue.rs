@@ -9,6 +9,7 @@ use std::time::Duration;
 use aspen_core::{CommitStep, Participant, ShardId, TransactionId, WriteError, runtime};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::RwLock;
 
 use super::resolver::Resolver;
 
@@ -27,17 +28,20 @@ const _: () = assert!(QUEUED_MAX < aspen_core::COMMIT_RECORDS_MAX);
 pub(super) struct ForgetQueue<S: ?Sized> {
     resolver: Resolver<S>,
     queue: Arc<Mutex<Vec<(ShardId, TransactionId)>>>,
+    /// Shared by the batches that are being sent.
+    sending: Arc<RwLock<()>>,
 }
 
 impl<S: ?Sized> Clone for ForgetQueue<S> {
     fn clone(&self) -> Self {
-        Self { resolver: self.resolver.clone(), queue: self.queue.clone() }
+        let (queue, sending) = (self.queue.clone(), self.sending.clone());
+        Self { resolver: self.resolver.clone(), queue, sending }
     }
 }
 
 impl<S: Participant + ?Sized + 'static> ForgetQueue<S> {
     pub(super) fn new(resolver: Resolver<S>) -> Self {
-        Self { resolver, queue: Arc::default() }
+        Self { resolver, queue: Arc::default(), sending: Arc::default() }
     }
 
     /// Queues the record of a transaction that every participant has finished and whose coordinator
@@ -59,7 +63,14 @@ impl<S: Participant + ?Sized + 'static> ForgetQueue<S> {
         }
     }
 
+    /// Sends the queued records at once, and waits for those that are already being sent.
+    pub(super) async fn flush(&self) {
+        self.send().await;
+        drop(self.sending.write().await);
+    }
+
     async fn send(&self) {
+        let _sending = self.sending.read().await;
         let queue = std::mem::take(&mut *self.queue.lock());
         join_all(queue.into_iter().map(|(deciding_shard, id)| async move {
             if let Err(error) = self.send_one(deciding_shard, id).await {

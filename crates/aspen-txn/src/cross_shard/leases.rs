@@ -24,6 +24,7 @@ use super::lease_home::is_outage;
 use super::lock_waiting_store::LockWaitingStore;
 use super::shards::to_write_error;
 use super::{CrossShardStore, keep_alive};
+use crate::error::has_lost_session;
 use crate::pin::is_already_ended;
 
 /// How many leases a client remembers. One that it has forgotten costs a request to every shard
@@ -49,7 +50,7 @@ struct KnownShards {
 impl LeaseShards {
     fn add(&self, lease: LeaseId, shards: impl IntoIterator<Item = ShardId>) {
         let mut leases = self.0.lock();
-        if leases.len() >= REMEMBERED_LEASES_MAX {
+        if leases.len() >= runtime::limit("REMEMBERED_LEASES_MAX", REMEMBERED_LEASES_MAX, 2) {
             leases.clear();
         }
         leases.entry(lease).or_default().shards.extend(shards);
@@ -153,9 +154,17 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
             let WriteFailure::Rejected(Rejection::NoSuchLease { lease }) = &error.failure else {
                 return Err(error);
             };
+            let is_first = missing.len() == attached.len();
             let Some(shards) = missing.remove(lease) else { return Err(error) };
             if !self.extend_lease(*lease, shards).await? {
                 return Err(error);
+            }
+            // A rejection names one lease, and the write may have thousands.
+            if !is_first {
+                let rest = std::mem::take(&mut missing).into_iter();
+                let rest: Vec<_> = rest.map(|(id, shards)| self.extend_lease(id, shards)).collect();
+                let extended = stream::iter(rest).buffer_unordered(SHARDS_ASKED_MAX);
+                extended.try_collect::<Vec<_>>().await?;
             }
         }
     }
@@ -170,14 +179,8 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         let status = self.pins_of(home)?.time_to_live(lease, false).await;
         let Some(status) = status.map_err(to_write_error)? else { return Ok(false) };
         let elsewhere = shards.into_iter().filter(|shard| *shard != home);
-        let grants: Vec<_> = elsewhere
-            .map(|shard| async move {
-                match self.pins_of(shard)?.grant(Some(lease), status.ttl_ms).await {
-                    Err(error) if is_granted_already(&error) => Ok(None),
-                    granted => granted.map(|_| Some(shard)),
-                }
-            })
-            .collect();
+        let grants: Vec<_> =
+            elsewhere.map(|shard| self.grant_copy(lease, shard, status.ttl_ms)).collect();
         let granted: Vec<Option<ShardId>> =
             stream::iter(grants).buffer_unordered(SHARDS_ASKED_MAX).try_collect().await?;
         let granted: Vec<ShardId> = granted.into_iter().flatten().collect();
@@ -187,6 +190,29 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         }
         self.revoke_copies(lease, granted).await;
         Ok(false)
+    }
+
+    /// Returns the shard unless it already had a copy. A copy holds no data, so its errors never
+    /// say that the caller's write may have happened.
+    async fn grant_copy(
+        &self,
+        lease: LeaseId,
+        shard: ShardId,
+        ttl_ms: u64,
+    ) -> Result<Option<ShardId>, WriteError> {
+        let pins = self.pins_of(shard)?;
+        let (granted, is_repeated) = match pins.grant(Some(lease), ttl_ms).await {
+            Err(error) if has_lost_session(&error) => (pins.grant(Some(lease), ttl_ms).await, true),
+            granted => (granted, false),
+        };
+        match granted {
+            Ok(_) => Ok(Some(shard)),
+            Err(error) if is_granted_already(&error) => Ok(is_repeated.then_some(shard)),
+            Err(error) if has_lost_session(&error) => {
+                Err(WriteError::not_applied(WriteFailure::Unavailable(error.failure.to_string())))
+            }
+            Err(error) => Err(WriteError::not_applied(error.failure)),
+        }
     }
 
     async fn is_in_force(&self, lease: LeaseId) -> Result<bool, WriteError> {

@@ -46,6 +46,10 @@ impl<S: ?Sized> Resolver<S> {
 }
 
 impl<S: Participant + ?Sized> Resolver<S> {
+    pub(super) fn cluster_time_ms(&self) -> u64 {
+        self.shards.first().map_or_else(runtime::unix_time_ms, |shard| shard.cluster_time_ms())
+    }
+
     /// Asks for the outcome of a transaction that holds locks or its record in a shard, and
     /// finishes it there. With `abort`, an undecided transaction is aborted. Returns whether it was
     /// finished, so that it holds nothing there.

@@ -308,7 +308,7 @@ pub(super) fn chunks(reads: Vec<ReadConflict>) -> Vec<Vec<ReadConflict>> {
                 ReadConflict::Key { key, .. } => key.as_bytes().len(),
                 ReadConflict::Range { range, .. } => range.len_bytes(),
             };
-        if bytes > VALIDATED_BYTES_MAX {
+        if bytes > runtime::limit("VALIDATED_BYTES_MAX", VALIDATED_BYTES_MAX, 500) {
             chunks.push(Vec::new());
             bytes = 0;
         }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use aspen_core::access::{KeySet, TicketTag};
 use aspen_core::{
-    Consistency, KeyRange, Participant, ReadConflict, Rejection, Revision, ShardId, Shards,
-    WriteError, WriteFailure, runtime,
+    Consistency, KeyRange, Participant, ReadConflict, ReadError, Rejection, Revision, ShardId,
+    Shards, WriteError, WriteFailure, runtime,
 };
 use aspen_sharding::{SHARDS_ASKED_MAX, ShardSet};
 use futures_util::future::join_all;
@@ -51,6 +51,15 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         // Even if a lock was taken, nothing was written.
         let locked = Box::pin(self.revisions_of_busy(keys, owners)).await;
         locked.map_err(|error| WriteError::not_applied(error.failure))
+    }
+
+    /// Returns a revision of one shard that is a state of all its keys.
+    ///
+    /// # Errors
+    /// Fails like a scan of that shard.
+    #[doc(hidden)]
+    pub async fn snapshot_of_shard(&self, shard: ShardId) -> Result<Revisions, ReadError> {
+        self.revisions(&KeyRange::all(), &[shard], &Revisions::new()).await
     }
 
     /// Returns whether `keys` are unchanged since the revisions `at`, which are then one state.
@@ -104,7 +113,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
 
     /// Reduces many ranges to one for each range that the caller may read.
     async fn coarsened(&self, keys: &KeySet) -> Result<KeySet, WriteError> {
-        if keys.ranges().len() <= EXACT_RANGES_MAX {
+        if keys.ranges().len() <= runtime::limit("EXACT_RANGES_MAX", EXACT_RANGES_MAX, 1) {
             return Ok(keys.clone());
         }
         let readable = self.readable_keys().await.map_err(to_write_error)?.unwrap_or_default();

@@ -13,8 +13,8 @@ use std::time::Duration;
 use aspen_core::runtime::{self, Backoff, Instant};
 use aspen_core::{
     InvalidRequest, KeyRange, KeyValueStore, Moved, Participant, PartsReply, PartsRequest,
-    Position, ReadError, Revision, ShardId, Shards, TransactionId, Watch, WatchBatch, WatchError,
-    WatchFilter, WatchRequest, WatchSource, WatchStream, WatchUpdate,
+    Position, ReadError, Revision, ShardId, Shards, Watch, WatchBatch, WatchError, WatchFilter,
+    WatchRequest, WatchSource, WatchStream, WatchUpdate,
 };
 use async_trait::async_trait;
 use futures_util::future::{BoxFuture, FutureExt, join_all, poll_immediate, try_join_all};
@@ -226,9 +226,7 @@ impl<S: Participant + Watch + ?Sized + 'static> MergedWatch<S> {
                 continue;
             };
             for (id, state) in transactions.into_iter().zip(&reply.states) {
-                if !self.changes.answer(shard, id, state) {
-                    return Err(forgotten(shard, id));
-                }
+                self.changes.answer(shard, id, state);
             }
         }
         Ok(())
@@ -362,12 +360,6 @@ fn fatal(error: &ReadError) -> Option<WatchError> {
         ReadError::Corrupt(detail) => Some(WatchError::Corrupt(detail.clone())),
         _ => None,
     }
-}
-
-/// The error when a deciding shard does not know its transaction any more.
-fn forgotten(shard: ShardId, id: TransactionId) -> WatchError {
-    tracing::debug!(%shard, %id, "the shards of a transaction are forgotten");
-    compacted()
 }
 
 /// The error when changes of several shards cannot be put together any more.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use aspen_core::{
-    CommitHints, Compare, Consistency, Key, KeyRange, KeyValue, Participant, ReadConflict,
-    ReadRequest, Rejection, Revision, Transaction, TransactionOutcome, WriteError, WriteFailure,
+    CommitHints, Compare, Consistency, KEY_BYTES_MAX, Key, KeyRange, Participant, READ_BYTES_MAX,
+    ReadConflict, ReadError, ReadRequest, Rejection, Revision, Transaction, TransactionOutcome,
+    VALUE_BYTES_MAX, WriteError, WriteFailure,
 };
 
 use super::CrossShardStore;
@@ -13,12 +14,47 @@ use super::lock_wait::LockWait;
 use super::shards::to_write_error;
 use super::split::SplitTransaction;
 
-/// The keys of a transaction's compares, as they were read.
-#[derive(Default)]
+/// How many keys fit into one read, whatever their values.
+const LARGE_KEYS_PER_READ: usize = READ_BYTES_MAX / (VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX);
+
+/// The result of a transaction's compares, and the reads that it rests on.
 struct ComparedKeys {
-    found: BTreeMap<Key, Option<KeyValue>>,
-    /// The check that each is unchanged since.
-    unchanged: Vec<ReadConflict>,
+    hold: bool,
+    versions: BTreeMap<Key, ComparedVersion>,
+}
+
+struct ComparedVersion {
+    /// Zero if the key was absent.
+    mod_revision: Revision,
+    read_revision: Revision,
+}
+
+impl ComparedKeys {
+    /// Returns the checks that the keys are unchanged. Without writes nothing is locked, so the
+    /// checks must also notice a key that was created and deleted again.
+    fn conflicts(&self, has_writes: bool) -> impl Iterator<Item = ReadConflict> {
+        self.versions.iter().map(move |(key, version)| {
+            if has_writes {
+                return ReadConflict::Key { key: key.clone(), expected: version.mod_revision };
+            }
+            let read_revision = version.read_revision;
+            ReadConflict::Range { range: KeyRange::single(key), read_revision }
+        })
+    }
+
+    /// Returns whether a write failed because one of the keys has changed since it was read.
+    fn have_changed(&self, error: &WriteError) -> bool {
+        match &error.failure {
+            WriteFailure::Rejected(Rejection::Conflict(conflict)) => {
+                self.versions.get(&conflict.key).is_some_and(|version| match &conflict.range {
+                    None => conflict.expected == version.mod_revision,
+                    Some(range) => *range == KeyRange::single(&conflict.key),
+                })
+            }
+            WriteFailure::Rejected(Rejection::Compacted { .. }) => !self.versions.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
@@ -32,8 +68,7 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         loop {
             let compared = self.read_compared_keys(&transaction.compares).await?;
             match self.run_branch(&transaction, &compared).await {
-                Err(error)
-                    if is_compared_key_changed(&error, &compared) && lock_wait.pause().await => {}
+                Err(error) if compared.have_changed(&error) && lock_wait.pause().await => {}
                 done => return done,
             }
         }
@@ -44,13 +79,10 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
         transaction: &Transaction,
         compared: &ComparedKeys,
     ) -> Result<TransactionOutcome, WriteError> {
-        let holds = |compare: &Compare| {
-            compare.holds(compared.found.get(&compare.key).and_then(Option::as_ref))
-        };
-        let succeeded = transaction.compares.iter().all(holds);
+        let succeeded = compared.hold;
         let branch = if succeeded { &transaction.success } else { &transaction.failure };
-        let conflicts =
-            transaction.read_conflicts.iter().chain(&compared.unchanged).cloned().collect();
+        let given = transaction.read_conflicts.iter().cloned();
+        let conflicts = given.chain(compared.conflicts(!branch.is_empty())).collect();
         let split = SplitTransaction::of(&self.router(), conflicts, branch)?;
         let results = match branch.is_empty() {
             true => {
@@ -75,32 +107,39 @@ impl<S: Participant + ?Sized + 'static> CrossShardStore<S> {
     }
 
     async fn read_compared_keys(&self, compares: &[Compare]) -> Result<ComparedKeys, WriteError> {
-        let mut keys: Vec<Key> = compares.iter().map(|compare| compare.key.clone()).collect();
-        keys.sort();
-        keys.dedup();
-        if keys.is_empty() {
-            return Ok(ComparedKeys::default());
-        }
-        let request = ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
-        let read = self.routed.read_shards(request).await.map_err(to_write_error)?;
-        let unchanged = keys.iter().filter_map(|key| {
-            let shard = self.router().shard_for_key(key.as_bytes());
-            let read_revision = read.revisions.get(shard)?;
-            Some(ReadConflict::Range { range: KeyRange::single(key), read_revision })
-        });
-        let unchanged = unchanged.collect();
-        Ok(ComparedKeys { found: keys.into_iter().zip(read.values).collect(), unchanged })
+        let mut by_key = BTreeMap::<&Key, Vec<&Compare>>::new();
+        compares.iter().for_each(|compare| by_key.entry(&compare.key).or_default().push(compare));
+        let by_key = Vec::from_iter(by_key.into_values());
+        let compared = match self.compare(&by_key, by_key.len().max(1)).await {
+            // The values exceed one reply. A single shard would compare them without sending any.
+            Err(ReadError::Invalid(_)) => self.compare(&by_key, LARGE_KEYS_PER_READ).await,
+            compared => compared,
+        };
+        compared.map_err(to_write_error)
     }
-}
 
-/// Whether a compared key has changed since it was read.
-fn is_compared_key_changed(error: &WriteError, compared: &ComparedKeys) -> bool {
-    match &error.failure {
-        WriteFailure::Rejected(Rejection::Conflict(conflict)) => {
-            compared.found.contains_key(&conflict.key)
-                && conflict.range.as_ref() == Some(&KeyRange::single(&conflict.key))
+    /// Evaluates compares, which are grouped by key.
+    async fn compare(
+        &self,
+        by_key: &[Vec<&Compare>],
+        keys_per_read: usize,
+    ) -> Result<ComparedKeys, ReadError> {
+        let mut compared = ComparedKeys { hold: true, versions: BTreeMap::new() };
+        for chunk in by_key.chunks(keys_per_read) {
+            let keys: Vec<Key> = chunk.iter().map(|compares| compares[0].key.clone()).collect();
+            let request =
+                ReadRequest { keys: keys.clone(), consistency: Consistency::Linearizable };
+            let read = self.routed.read_shards(request).await?;
+            for ((key, compares), found) in keys.into_iter().zip(chunk).zip(read.values) {
+                compared.hold &= compares.iter().all(|compare| compare.holds(found.as_ref()));
+                let shard = self.router().shard_for_key(key.as_bytes());
+                let version = ComparedVersion {
+                    mod_revision: found.map_or(Revision::ZERO, |entry| entry.mod_revision),
+                    read_revision: read.revisions.get(shard).unwrap_or_default(),
+                };
+                compared.versions.insert(key, version);
+            }
         }
-        WriteFailure::Rejected(Rejection::Compacted { .. }) => !compared.found.is_empty(),
-        _ => false,
+        Ok(compared)
     }
 }

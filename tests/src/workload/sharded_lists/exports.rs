@@ -1,19 +1,56 @@
 //! Reads of a range through SQL and through a backup.
 
-use aspen_core::{Key, KeyRange, SqlQuery, SqlRequest, SqlRow, SqlValue, Value};
+use aspen_core::{Key, SqlQuery, SqlRequest, SqlRow, SqlValue, Value};
 
 use super::Failure;
+use super::layout::Span;
+use crate::workload::SeededRandom;
 
-/// Returns the entries of a bounded range in ascending order.
+/// Returns the entries of a span in ascending order, with a query of a random shape.
 pub(super) async fn by_sql(
     store: &dyn SqlQuery,
-    range: &KeyRange,
+    span: &Span,
+    random: &SeededRandom,
 ) -> Result<Vec<(Key, Value)>, Failure> {
-    let (start, end) = (&range.start, range.end.as_ref().expect("the range has an end"));
-    let query = format!(
-        "SELECT key, value FROM kv_raw WHERE key >= x'{start:x}' AND key < x'{end:x}' ORDER BY key"
-    );
-    store.sql(SqlRequest::new(query)).await?.rows.iter().map(entry_of).collect()
+    // Each part reads some of the keys, so a query may leave the range that it began with.
+    let part_keys = if random.one_in(3) { span.keys.len() } else { 1 + random.below(4) as usize };
+    let mut parts: Vec<String> =
+        span.keys.chunks(part_keys).map(|keys| select(keys, random)).collect();
+    let first = random.below(parts.len() as u64) as usize;
+    parts.rotate_left(first);
+    let query = match random.below(4) {
+        0 => format!("SELECT key, value FROM kv_raw WHERE {}", between(&span.keys)),
+        _ => parts.join(" UNION ALL "),
+    };
+    let request = SqlRequest::new(format!("{query} ORDER BY 1"));
+    store.sql(request).await?.rows.iter().map(entry_of).collect()
+}
+
+/// Returns a query of adjacent keys: a range, lookups, a join or a subquery.
+fn select(keys: &[Key], random: &SeededRandom) -> String {
+    let each = |text: fn(&Key) -> String, by| keys.iter().map(text).collect::<Vec<_>>().join(by);
+    let rest = match random.below(6) {
+        0 => format!("WHERE {}", between(keys)),
+        1 => format!("WHERE key IN ({})", each(blob, ", ")),
+        2 => format!("WHERE {}", each(|key| format!("key = {}", blob(key)), " OR ")),
+        3 => format!("WHERE {}", each(|key| between(std::slice::from_ref(key)), " OR ")),
+        4 => format!("WHERE key IN (SELECT key FROM kv_raw WHERE {})", between(keys)),
+        _ => {
+            let values = each(|key| format!("({})", blob(key)), ", ");
+            return format!(
+                "SELECT key, value FROM (VALUES {values}) JOIN kv_raw ON key = column1"
+            );
+        }
+    };
+    format!("SELECT key, value FROM kv_raw {rest}")
+}
+
+fn between(keys: &[Key]) -> String {
+    format!("(key >= {} AND key <= {})", blob(&keys[0]), blob(&keys[keys.len() - 1]))
+}
+
+fn blob(key: &Key) -> String {
+    format!("x'{:x}'", key.clone().into_bytes())
 }
 
 fn entry_of(row: &SqlRow) -> Result<(Key, Value), Failure> {
@@ -28,7 +65,7 @@ fn entry_of(row: &SqlRow) -> Result<(Key, Value), Failure> {
 #[cfg(madsim)]
 pub(super) async fn by_backup(
     client: &aspen_client::Client,
-    range: &KeyRange,
+    range: &aspen_core::KeyRange,
 ) -> Result<Vec<(Key, Value)>, Failure> {
     use aspen_backup::{BackupReader, FileBlock, Moment, StoreShards, back_up};
 

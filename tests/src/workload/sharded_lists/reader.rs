@@ -184,12 +184,12 @@ impl Reader<'_> {
     }
 
     async fn sql(&self, client: &Client) -> Steps {
-        self.span.saw(exports::by_sql(client, &self.span.range).await?, false)
+        self.span.saw(exports::by_sql(client, &self.span, &self.context.random).await?, false)
     }
 
     async fn sql_of_shard(&self, client: &Client) -> Steps {
         let shard = client.shard_for_key(&self.span.keys[0]).await?;
-        self.span.saw(exports::by_sql(&shard, &self.span.range).await?, false)
+        self.span.saw(exports::by_sql(&shard, &self.span, &self.context.random).await?, false)
     }
 
     async fn transact<F: Future<Output = Steps>>(&self, body: impl Fn(Transaction) -> F) -> Steps {

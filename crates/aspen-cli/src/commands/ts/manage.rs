@@ -115,7 +115,7 @@ pub(super) async fn retention(
         return print_options(&series, output);
     }
     let expired = with_progress(async |progress| {
-        layer.clone().with_progress(progress).open(&args.name).await?.expire(time::now_ns()).await
+        layer.clone().with_progress(progress).open(&args.name).await?.expire_now().await
     })
     .await?;
     match output.is_json() {

@@ -80,8 +80,10 @@ impl Queue {
             horizon: scan.rescan_at,
         };
         // The search did not read beyond this message.
-        let last_known =
-            scan.delayed.get(LOOKAHEAD as usize - 1).and_then(|last| instant_of(last.due_ms()));
+        let last_known = scan
+            .delayed
+            .get(LOOKAHEAD as usize - 1)
+            .and_then(|last| instant_of(&self.keyspace, last.due_ms()));
         let rescan_at = last_known.map_or(scan.rescan_at, |last| last.min(scan.rescan_at));
         scan.delayed.into_iter().for_each(|message| unclaimed.add(message.entry.key));
         loop {
@@ -115,7 +117,7 @@ struct UnclaimedMessages<'a> {
 impl UnclaimedMessages<'_> {
     fn add(&mut self, state: Key) {
         let due_ms = self.keyspace.slot_of(&state).map_or(0, |slot| slot.due_ms);
-        if let Some(time) = instant_of(due_ms).filter(|time| *time < self.horizon) {
+        if let Some(time) = instant_of(self.keyspace, due_ms).filter(|time| *time < self.horizon) {
             self.times.insert(state, time);
         }
     }
@@ -139,8 +141,8 @@ impl UnclaimedMessages<'_> {
 }
 
 /// Returns the monotonic time of a Unix time, or now if it has passed.
-fn instant_of(unix_ms: u64) -> Option<Instant> {
-    let left = Duration::from_millis(unix_ms.saturating_sub(runtime::unix_time_ms()));
+fn instant_of(keyspace: &Keyspace, unix_ms: u64) -> Option<Instant> {
+    let left = Duration::from_millis(unix_ms.saturating_sub(keyspace.now_ms()));
     runtime::now().checked_add(left)
 }
 

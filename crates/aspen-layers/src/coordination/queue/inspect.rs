@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{
-    Consistency, KeyRange, Projection, ReadError, Revision, ScanRequest, Value, runtime,
-};
+use aspen_core::{Consistency, KeyRange, Projection, ReadError, Revision, ScanRequest, Value};
 use aspen_txn::RangeQuery;
 
 use super::stored::{StoredMessage, in_delivery_order};
@@ -77,7 +75,7 @@ impl Queue {
         let keyspace = &self.keyspace;
         let snapshot = keyspace.coordinator.database.snapshot_of(&keyspace.range(&[])).await?;
         let ready = RangeQuery::new(keyspace.range(&[keys::READY])).limit(limit.into());
-        let (mut messages, mut left, now_ms) = (Vec::new(), Some(ready), runtime::unix_time_ms());
+        let (mut messages, mut left, now_ms) = (Vec::new(), Some(ready), self.keyspace.now_ms());
         while let Some(query) = left {
             let page = snapshot.get_range(query).await?;
             for entry in page.entries {
@@ -106,7 +104,7 @@ impl Queue {
     /// If a read fails.
     pub async fn peek_delayed(&self, limit: u32) -> Result<Vec<WaitingMessage>, CoordinationError> {
         let read = |revision| async move {
-            let delayed = self.keyspace.due_after(runtime::unix_time_ms());
+            let delayed = self.keyspace.due_after(self.keyspace.now_ms());
             self.describe(self.messages(delayed, limit, revision).await?, revision).await
         };
         self.at_one_revision(read).await
@@ -118,7 +116,7 @@ impl Queue {
     /// # Errors
     /// If a read fails.
     pub async fn status(&self) -> Result<QueueStatus, CoordinationError> {
-        self.at_one_revision(|revision| self.status_at(revision, runtime::unix_time_ms())).await
+        self.at_one_revision(|revision| self.status_at(revision, self.keyspace.now_ms())).await
     }
 
     /// Returns the number of messages in each state, all at one revision.
@@ -137,8 +135,10 @@ impl Queue {
         F: Future<Output = Result<T, ReadError>>,
     {
         let attempt = || async {
-            // This waits for unfinished cross-shard commits anywhere in the range.
-            let first = ScanRequest { limit: 1, ..ScanRequest::new(self.keyspace.availability()) };
+            // This waits for unfinished cross-shard commits, so its revision covers the whole
+            // queue.
+            let (all, projection) = (self.keyspace.range(&[]), Projection::KeysOnly);
+            let first = ScanRequest { limit: 1, projection, ..ScanRequest::new(all) };
             let revision = self.keyspace.store().scan(first).await?.revision;
             read(revision).await.map_err(|error| match error {
                 // After a resize or on a lagging replica, start again at a new revision.
@@ -166,7 +166,7 @@ impl Queue {
 
     #[boxed]
     async fn counts_at(&self, revision: Revision) -> Result<QueueCounts, ReadError> {
-        let now_ms = runtime::unix_time_ms();
+        let now_ms = self.keyspace.now_ms();
         let (status, delayed, mut abandoned) = futures_util::try_join!(
             self.status_at(revision, now_ms),
             self.count(self.keyspace.due_after(now_ms), revision),
@@ -198,7 +198,7 @@ impl Queue {
         revision: Revision,
         limit: u32,
     ) -> Result<Vec<WaitingMessage>, ReadError> {
-        let (keyspace, now_ms) = (&self.keyspace, runtime::unix_time_ms());
+        let (keyspace, now_ms) = (&self.keyspace, self.keyspace.now_ms());
         let (mut messages, ready, batched, mut due) = futures_util::try_join!(
             self.abandoned(revision),
             self.messages(keyspace.range(&[keys::READY]), limit, revision),
@@ -216,7 +216,7 @@ impl Queue {
         messages: Vec<StoredMessage>,
         revision: Revision,
     ) -> Result<Vec<WaitingMessage>, ReadError> {
-        let (mut described, now_ms) = (Vec::new(), runtime::unix_time_ms());
+        let (mut described, now_ms) = (Vec::new(), self.keyspace.now_ms());
         for message in messages {
             described.push(WaitingMessage {
                 id: message.id(),

@@ -12,7 +12,7 @@
 //!
 //! Messages that cannot be ready yet are in the schedule; see [`super::schedule`].
 
-use aspen_core::{InvalidRequest, Key, KeyRange, Value, Versionstamp, runtime};
+use aspen_core::{InvalidRequest, Key, KeyRange, Value, Versionstamp};
 
 use super::MessageId;
 use crate::coordination::keyspace::Keyspace;
@@ -69,9 +69,9 @@ pub(super) fn number_of(value: &Value) -> u32 {
     value.as_bytes().try_into().map_or(0, u32::from_le_bytes)
 }
 
-/// Returns the value of a message that becomes ready now.
-pub(super) fn ready_now() -> Result<Value, InvalidRequest> {
-    Ok(Value::new(runtime::unix_time_ms().to_le_bytes().to_vec())?)
+/// Returns the value of a message that becomes ready at a Unix time.
+pub(super) fn ready_since(unix_ms: u64) -> Result<Value, InvalidRequest> {
+    Ok(Value::new(unix_ms.to_le_bytes().to_vec())?)
 }
 
 /// Returns the Unix time in the value of a ready message. Clients before 0.1.3 store none.

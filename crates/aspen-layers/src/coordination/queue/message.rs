@@ -159,7 +159,7 @@ impl Message {
             };
             return self.while_latest(&[Operation::Delete { key: claim }, touch]).await;
         }
-        let slot = ScheduleSlot::retry(self.id, schedule::due_ms(delay)?);
+        let slot = ScheduleSlot::retry(self.id, schedule::due_ms(self.keyspace.now_ms(), delay)?);
         let reschedule = async |tx: Transaction| {
             let attempts = self.attempts_in(&tx).await?;
             tx.delete(claim.clone())?;

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use aspen_core::{InvalidRequest, Key, KeyRange, Revision, StampPosition, Versionstamp, runtime};
+use aspen_core::{InvalidRequest, Key, KeyRange, Revision, StampPosition, Versionstamp};
 
 use super::{MessageId, keys};
 use crate::coordination::coordinator::milliseconds;
@@ -92,6 +92,6 @@ pub(super) fn delay_ms(delay: Duration) -> Result<u64, InvalidRequest> {
 }
 
 /// Returns the Unix time after a delay. The clock rounds down, so this rounds up.
-pub(super) fn due_ms(delay: Duration) -> Result<u64, InvalidRequest> {
-    Ok(runtime::unix_time_ms().saturating_add(delay_ms(delay)? + 1))
+pub(super) fn due_ms(now_ms: u64, delay: Duration) -> Result<u64, InvalidRequest> {
+    Ok(now_ms.saturating_add(delay_ms(delay)? + 1))
 }

@@ -62,7 +62,7 @@ impl Queue {
 
         let first =
             |messages: &[StoredMessage]| messages.first().map_or(revision, |first| first.revision);
-        let (next, now_ms) = (MessageId::new(first(&ready)), runtime::unix_time_ms());
+        let (next, now_ms) = (MessageId::new(first(&ready)), keyspace.now_ms());
         let before_first_due =
             due.first().map_or(u64::MAX, |first| first.due_ms().saturating_sub(1));
         *self.local().head.lock() = Some(QueueHead {

@@ -41,6 +41,8 @@ impl Queue {
         delay: Duration,
     ) -> Result<(), CoordinationError> {
         let send = async |tx: Transaction| self.enqueue_in(&tx, body.clone(), delay);
+        // A new client compares its clock with the nodes' at its first request.
+        self.keyspace.store().learn_shards().await?;
         self.keyspace.coordinator.database.run(send).await
     }
 
@@ -59,7 +61,7 @@ impl Queue {
         delay: Duration,
     ) -> Result<(), CoordinationError> {
         let keyspace = &self.keyspace;
-        let due_ms = if delay.is_zero() { 0 } else { schedule::due_ms(delay)? };
+        let due_ms = if delay.is_zero() { 0 } else { schedule::due_ms(keyspace.now_ms(), delay)? };
         let sent = tx.attachment::<Mutex<SentMessages>>();
         let mut sent = sent.lock();
         let (ready, position) = keyspace.unstamped_key(keys::READY);
@@ -74,6 +76,6 @@ impl Queue {
             (kinds.map(|kind| keyspace.slot_key(kind, slot)), keyspace.slot_stamp_position())
         };
         tx.set_versionstamped(body_key, body, position)?;
-        Ok(tx.set_versionstamped(state_key, keys::ready_now()?, position)?)
+        Ok(tx.set_versionstamped(state_key, keys::ready_since(keyspace.now_ms())?, position)?)
     }
 }

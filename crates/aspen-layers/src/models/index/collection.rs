@@ -129,6 +129,11 @@ impl<C: Codec> Collection<C> {
         Ok(self.inner.database.snapshot_of(&range_of(&self.inner.keys)).await?)
     }
 
+    /// Returns the [`Collection::snapshot`] that has this position.
+    pub(crate) fn resume_snapshot(&self, position: aspen_core::Position) -> Snapshot {
+        self.inner.database.resume_snapshot(position, range_of(&self.inner.keys))
+    }
+
     /// Reads a record.
     ///
     /// # Errors

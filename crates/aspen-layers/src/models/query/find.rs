@@ -143,7 +143,7 @@ impl<C: Codec> Collection<C> {
         cursor: Option<&Cursor>,
     ) -> Result<QueryPage<(C::Key, C::Record)>, QueryError> {
         let snapshot = match cursor {
-            Some(cursor) => self.database().snapshot_at(cursor.revision.clone()),
+            Some(cursor) => self.resume_snapshot(cursor.revision.clone()),
             None => self.snapshot().await?,
         };
         self.page_at(&snapshot, query, size, cursor).await

@@ -106,7 +106,7 @@ impl TimeSeries {
             Some(PointCursor { position, series, at_ns, .. }) => {
                 validate_time(*at_ns)?;
                 names.start = self.registry.name_key(series)?.into_bytes();
-                database.snapshot_at(Position::decode(position)?)
+                database.resume_snapshot(Position::decode(position)?, keys.whole_collection())
             }
         };
         Ok((snapshot, RangeQuery::new(names).page(LOOKED_UP_AT_ONCE as u32)))

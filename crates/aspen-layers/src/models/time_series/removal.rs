@@ -1,6 +1,6 @@
 //! Retention of points and roll-ups, and the removal of series.
 
-use aspen_core::{Key, KeyRange};
+use aspen_core::{Key, KeyRange, runtime};
 use aspen_txn::{RangeQuery, Transaction};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
@@ -62,6 +62,17 @@ impl TimeSeries {
             expired.series += deleted.iter().filter(|keys| **keys > 0).count() as u64;
             expired.keys += deleted.iter().sum::<u64>();
         }
+    }
+
+    /// Calls [`TimeSeries::expire`] with the present time. If this machine's clock and the nodes'
+    /// differ, it takes the earlier one, so that a wrong clock deletes nothing too soon.
+    ///
+    /// # Errors
+    /// As [`TimeSeries::expire`].
+    #[doc(hidden)]
+    pub async fn expire_now(&self) -> Result<Expired, TimeSeriesError> {
+        let now_ms = self.registry.database.store().cluster_time_ms().min(runtime::unix_time_ms());
+        self.expire(i64::try_from(now_ms).unwrap_or(i64::MAX).saturating_mul(1_000_000)).await
     }
 
     #[boxed]

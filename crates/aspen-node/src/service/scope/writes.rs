@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use aspen_core::access::quota;
+use aspen_core::capability::Capability;
 use aspen_core::{
     Access, ClientId, ClientRequest, Command, CommitStep, GroupId, InvalidRequest, LeaseId,
     Operation, RANGE_LOCKS_MAX, ShardId, Span, Transaction, runtime,
@@ -11,10 +12,11 @@ use aspen_sharding::Router;
 
 use super::{Scope, Verdict};
 use crate::registry::{GroupEra, Registry};
+use crate::service::client_clocks::CLOCK_AHEAD_MS_MAX;
 use crate::service::refusal::Refusal;
 
 /// How far ahead of this node's clock a transaction may begin.
-const SCOPED_AHEAD_MS_MAX: u64 = 5_000;
+const SCOPED_AHEAD_MS_MAX: u64 = CLOCK_AHEAD_MS_MAX;
 
 /// The longest lock timeout, well below the time for which other clients wait for a lock.
 const SCOPED_LOCK_MS_MAX: u64 = 5_000;
@@ -62,7 +64,10 @@ impl Scope {
             Command::GrantLease { lease, .. }
             | Command::RevokeLease { lease }
             | Command::PinRevision { lease, .. } => self.check_lease(*lease),
-            Command::Commit(step) => self.confine_step(group, router(registry, group)?, step),
+            Command::Commit(step) => {
+                let router = router(registry, group)?;
+                check_ranges(registry, step).and_then(|()| self.confine_step(group, router, step))
+            }
             Command::Compact { .. } | Command::ExpireLeases { .. } | Command::Load(_) => {
                 Err(self.excludes("commands that affect a whole shard"))
             }
@@ -100,17 +105,9 @@ impl Scope {
         let exists = |shard: &ShardId| router.is_none_or(|it| shard.get() < it.count().get());
         // With wrong shards, no leader could ever clear the lock or the record.
         let (id, is_resolvable) = match step {
-            CommitStep::Prepare { id, coordinator, lock_ms, transaction } => {
+            CommitStep::Prepare { id, coordinator, lock_ms, .. } => {
                 InvalidRequest::check_limit("SCOPED_LOCK_MS_MAX", SCOPED_LOCK_MS_MAX, *lock_ms)
                     .map_err(|error| error.to_string())?;
-                // The shard admits a ticket's first transaction whatever its size.
-                let name = "a ticket's quota of RANGE_LOCKS_MAX";
-                InvalidRequest::check_limit(
-                    name,
-                    quota(RANGE_LOCKS_MAX),
-                    transaction.range_count(),
-                )
-                .map_err(|error| error.to_string())?;
                 (id, exists(coordinator))
             }
             CommitStep::Decide { id, coordinator, participants, .. } => {
@@ -131,6 +128,21 @@ impl Scope {
             return Err("the transaction's id is reserved; generate another".to_owned());
         }
         is_resolvable.then_some(()).ok_or_else(|| "the transaction names the wrong shards".into())
+    }
+}
+
+/// Applies the quota of ranges while shards still count each one. They admit a ticket's first
+/// transaction whatever its size.
+fn check_ranges(registry: &Registry, step: &CommitStep) -> Verdict {
+    match step {
+        CommitStep::Prepare { transaction, .. }
+            if !registry.enabled.contains(Capability::RANGE_LOCKS) =>
+        {
+            let (name, ranges) = ("a ticket's quota of RANGE_LOCKS_MAX", transaction.range_count());
+            InvalidRequest::check_limit(name, quota(RANGE_LOCKS_MAX), ranges)
+                .map_err(|error| error.to_string())
+        }
+        _ => Ok(()),
     }
 }
 

@@ -1,22 +1,23 @@
 //! The steps of transactions over several shards; `docs/protocol/commit.md` explains them.
 
 use aspen_core::{
-    Access, CommitReply, CommitStep, Operation, OperationResult, ReadConflict, Rejection, Reply,
-    Resolution, Revision, ShardId, Transaction, TransactionId, TransactionPart, Validation,
-    Versionstamp, runtime, wording,
+    Access, CommitReply, CommitStep, InvalidRequest, Operation, OperationResult, RANGE_LOCKS_MAX,
+    ReadConflict, Rejection, Reply, Resolution, Revision, ShardId, Transaction, TransactionId,
+    TransactionPart, Validation, Versionstamp, runtime, wording,
 };
 
 use super::transaction::{self, DryRun, Refusal};
 use super::{conflicts, leases::LeaseEffects};
-use crate::state::transactions::CommitRecord;
+use crate::state::transactions::{CommitRecord, RangeLimit};
 use crate::state::{Prepared, StateError, Tables, TransactionState};
 
 /// Carries out a step.
 pub(super) fn apply<T: Tables + ?Sized>(
     tables: &mut T,
     step: CommitStep,
+    rule: RangeLimit,
 ) -> Result<Reply, StateError> {
-    to_reply(run(tables, step))
+    to_reply(run(tables, step, rule))
 }
 
 /// Commits a transaction that this shard has prepared and also decides.
@@ -38,11 +39,19 @@ fn to_reply(result: Result<CommitReply, Refusal>) -> Result<Reply, StateError> {
     }
 }
 
-fn run<T: Tables + ?Sized>(tables: &mut T, step: CommitStep) -> Result<CommitReply, Refusal> {
+fn run<T: Tables + ?Sized>(
+    tables: &mut T,
+    step: CommitStep,
+    rule: RangeLimit,
+) -> Result<CommitReply, Refusal> {
     step.validate_at(tables.group().clock_ms)?;
     match step {
         CommitStep::Prepare { id, coordinator, lock_ms, transaction } => {
-            prepare(tables, id, Prepared { coordinator, lock_ms, transaction })
+            if rule == RangeLimit::Ranges {
+                let ranges = transaction.range_count();
+                InvalidRequest::check_limit("RANGE_LOCKS_MAX", RANGE_LOCKS_MAX, ranges)?;
+            }
+            prepare(tables, id, Prepared { coordinator, lock_ms, transaction }, rule)
         }
         CommitStep::Decide { id, coordinator, participants, lock_ms, transaction } => {
             decide(tables, id, CommitRecord { coordinator, lock_ms, participants }, transaction)
@@ -80,6 +89,7 @@ fn prepare<T: Tables + ?Sized>(
     tables: &mut T,
     id: TransactionId,
     prepared: Prepared,
+    rule: RangeLimit,
 ) -> Result<CommitReply, Refusal> {
     let transactions = &tables.group().transactions;
     match transactions.get(&id) {
@@ -90,7 +100,7 @@ fn prepare<T: Tables + ?Sized>(
         Some(_) => return Err(wording::decided_here().into()),
         None => {}
     }
-    transactions.check_room(id, &prepared.transaction).map_err(Rejection::from)?;
+    transactions.check_room(id, &prepared.transaction, rule).map_err(Rejection::from)?;
     transactions.locks().check(prepared.transaction.accesses()).map_err(Rejection::from)?;
     let results = expected_results(tables, prepared.transaction.clone())?;
     tables.group_mut().transactions.prepare(id, prepared);
@@ -201,6 +211,7 @@ fn note_part<T: Tables + ?Sized>(
 ) {
     let group = tables.group_mut();
     let (revision, has_changes) = (group.revision, group.revision > before);
+    debug_assert!(revision == before || revision == before.next(), "a part is one revision");
     group.transactions.add_part(TransactionPart {
         revision,
         transaction,

@@ -6,12 +6,14 @@
 use aspen_core::capability::{Capabilities, Capability};
 use aspen_core::etcd::EtcdCommand;
 use aspen_core::{
-    LeaseId, Reply, Revision, SessionStamp, ShardId, TransactionId, TransactionOutcome,
+    Command, CommitStep, LeaseId, Reply, Revision, SessionStamp, ShardId, Transaction,
+    TransactionId, TransactionOutcome,
 };
 use serde::{Deserialize, Serialize};
 
 use super::delete_budget::DeleteBudget;
 use super::{commit, etcd, load};
+use crate::state::transactions::RangeLimit;
 use crate::state::{StateError, Tables};
 
 /// A replicated command that was added after version 0.1.1.
@@ -59,6 +61,9 @@ pub enum ExtendedCommand {
         /// Private leases that are new or were renewed, with their deadlines on that clock.
         deadlines: Vec<(LeaseId, u64)>,
     },
+    /// A prepare that may lock any number of ranges; see [`aspen_core::RANGE_LOCKS_MAX`].
+    #[doc(hidden)]
+    LockRanges(CommitStep),
 }
 
 /// The properties of a command. None of them has a default.
@@ -84,6 +89,13 @@ impl ExtendedCommand {
         self.spec().capability
     }
 
+    /// Returns the transaction that the command carries.
+    #[doc(hidden)]
+    pub fn transaction(&self) -> Option<&Transaction> {
+        let Self::LockRanges(step) = self else { return None };
+        step.transaction()
+    }
+
     fn spec(&self) -> CommandSpec {
         match self {
             Self::Barrier => {
@@ -103,6 +115,9 @@ impl ExtendedCommand {
             }
             Self::DecidePrepared { .. } => {
                 CommandSpec { capability: Capability::UNLOGGED_READS, runs_while_closed: false }
+            }
+            Self::LockRanges(_) => {
+                CommandSpec { capability: Capability::RANGE_LOCKS, runs_while_closed: false }
             }
             Self::Etcd(_) => {
                 CommandSpec { capability: Capability::ETCD_KEYSPACE, runs_while_closed: false }
@@ -149,6 +164,9 @@ pub(super) fn apply<T: Tables + ?Sized>(
         }
         ExtendedCommand::DecidePrepared { id, coordinator, participants } => {
             commit::decide_prepared(tables, id, coordinator, participants)
+        }
+        ExtendedCommand::LockRanges(step) => {
+            super::apply_command(tables, Command::Commit(step), RangeLimit::Transactions)
         }
         ExtendedCommand::Barrier
         | ExtendedCommand::Digest { .. }

@@ -122,6 +122,7 @@ pub(super) fn remember(group: &mut GroupState, stamp: SessionStamp, reply: &Repl
         {}
         room = room.min(limit.saturating_sub(sessions.usage(pool).results_bytes));
     }
+    let room = room.min(runtime::limit("KEPT_REPLY_BYTES_MAX", usize::MAX, 0) as u64);
     let kept = kept_form(reply, room, group.revision);
     sessions.keep(stamp.client, stamp.sequence, kept);
 }

@@ -165,6 +165,11 @@ impl StateMachine for SqliteStateMachine {
         self.core.head.read().locks.held()
     }
 
+    fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
+        let head = self.core.head.read();
+        head.locks.outcomes_between(after_ms.max(head.registers.clock_ms), id)
+    }
+
     async fn validate(
         &self,
         reads: Vec<ReadConflict>,

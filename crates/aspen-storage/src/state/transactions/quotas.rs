@@ -12,7 +12,7 @@ use aspen_core::{
     PREPARED_COUNT_MAX, RANGE_LOCKS_MAX, Transaction, TransactionId,
 };
 
-use super::TransactionState;
+use super::{RangeLimit, TransactionState};
 
 /// Indexes the records by ticket. Each method looks at the ticket whose tag is in `id`.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,7 @@ struct TicketUsage {
     prepared: BTreeSet<TransactionId>,
     prepared_bytes: usize,
     ranges: usize,
+    range_holders: usize,
     committed: BTreeSet<TransactionId>,
     aborted: BTreeSet<TransactionId>,
     finished: BTreeSet<TransactionId>,
@@ -48,7 +49,9 @@ impl Quotas {
         usage.ids(state, id.nonce == tag.floor_nonce()).insert(id);
         if let TransactionState::Prepared(prepared) = state {
             usage.prepared_bytes += prepared.transaction.len_bytes();
-            usage.ranges += prepared.transaction.range_count();
+            let ranges = prepared.transaction.range_count();
+            usage.ranges += ranges;
+            usage.range_holders += usize::from(ranges > 0);
         }
     }
 
@@ -58,7 +61,9 @@ impl Quotas {
         usage.ids(state, id.nonce == tag.floor_nonce()).remove(&id);
         if let TransactionState::Prepared(prepared) = state {
             usage.prepared_bytes -= prepared.transaction.len_bytes();
-            usage.ranges -= prepared.transaction.range_count();
+            let ranges = prepared.transaction.range_count();
+            usage.ranges -= ranges;
+            usage.range_holders -= usize::from(ranges > 0);
         }
         if *usage == TicketUsage::default() {
             self.0.remove(&tag);
@@ -74,11 +79,12 @@ impl Quotas {
         &self,
         id: TransactionId,
         more: &Transaction,
+        rule: RangeLimit,
     ) -> Option<TransactionId> {
         let usage = self.usage(id)?;
         let is_full = usage.prepared.len() >= quota(PREPARED_COUNT_MAX)
             || usage.prepared_bytes + more.len_bytes() > quota(PREPARED_BYTES_MAX)
-            || usage.ranges + more.range_count() > quota(RANGE_LOCKS_MAX);
+            || rule.is_exceeded(quota(RANGE_LOCKS_MAX), usage.range_holders, usage.ranges, more);
         usage.prepared.first().copied().filter(|_| is_full)
     }
 
@@ -126,20 +132,28 @@ mod tests {
         let large =
             Operation::put(Key::try_from("k").unwrap(), Value::new(vec![0; 1_000_000]).unwrap());
         let range = Operation::DeleteRange { range: KeyRange::prefix("k") };
-        for (success, fit) in [(vec![], 2_500), (vec![large], 16), (vec![range], 250)] {
+        for (success, rule, fit) in [
+            (vec![], RangeLimit::Ranges, 2_500),
+            (vec![large], RangeLimit::Ranges, 16),
+            (vec![range.clone(); 2], RangeLimit::Ranges, 125),
+            (vec![range; 2], RangeLimit::Transactions, 250),
+        ] {
             let (mut table, more) =
                 (TransactionTable::default(), Transaction { success, ..Transaction::default() });
             for id in (1..=fit).map(|it| id(1, it)).chain([id(2, 0)]) {
-                table.check_room(id, &more).unwrap();
+                table.check_room(id, &more, rule).unwrap();
                 let transaction = more.clone();
                 table.prepare(
                     id,
                     Prepared { coordinator: ShardId::new(1), lock_ms: 1, transaction },
                 );
             }
-            assert_eq!(reloaded(&table).check_room(id(1, 0), &more).unwrap_err().holder, id(1, 1));
+            assert_eq!(
+                reloaded(&table).check_room(id(1, 0), &more, rule).unwrap_err().holder,
+                id(1, 1)
+            );
             table.remove(id(1, 1));
-            table.check_room(id(1, 0), &more).unwrap();
+            table.check_room(id(1, 0), &more, rule).unwrap();
         }
         let mut table = TransactionTable::default();
         (1..=2_500).for_each(|it| table.commit(id(1, it), record()));

@@ -9,7 +9,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use aspen_core::access::TicketTag;
 use aspen_core::{
     PARTS_LISTED_MAX, PartState, PartsReply, Revision, ShardId, ShardRevisions, TransactionId,
     WatchEvent, WatchEvents, WatchFilter, runtime,
@@ -53,6 +52,18 @@ struct QueuedChanges {
     transaction: Option<TransactionId>,
 }
 
+impl ShardQueue {
+    fn first_unlisted(&self) -> Option<&QueuedChanges> {
+        self.changes.get(self.changes.partition_point(|changes| changes.revision <= self.listed))
+    }
+}
+
+impl QueuedChanges {
+    fn preceding(&self) -> Revision {
+        Revision::new(self.revision.get().saturating_sub(1))
+    }
+}
+
 /// What is delivered at once.
 pub(super) struct Delivery {
     /// The revision; [`Revision::OF_SEVERAL_SHARDS`] when there are several.
@@ -77,7 +88,8 @@ impl MergedChanges {
     /// Adds what a revision has changed.
     pub(super) fn push(&mut self, shard: ShardId, revision: Revision, events: WatchEvents) {
         let Some(queue) = self.shards.get_mut(&shard) else { return };
-        queue.received = queue.received.max(revision);
+        debug_assert!(revision > queue.received, "a shard's changes arrive in order");
+        queue.received = revision;
         queue.bytes += bytes_of(&events);
         queue.changes.push_back(QueuedChanges { revision, events, transaction: None });
     }
@@ -95,7 +107,8 @@ impl MergedChanges {
     }
 
     pub(super) fn is_full(&self, shard: ShardId) -> bool {
-        self.shards.get(&shard).is_none_or(|queue| queue.bytes >= QUEUE_BYTES_MAX)
+        let bytes_max = runtime::limit("QUEUE_BYTES_MAX", QUEUE_BYTES_MAX, 1);
+        self.shards.get(&shard).is_none_or(|queue| queue.bytes >= bytes_max)
     }
 
     /// Whether everything that was received is delivered.
@@ -103,11 +116,13 @@ impl MergedChanges {
         self.shards.values().all(|queue| queue.changes.is_empty())
     }
 
-    /// How far each shard was delivered.
+    /// Returns how far each shard was delivered. That includes the revisions without changes before
+    /// the next queued one: after a quiet time, the last delivered change may be compacted.
     pub(super) fn position(&self) -> ShardRevisions {
-        let reached = |queue: &ShardQueue| match queue.changes.is_empty() {
-            true => queue.received,
-            false => queue.delivered,
+        let reached = |queue: &ShardQueue| match queue.changes.front() {
+            Some(_) if runtime::planted("position-of-last-change") => queue.delivered,
+            Some(next) => next.preceding(),
+            None => queue.received,
         };
         self.shards.iter().map(|(shard, queue)| (*shard, reached(queue))).collect()
     }
@@ -116,9 +131,7 @@ impl MergedChanges {
     /// list of an idle shard may begin later than the last changes that were taken.
     pub(super) fn unlisted(&self) -> Vec<(ShardId, Revision, Revision)> {
         let unlisted = self.shards.iter().filter_map(|(shard, queue)| {
-            let first = queue.changes.iter().find(|changes| changes.revision > queue.listed)?;
-            let before = Revision::new(first.revision.get() - 1);
-            Some((*shard, before, queue.changes.back()?.revision))
+            Some((*shard, queue.first_unlisted()?.preceding(), queue.changes.back()?.revision))
         });
         unlisted.collect()
     }
@@ -143,10 +156,11 @@ impl MergedChanges {
         }
     }
 
-    /// Up to where everything of a shard was received, if it is watched. Its list of parts must
-    /// reach back to there, or a part that is still to come may be missing in it.
+    /// Returns the revision up to which a watched shard's parts in the range are known. Its list of
+    /// parts must reach back to there, or an undelivered part may be missing from it.
     pub(super) fn reached(&self, shard: ShardId) -> Option<Revision> {
-        self.shards.get(&shard).map(|queue| queue.received)
+        let queue = self.shards.get(&shard)?;
+        Some(queue.first_unlisted().map_or(queue.received, QueuedChanges::preceding))
     }
 
     /// The transactions to ask each shard about.
@@ -157,20 +171,16 @@ impl MergedChanges {
                 questions.entry(shard).or_default().push(*id);
             }
         }
-        questions.values_mut().for_each(|ids| ids.truncate(PARTS_LISTED_MAX));
+        let ids_max = runtime::limit("PARTS_LISTED_MAX", PARTS_LISTED_MAX, 2);
+        questions.values_mut().for_each(|ids| ids.truncate(ids_max));
         questions
     }
 
-    /// Takes a shard's answer about a transaction; returns whether it was the expected one.
-    pub(super) fn answer(&mut self, shard: ShardId, id: TransactionId, state: &PartState) -> bool {
-        let Some(spread) = self.transactions.get_mut(&id) else { return true };
-        let is_known = spread.answer(shard, state, &self.start);
-        if is_known || TicketTag::of(&id.nonce).is_none() {
-            return is_known;
+    /// Takes a shard's answer about a transaction.
+    pub(super) fn answer(&mut self, shard: ShardId, id: TransactionId, state: &PartState) {
+        if let Some(spread) = self.transactions.get_mut(&id) {
+            spread.answer(shard, state, &self.start);
         }
-        // Without a list of participants, any shard may have a part.
-        let participants = self.start.keys().copied().collect();
-        spread.answer(shard, &PartState::Applied { revision: None, participants }, &self.start)
     }
 
     /// Returns whether a shard has yet to answer, or to apply a transaction.
@@ -292,6 +302,8 @@ impl MergedChanges {
                 queue.changes.drain(..count).inspect(|it| queue.bytes -= bytes_of(&it.events)),
             );
             queue.delivered = queue.delivered.max(*at);
+            debug_assert!(queue.delivered <= queue.received);
+            debug_assert!(queue.bytes == 0 || !queue.changes.is_empty());
         }
         taken
     }

@@ -30,8 +30,8 @@ impl Spread {
         self.found(shard, Some(part.revision));
     }
 
-    /// Takes the answer of a shard; returns whether it knows the transaction as it must.
-    pub(super) fn answer(&mut self, shard: ShardId, state: &PartState, watched: &Cut) -> bool {
+    /// Takes the answer of a shard.
+    pub(super) fn answer(&mut self, shard: ShardId, state: &PartState, watched: &Cut) {
         match state {
             PartState::Applied { revision, participants } => {
                 if shard == self.deciding_shard {
@@ -40,10 +40,15 @@ impl Spread {
                 self.found(shard, revision.filter(|_| watched.contains_key(&shard)));
             }
             PartState::Prepared => drop(self.prepared.insert(shard)),
-            PartState::Unlisted if shard == self.deciding_shard => return false,
-            PartState::Unlisted => self.found(shard, None),
+            PartState::Unlisted => {
+                // The deciding shard applied its part first, and so drops it first. Without its
+                // list of participants, any shard may have a part.
+                if shard == self.deciding_shard {
+                    self.list(&Vec::from_iter(watched.keys().copied()), watched);
+                }
+                self.found(shard, None);
+            }
         }
-        true
     }
 
     fn list(&mut self, participants: &[ShardId], watched: &Cut) {

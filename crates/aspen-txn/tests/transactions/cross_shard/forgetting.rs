@@ -50,3 +50,16 @@ fn too_many_records_do_not_wait() {
         assert_eq!(held(&cluster), 0);
     });
 }
+
+#[test]
+fn a_process_that_finishes_its_commits_leaves_no_records() {
+    in_virtual_time(async {
+        let cluster = Cluster::new(2);
+        let client = cluster.healthy();
+        for _ in 0..10 {
+            write_two(&cluster, &client).await;
+        }
+        client.store.finish_commits().await;
+        assert_eq!(held(&cluster), 0);
+    });
+}

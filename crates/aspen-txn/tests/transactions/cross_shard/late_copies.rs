@@ -20,6 +20,8 @@ struct SlowShard {
     other: MemoryStore,
     keep_alive_takes: Duration,
     is_down: bool,
+    /// Grants take effect, but report that their session has ended.
+    loses_sessions: bool,
 }
 
 impl SlowShard {
@@ -103,11 +105,26 @@ async fn a_key_is_not_attached_to_a_lease_that_ended_while_it_was_copied() {
     assert!(stores.iter().all(|store| store.granted_leases().is_empty()));
 }
 
+#[tokio::test]
+async fn a_write_succeeds_although_the_grant_of_a_copy_loses_its_session() {
+    let shard = |loses_sessions| Arc::new(SlowShard { loses_sessions, ..Default::default() });
+    let whole = CrossShardStore::new([false, true].map(shard).to_vec()).unwrap();
+    let keys = super::support::Cluster::new(2).key_in_each();
+    let lease = Some(whole.grant_for(&keys[0], 60_000).await.unwrap().lease);
+    let put = Operation::Put { key: keys[1].clone(), value: Value::default(), lease };
+    whole.write(WriteCommand::Batch { operations: vec![put] }).await.unwrap();
+    assert_eq!(whole.get(keys[1].clone()).await.unwrap().unwrap().lease, lease);
+}
+
 #[async_trait]
 impl Leases for SlowShard {
     async fn grant(&self, lease: Option<LeaseId>, ttl_ms: u64) -> Result<LeaseGrant, WriteError> {
         self.other.revoke_lease(lease.unwrap());
-        self.store.grant(lease, ttl_ms).await
+        let granted = self.store.grant(lease, ttl_ms).await?;
+        if self.loses_sessions {
+            return Err(WriteError::maybe_applied(Rejection::SessionExpired));
+        }
+        Ok(granted)
     }
 
     async fn keep_alive(&self, leases: Vec<LeaseId>) -> Result<Vec<Option<u64>>, ReadError> {

@@ -121,10 +121,11 @@ fn a_snapshot_of_a_partition_asks_and_reads_one_shard() {
         let client = cluster.healthy();
         let keys = cluster.keys("k", 2);
         let inside = |key: &Key| KeyRange::prefix([key.as_bytes(), b"\0"].concat());
-        client.store.set(keys[0].clone(), value("v")).await.unwrap();
+        let first = Key::new(inside(&keys[0]).start).unwrap();
+        client.store.set(first.clone(), value("v")).await.unwrap();
         let snapshot = client.database.snapshot_of(&inside(&keys[0])).await.unwrap();
         assert_eq!(snapshot.revision(), Revision::new(1));
-        assert!(snapshot.get(&keys[0]).await.unwrap().is_some());
+        assert!(snapshot.get(&first).await.unwrap().is_some());
         let error = snapshot.get(&keys[1]).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
         let all = client.database.snapshot().await.unwrap();
@@ -164,5 +165,22 @@ fn an_error_caused_by_inconsistent_reads_does_not_end_the_run() {
         });
         assert_eq!(refused.await.unwrap_err().to_string(), "no");
         cluster.resolve_all().await;
+    });
+}
+
+#[test]
+fn a_snapshot_of_a_range_refuses_other_keys_even_in_its_shard() {
+    in_virtual_time(async {
+        let client = Cluster::new(4).healthy();
+        let snapshot = client.database.snapshot_of(&KeyRange::prefix("p\0a")).await.unwrap();
+        assert_eq!(snapshot.get(&key("p\0a1")).await, Ok(None));
+        let wider = KeyRange::prefix("p\0");
+        for error in [
+            snapshot.get(&key("p\0b")).await.unwrap_err(),
+            snapshot.get_range(wider.clone()).await.unwrap_err(),
+            snapshot.count(wider).await.unwrap_err(),
+        ] {
+            assert!(matches!(error, TransactionError::Invalid(_)), "{error}");
+        }
     });
 }

@@ -84,3 +84,19 @@ fn a_participant_does_not_decide() {
         assert_eq!(reply, Reply::Rejected(aspen_core::wording::decided_here()));
     }
 }
+
+#[test]
+fn only_the_extended_prepare_locks_any_number_of_ranges() {
+    let scan = |number| Operation::Scan { range: KeyRange::prefix(format!("{number}/")), limit: 0 };
+    let success = (0..=aspen_core::RANGE_LOCKS_MAX).map(scan).collect();
+    let transaction = Transaction { success, ..Transaction::default() };
+    let step = CommitStep::Prepare { id: ID, coordinator: HERE, lock_ms: 1, transaction };
+    let mut tables = MemoryTables::new();
+    let reply = propose(&mut tables, 0, None, Command::Commit(step.clone()));
+    assert!(matches!(reply, Reply::Rejected(Rejection::Invalid(_))), "{reply:?}");
+    let encoded = [vec![9], codec::encode(&step).unwrap().to_vec()].concat();
+    let command = ExtendedCommand::LockRanges(step);
+    assert_eq!(codec::encode(&command).unwrap(), encoded);
+    let reply = extended::apply(&mut tables, command).unwrap();
+    assert!(matches!(reply, Reply::Commit(CommitReply::Prepared { .. })), "{reply:?}");
+}

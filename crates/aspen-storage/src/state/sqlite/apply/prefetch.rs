@@ -4,7 +4,7 @@
 //! would limit a store that is larger than memory to one write per disk read.
 
 use aspen_core::etcd::{EtcdCommand, Keys, Step};
-use aspen_core::{Command, Key, Operation};
+use aspen_core::{Key, Operation, Transaction};
 
 use crate::state::apply::{ExtendedCommand, LogBatch};
 use crate::state::sqlite::core::StateCore;
@@ -53,16 +53,17 @@ fn written_keys(entries: &[Entry]) -> Vec<Key> {
             break;
         }
         let Ok(LogBatch { batch, extended }) = LogBatch::decode(bytes) else { break };
-        let native = batch.proposals.iter().flat_map(|proposal| native_keys(&proposal.command));
+        let ordinary = batch.proposals.iter().filter_map(|proposal| proposal.command.transaction());
+        let locking = extended.0.iter().filter_map(|proposal| proposal.command.transaction());
+        let native = ordinary.chain(locking).flat_map(native_keys);
         let etcd = extended.0.iter().flat_map(|proposal| etcd_keys(&proposal.command));
         keys.extend(native.chain(etcd).take(PREFETCH_KEYS_MAX - keys.len()).cloned());
     }
     keys
 }
 
-fn native_keys(command: &Command) -> impl Iterator<Item = &Key> {
-    let operations = command.transaction().into_iter().flat_map(|transaction| &transaction.success);
-    operations.filter_map(|operation| match operation {
+fn native_keys(transaction: &Transaction) -> impl Iterator<Item = &Key> {
+    transaction.success.iter().filter_map(|operation| match operation {
         Operation::Put { key, .. }
         | Operation::PutTtl { key, .. }
         | Operation::Delete { key }

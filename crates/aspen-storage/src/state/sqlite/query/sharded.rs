@@ -55,11 +55,21 @@ pub trait QueriedShards: Send + Sync + 'static {
     /// Every shard that may own a key of a range, in ascending order.
     fn owners(&self, range: &KeyRange) -> Vec<ShardId>;
 
-    /// The newest revision of each owner of a range. Together they are one consistent state.
+    /// The newest revision of each owner of a range. Together they are one consistent state of
+    /// that range, and of all keys if there is only one shard.
     ///
     /// # Errors
     /// As every read.
     async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError>;
+
+    /// Like [`QueriedShards::snapshot`], for all keys of one shard. It need not ask any other.
+    #[doc(hidden)]
+    async fn snapshot_of_shard(
+        &self,
+        _: ShardId,
+    ) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
+        self.snapshot(&KeyRange::all()).await
+    }
 
     /// Reads a page of one shard.
     ///
@@ -164,7 +174,7 @@ fn run<T>(
     let mut pushdown = Pushdown::of(&request.query);
     let mut has_shard_column = ShardName::in_query(&request.query) != ShardName::AliasOrColumn;
     let mut overtaken = 0;
-    // The scope widens at most once, and an optimization that is turned off stays off.
+    // The scope widens at most twice, and an optimization that is turned off stays off.
     loop {
         let consistency = request.consistency;
         let session = QuerySession::new(shards.clone(), consistency, stop.clone(), pushdown, scope);
@@ -174,7 +184,7 @@ fn run<T>(
                 has_shard_column = true;
             }
             None => return result,
-            Some(Failure::BeyondScope) => scope = Scope::AllKeys,
+            Some(Failure::BeyondScope(wider)) => scope = wider,
             Some(Failure::Replan(fewer)) => pushdown = fewer,
             Some(Failure::Error(SqlError::Read(ReadError::Compacted { .. })))
                 if overtaken + 1 < RUNS_MAX =>

@@ -108,3 +108,22 @@ fn questions_stay_within_the_limit_of_a_request() {
     (1..=PARTS_LISTED_MAX as u64 + 1).for_each(|at| shards.change(0, at, Some(at)));
     assert_eq!(shards.0.questions()[&ShardId::new(1)].len(), PARTS_LISTED_MAX);
 }
+
+#[test]
+fn a_position_does_not_fall_back_to_the_last_change() {
+    let (mut shards, quiet) = (Shards::new(), ShardId::new(1));
+    shards.0.received(quiet, Revision::new(185));
+    shards.change(0, 1, None);
+    shards.change(1, 190, None);
+    assert_eq!(shards.next(), ["0/1"]);
+    assert_eq!(shards.0.position().get(quiet), Some(Revision::new(189)));
+}
+
+#[test]
+fn a_transaction_is_delivered_after_its_deciding_shard_has_stopped_listing_it() {
+    let mut shards = Shards::new();
+    shards.change(1, 1, Some(7));
+    assert_eq!(shards.next(), [""; 0]);
+    shards.0.answer(ShardId::new(0), id(7), &PartState::Unlisted);
+    assert_eq!(shards.next(), ["1/1"]);
+}

@@ -1,11 +1,13 @@
 //! State that the tables of one query share: the shards, their revisions, and the first failure.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use aspen_core::{Consistency, KeyRange, ReadError, Revision, ShardId, SqlError, runtime};
+use aspen_core::{
+    Consistency, ConsistentCut, InvalidRequest, KeyRange, ReadError, Revision, ShardId, SqlError,
+    runtime,
+};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -24,6 +26,8 @@ const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(12);
 pub(super) enum Scope {
     /// Those that it asks for first. Most queries need no others, and then no other shard is asked.
     FirstRange,
+    /// Those of one shard.
+    Shard(ShardId),
     /// All.
     AllKeys,
 }
@@ -31,8 +35,8 @@ pub(super) enum Scope {
 /// The reason why a run of the query has ended early.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// It needs keys beyond its [`Scope`]: it has to begin again.
-    BeyondScope,
+    /// It needs keys beyond its snapshot, and has to begin again with this wider scope.
+    BeyondScope(Scope),
     /// It has to begin again with these fewer optimizations.
     Replan(Pushdown),
     /// An error of the query.
@@ -53,32 +57,8 @@ pub(super) struct QuerySession {
     pub(super) pushdown: Pushdown,
     pub(super) cache: Mutex<RowCache>,
     scope: Scope,
-    snapshot: OnceLock<Snapshot>,
+    snapshot: OnceLock<ConsistentCut>,
     failure: Mutex<Option<Failure>>,
-}
-
-/// The state that the query sees.
-struct Snapshot {
-    range: KeyRange,
-    revisions: BTreeMap<ShardId, Revision>,
-}
-
-impl Snapshot {
-    /// The revisions at which a range is read; `None` when these shards, taken together, need not
-    /// be consistent in it.
-    fn of(&self, range: &KeyRange, owners: &[ShardId]) -> Option<Vec<(ShardId, Revision)>> {
-        let ends_within = match (&self.range.end, &range.end) {
-            (None, _) => true,
-            (Some(_), None) => false,
-            (Some(outer), Some(inner)) => inner <= outer,
-        };
-        let is_within = self.range.start <= range.start && ends_within;
-        // One revision of one shard is a consistent state of all its keys.
-        if !is_within && self.revisions.len() > 1 {
-            return None;
-        }
-        owners.iter().map(|shard| Some((*shard, *self.revisions.get(shard)?))).collect()
-    }
 }
 
 impl QuerySession {
@@ -95,30 +75,43 @@ impl QuerySession {
 
     /// The owners of a range, and the revision at which each is read.
     pub(super) fn revisions(&self, range: &KeyRange) -> Result<Vec<(ShardId, Revision)>, Failure> {
-        let snapshot = match self.snapshot.get() {
-            Some(snapshot) => snapshot,
+        let cut = match self.snapshot.get() {
+            Some(cut) => cut,
             None => {
-                let taken = self.take_snapshot(match self.scope {
-                    Scope::FirstRange => range.clone(),
-                    Scope::AllKeys => KeyRange::all(),
-                })?;
+                let taken = self.take_snapshot(range)?;
                 self.snapshot.get_or_init(|| taken)
             }
         };
-        snapshot.of(range, &self.shards.owners(range)).ok_or(Failure::BeyondScope)
+        let owners = self.shards.owners(range);
+        let revisions = owners.iter().map(|shard| Ok((*shard, cut.revision(*shard, range)?)));
+        revisions.collect::<Result<_, InvalidRequest>>().map_err(|outside| {
+            match (self.scope, &owners[..]) {
+                (Scope::FirstRange, [only]) if cut.unchecked_revisions().keys().eq([only]) => {
+                    Failure::BeyondScope(Scope::Shard(*only))
+                }
+                (Scope::FirstRange | Scope::Shard(_), _) => Failure::BeyondScope(Scope::AllKeys),
+                (Scope::AllKeys, _) => SqlError::from(ReadError::Bug(outside.to_string())).into(),
+            }
+        })
     }
 
-    fn take_snapshot(&self, range: KeyRange) -> Result<Snapshot, Failure> {
-        let (shards, consistency) = (self.shards.clone(), self.consistency);
-        let (of, limit) = (range.clone(), self.stop.remaining());
+    fn take_snapshot(&self, first: &KeyRange) -> Result<ConsistentCut, Failure> {
+        let (shards, scope, limit) = (self.shards.clone(), self.scope, self.stop.remaining());
+        let range = if scope == Scope::FirstRange { first.clone() } else { KeyRange::all() };
+        let is_stale = self.consistency == Consistency::Stale;
         let taking = async move {
-            match consistency {
-                Consistency::Stale => shard_sql::held_revisions(&*shards, &of, limit).await,
-                _ => Ok(shards.snapshot(&of).await?),
+            let revisions = match scope {
+                _ if is_stale => shard_sql::held_revisions(&*shards, &range, limit).await?,
+                Scope::Shard(shard) => shards.snapshot_of_shard(shard).await?,
+                Scope::FirstRange | Scope::AllKeys => shards.snapshot(&range).await?,
+            };
+            // A stale query needs no state, and a source of one shard always gives a whole one.
+            if is_stale || shards.owners(&KeyRange::all()).len() == 1 {
+                return Ok(ConsistentCut::assume_all_keys(revisions));
             }
+            Ok(ConsistentCut::assume(range.into(), revisions))
         };
-        let revisions = self.stop.uncounted(SNAPSHOT_TIME_MAX, || self.wait(taking))?;
-        Ok(Snapshot { range, revisions })
+        self.stop.uncounted(SNAPSHOT_TIME_MAX, || self.wait(taking))
     }
 
     /// Blocks this thread until a task has done the work, or the query must end.
