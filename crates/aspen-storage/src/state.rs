@@ -22,6 +22,7 @@ mod tables;
 mod transactions;
 mod write_delays;
 
+pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use changes::{Change, Changes, ChangesRequest};
 pub use error::StateError;
 pub use group_state::GroupState;
@@ -43,8 +44,7 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, NamedTable,
-    QueriedShards, READERS_MAX, ReadSnapshot, STATE_FORMAT, ShardedSql, SqliteStateMachine,
+    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, READERS_MAX, STATE_FORMAT, SqliteStateMachine,
     StateDigest, StateOptions, StateRebuild, StoredPosition, check_dir, check_state, is_disputed,
     stored_position, stored_revision,
 };

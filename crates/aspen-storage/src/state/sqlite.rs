@@ -48,6 +48,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use aspen_core::{GroupId, Key, KeyValue, ReadReply, Revision, runtime};
+use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
 pub use body::integrity::{check_dir, check_state, is_disputed};
@@ -57,14 +58,13 @@ pub use digest::{DigestScan, StateDigest};
 pub use head::limits::MemoryLimits;
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
 pub(crate) use query::Versions;
-pub use query::{MemorySql, NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
+pub use query::MemorySql;
 pub use rebuild::StateRebuild;
 
 use self::apply::applier::{Applier, ApplyJob};
 use self::core::StateCore;
 use self::flush::flusher::FlushJob;
 use self::head::answers::HeadAnswers;
-use self::query::QueryPermits;
 use self::read::pool::ReadPool;
 use super::StateError;
 

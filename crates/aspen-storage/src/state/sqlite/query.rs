@@ -5,119 +5,31 @@
 //! holds is flushed first; a stale query takes the body as it is, and so costs no sync and works
 //! while the disk is full.
 //!
-//! An authorizer refuses everything but `SELECT` over the views (`allowed`), and a progress handler
-//! ends what takes too long or whose caller is gone (`stop`).
-//!
-//! A query over several shards has tables of its own (`sharded`), and all the rest in common. One
-//! over a `MemoryStore` has the same tables, which are filled for it (`memory`).
+//! `aspen-sql` restricts and runs the query. One over a `MemoryStore` has the same tables, which
+//! are filled for it (`memory`).
 
-mod allowed;
-mod errors;
-mod math;
 mod memory;
-mod percentile;
 mod run;
-mod sharded;
-mod stop;
 mod views;
 
-use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
-
-use aspen_core::{Consistency, ReadError, Revision, SqlError, SqlReply, SqlRequest, runtime};
-use futures_util::future::{Either, select};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use aspen_core::{
+    Consistency, ReadError, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, runtime,
+};
+use aspen_sql::local::{ShardState, StopSignal, closed};
+use async_trait::async_trait;
+use tokio::sync::OwnedSemaphorePermit;
 
 pub use self::memory::MemorySql;
 pub(crate) use self::memory::Versions;
-pub use self::sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 
-use self::stop::StopSignal;
 use super::checksums::page::PAGE_BYTES;
 use super::flush::checkpoint::CHECKPOINT_PAGES;
-use super::{FlushJob, SqliteStateMachine, stopped};
-use crate::state::StateError;
-
-/// How many queries of a group, or over all shards, run at once, each on a thread of its own. More
-/// serve more people; fewer leave the cores and the disk to everyone else.
-const SQL_RUNNING_MAX: usize = 2;
-
-/// How many more may wait for others to end. Those beyond are refused.
-const SQL_WAITING_MAX: usize = 32;
-
-/// How long past its time limit a query that is inside one long function is still awaited. Then the
-/// caller gets a timeout; the thread stays occupied until the function returns.
-const SQL_GRACE: Duration = Duration::from_millis(500);
+use super::{FlushJob, SqliteStateMachine};
+use crate::state::{StateError, StateMachine};
 
 /// Queries that overlap would keep the write-ahead log from ever restarting. From this length on,
 /// a new one waits for the running ones and for a checkpoint.
 const OVERDUE_WAL_BYTES: u64 = (2 * CHECKPOINT_PAGES * PAGE_BYTES) as u64;
-
-/// The limits on running and waiting queries.
-#[derive(Debug)]
-pub(super) struct QueryPermits {
-    running: Arc<Semaphore>,
-    waiting: Semaphore,
-}
-
-impl Default for QueryPermits {
-    fn default() -> Self {
-        let running = Arc::new(Semaphore::new(SQL_RUNNING_MAX));
-        Self { running, waiting: Semaphore::new(SQL_RUNNING_MAX + SQL_WAITING_MAX) }
-    }
-}
-
-impl QueryPermits {
-    /// Runs a query in its turn and within its time limit. Its thread keeps the permit for as long
-    /// as it is busy.
-    async fn run<T, F: Future<Output = Result<T, SqlError>>>(
-        &self,
-        limit_ms: u64,
-        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
-    ) -> Result<T, SqlError> {
-        // However this future ends, the query does not outlive it for long.
-        let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));
-        self.run_until(stop, query).await
-    }
-
-    /// Like [`QueryPermits::run`], with a signal that may outlive the call.
-    async fn run_until<T, F: Future<Output = Result<T, SqlError>>>(
-        &self,
-        stop: StopSignal,
-        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
-    ) -> Result<T, SqlError> {
-        let _waiting = self.waiting.try_acquire().map_err(|_| {
-            let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
-            ReadError::Overloaded(format!("{limit} SQL queries are already running or waiting"))
-        })?;
-        let late = stop.clone();
-        let answer = async {
-            let permit = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
-            query(permit, stop).await
-        };
-        match select(pin!(answer), pin!(late.passed_for(SQL_GRACE))).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right(_) => Err(late.error()),
-        }
-    }
-
-    /// Runs a query on a thread of its own.
-    async fn run_blocking<T: Send + 'static>(
-        &self,
-        limit_ms: u64,
-        query: impl FnOnce(&StopSignal) -> Result<T, SqlError> + Send + 'static,
-    ) -> Result<T, SqlError> {
-        let run = |permit: OwnedSemaphorePermit, stop: StopSignal| async move {
-            let work = move || {
-                let _permit = permit;
-                query(&stop)
-            };
-            runtime::spawn_blocking(work).await.map_err(|_| closed())?
-        };
-        self.run(limit_ms, run).await
-    }
-}
 
 impl SqliteStateMachine {
     /// Runs a query within its time limit.
@@ -172,6 +84,17 @@ impl SqliteStateMachine {
     }
 }
 
-fn closed() -> SqlError {
-    ReadError::from(stopped()).into()
+#[async_trait]
+impl ShardState for dyn StateMachine {
+    fn newest(&self) -> Revision {
+        self.revision()
+    }
+
+    async fn page(&self, request: ScanRequest, at: Option<Revision>) -> Result<ScanPage, ReadError> {
+        Ok(self.scan(request, at).await?)
+    }
+
+    async fn query_views(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.sql(request).await
+    }
 }

@@ -1,35 +1,19 @@
 //! Conversions between Aspen's types and errors and SQLite's.
 
-use aspen_core::{LeaseId, Revision, runtime};
-use rusqlite::{ErrorCode, Row, ffi};
+use aspen_core::{LeaseId, Revision};
+use aspen_sql::local::SqliteFailure;
+use rusqlite::Row;
 
 use crate::state::StateError;
 
 /// Converts an error of SQLite.
 pub(crate) fn from_sql(error: rusqlite::Error) -> StateError {
-    let detail = format!("sqlite: {error}");
-    if is_failed_sync(&error) && !runtime::planted("retry-failed-sync") {
-        return StateError::Stopped(format!("a sync has failed: {detail}"));
+    match error.into() {
+        SqliteFailure::FailedSync(detail) => StateError::Stopped(detail),
+        SqliteFailure::Corrupt(detail) => StateError::Corrupt(detail),
+        SqliteFailure::DiskFull(detail) => StateError::DiskFull(detail),
+        SqliteFailure::Io(detail) => StateError::Io(detail),
     }
-    if extended_code(&error) == Some(ffi::SQLITE_IOERR_DATA) {
-        return StateError::Corrupt("a page does not match its checksum".to_owned());
-    }
-    match error.sqlite_error_code() {
-        Some(ErrorCode::DiskFull) => StateError::DiskFull(detail),
-        Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => StateError::Corrupt(detail),
-        Some(_) => StateError::Io(detail),
-        // Not from SQLite: a column is not what the schema says.
-        None => StateError::Corrupt(detail),
-    }
-}
-
-/// After a failed sync it is unknown what is on the disk, so a retry that succeeds proves nothing.
-fn is_failed_sync(error: &rusqlite::Error) -> bool {
-    matches!(extended_code(error), Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
-}
-
-fn extended_code(error: &rusqlite::Error) -> Option<std::ffi::c_int> {
-    error.sqlite_error().map(|error| error.extended_code.get())
 }
 
 /// The bytes in a column of a row.
@@ -60,6 +44,8 @@ pub(crate) fn lease_out(stored: Option<i64>) -> Option<LeaseId> {
 
 #[cfg(test)]
 mod tests {
+    use rusqlite::ffi;
+
     use super::*;
 
     #[test]

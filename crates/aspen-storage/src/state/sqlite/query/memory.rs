@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use aspen_core::{
     GroupId, Key, KeyRange, MemoryStore, ReadError, Revision, ShardId, SqlEngine, SqlError,
     SqlReply, SqlRequest, WatchChange, WatchEvent,
 };
+use aspen_sql::ShardedSql;
+use aspen_sql::local::{QueryPermits, StopSignal, answer, store_error};
 use async_trait::async_trait;
 use rusqlite::Connection;
 
-use super::errors::store_error;
-use super::run::{answer, configure};
-use super::stop::StopSignal;
-use super::views::{self, Views};
-use super::{QueryPermits, ShardedSql};
+use super::views;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema;
@@ -50,8 +49,8 @@ impl SqlEngine for MemorySql {
         let copied = store.clone();
         let result = self.answer_over(request.clone(), move || Versions::of_store(&copied)).await;
         // This copy of the store has no engine, and the history is read by SQL.
-        let store = store.with_sql(Self::default());
-        self.with_shard_column.retry_in_memory(result, store, request).await
+        let (shard, store) = (ShardId::new(0), Arc::new(store.with_sql(Self::default())));
+        self.with_shard_column.retry_with_shard_column(result, shard, &store, request).await
     }
 }
 
@@ -70,7 +69,7 @@ impl MemorySql {
             let versions = copy()?;
             let revision = versions.revision;
             let connection = body_of(versions).map_err(ReadError::from)?;
-            let views = restrict(&connection).map_err(store_error)?;
+            let views = views::create(&connection).map_err(store_error)?;
             answer(connection, views, &request, revision, stop)
         };
         self.permits.run_blocking(limit_ms, run).await
@@ -127,12 +126,4 @@ fn version_after(event: &WatchEvent) -> Version {
         WatchChange::Put(entry) => Version::of(entry),
         WatchChange::Delete { revision, .. } => Version { mod_revision: *revision, live: None },
     }
-}
-
-/// Adds the views, and refuses writes.
-fn restrict(connection: &Connection) -> rusqlite::Result<Views> {
-    configure(connection)?;
-    let views = views::create(connection)?;
-    connection.pragma_update(None, "query_only", true)?;
-    Ok(views)
 }

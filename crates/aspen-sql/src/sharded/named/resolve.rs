@@ -12,9 +12,9 @@ use super::super::text::QueryText;
 use super::index_search::IndexUsage;
 use super::open_table::OpenTable;
 use super::{OpenNamed, read, table, warnings};
-use crate::state::sqlite::query::errors::store_error;
-use crate::state::sqlite::query::run::CompileError;
-use crate::state::sqlite::query::views::Views;
+use crate::errors::store_error;
+use crate::run::CompileError;
+use crate::views::Views;
 
 /// The most named tables in one query. The query is prepared once more for each.
 const SQL_NAMED_TABLES_MAX: usize = 32;

@@ -13,7 +13,7 @@ use rusqlite::{Connection, Error};
 use super::cursor::NamedCursor;
 use super::open_table::OpenTable;
 use super::plan;
-use crate::state::sqlite::query::views::Views;
+use crate::views::Views;
 
 /// Adds the tables to a connection, and allows the query to read them.
 pub(super) fn register(

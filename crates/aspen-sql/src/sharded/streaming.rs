@@ -13,7 +13,7 @@ use aspen_core::{Consistency, SqlError};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use super::super::closed;
+use super::super::permits::closed;
 use super::super::stop::StopSignal;
 use super::session::{QuerySession, Scope};
 use super::statement::StatementRun;

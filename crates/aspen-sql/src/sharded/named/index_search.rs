@@ -18,7 +18,7 @@ use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator, narrowed};
 use super::{ValueRange, warnings};
-use crate::state::sqlite::query::run::value_ref;
+use crate::run::value_ref;
 
 /// The limits of one query on one table's indexes. Beyond them a scan or a hash join takes over, so
 /// a condition that matches most rows, or a join of many, is not much slower than without an index.

@@ -36,11 +36,12 @@ use async_trait::async_trait;
 use rusqlite::{Connection, OpenFlags};
 
 pub use self::named::{NamedTable, ReadSnapshot};
+pub use self::one_shard::ShardState;
 use self::pushdown::Pushdown;
 use self::session::{Failure, QuerySession, Scope};
 use self::shard_name::ShardName;
 use self::streaming::PausedQueries;
-use super::QueryPermits;
+use super::permits::QueryPermits;
 use super::errors::store_error;
 use super::run::{answer, configure};
 use super::stop::StopSignal;

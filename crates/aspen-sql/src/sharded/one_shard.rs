@@ -15,69 +15,86 @@ use parking_lot::Mutex;
 
 use super::shard_name::ShardName;
 use super::{QueriedShards, ShardedSql};
-use crate::state::StateMachine;
+
+/// The state machine of a shard. `aspen-storage` implements it for `dyn StateMachine`.
+#[async_trait]
+pub trait ShardState: Send + Sync + 'static {
+    /// Returns the newest revision.
+    fn newest(&self) -> Revision;
+
+    /// Reads a page, at the newest revision unless one is given.
+    async fn page(&self, request: ScanRequest, at: Option<Revision>) -> Result<ScanPage, ReadError>;
+
+    /// Runs a query on the shard's own views.
+    async fn query_views(&self, request: SqlRequest) -> Result<SqlReply, SqlError>;
+}
+
+#[async_trait]
+impl ShardState for MemoryStore {
+    fn newest(&self) -> Revision {
+        self.revision()
+    }
+
+    /// The request names the revision too.
+    async fn page(&self, request: ScanRequest, _: Option<Revision>) -> Result<ScanPage, ReadError> {
+        self.scan(request).await
+    }
+
+    async fn query_views(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.sql(request).await
+    }
+}
 
 impl ShardedSql {
-    /// Runs a query on one shard as [`StateMachine::sql`] does, but with the `shard` column.
+    /// Runs a query on one shard's `StateMachine` from `aspen-storage`, with the `shard` column.
     ///
     /// # Errors
     /// See [`SqlError`].
-    pub async fn run_on_shard(
+    pub async fn run_on_shard<S: ShardState + ?Sized>(
         &self,
         shard: ShardId,
-        state: &Arc<dyn StateMachine>,
+        state: &Arc<S>,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        let result = state.sql(request.clone()).await;
-        self.retry(result, shard, Source::State(state.clone(), None), request).await
+        let result = state.query_views(request.clone()).await;
+        self.retry_with_shard_column(result, shard, state, request).await
     }
 
     /// Runs a query on one shard as it was at a revision.
     ///
     /// # Errors
     /// See [`SqlError`].
-    pub async fn run_on_shard_at(
+    pub async fn run_on_shard_at<S: ShardState + ?Sized>(
         &self,
         shard: ShardId,
-        state: &Arc<dyn StateMachine>,
+        state: &Arc<S>,
         revision: Revision,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        self.run_on_source(shard, Source::State(state.clone(), Some(revision)), request).await
+        self.run_on_one(OneShard::new(shard, state.clone(), Some(revision)), request).await
     }
 
-    /// Runs a query of a `MemoryStore` again if its result says that it needs the `shard` column.
-    pub(in super::super) async fn retry_in_memory(
-        &self,
-        result: Result<SqlReply, SqlError>,
-        store: MemoryStore,
-        request: SqlRequest,
-    ) -> Result<SqlReply, SqlError> {
-        self.retry(result, ShardId::new(0), Source::Memory(store), request).await
-    }
-
-    async fn retry(
+    /// Runs a query again if its result says that it needs the `shard` column.
+    #[doc(hidden)]
+    pub async fn retry_with_shard_column<S: ShardState + ?Sized>(
         &self,
         result: Result<SqlReply, SqlError>,
         shard: ShardId,
-        source: Source,
+        state: &Arc<S>,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
         match (ShardName::in_query(&request.query), &result) {
             (ShardName::AliasOrColumn, Err(SqlError::InvalidSql(_))) | (ShardName::Column, _) => {}
             _ => return result,
         }
-        self.run_on_source(shard, source, request).await
+        self.run_on_one(OneShard::new(shard, state.clone(), None), request).await
     }
 
-    async fn run_on_source(
+    async fn run_on_one<S: ShardState + ?Sized>(
         &self,
-        shard: ShardId,
-        source: Source,
+        one: Arc<OneShard<S>>,
         request: SqlRequest,
     ) -> Result<SqlReply, SqlError> {
-        let revision = Mutex::new(source.revision());
-        let one = Arc::new(OneShard { shard, source, revision });
         // Makes the query take its revision from `snapshot`, which only reads local state.
         let request = SqlRequest { consistency: Consistency::Linearizable, ..request };
         let reply = self.run(one.clone(), request).await?;
@@ -87,40 +104,33 @@ impl ShardedSql {
 
 /// Returns an empty shard, for a query that is only compiled.
 pub(super) fn empty() -> Arc<dyn QueriedShards> {
-    let (source, revision) = (Source::Memory(MemoryStore::new()), Mutex::new(Revision::ZERO));
-    Arc::new(OneShard { shard: ShardId::new(0), source, revision })
+    OneShard::new(ShardId::new(0), Arc::new(MemoryStore::new()), None)
 }
 
-enum Source {
-    /// A state machine, and the revision to read if not the newest.
-    State(Arc<dyn StateMachine>, Option<Revision>),
-    Memory(MemoryStore),
-}
-
-impl Source {
-    fn revision(&self) -> Revision {
-        match self {
-            Self::State(state, at) => at.unwrap_or_else(|| state.revision()),
-            Self::Memory(store) => store.revision(),
-        }
-    }
-}
-
-struct OneShard {
+struct OneShard<S: ?Sized> {
     shard: ShardId,
-    source: Source,
+    state: Arc<S>,
+    /// The revision to read, if not the newest.
+    at: Option<Revision>,
     /// The revision of the latest snapshot.
     revision: Mutex<Revision>,
 }
 
+impl<S: ShardState + ?Sized> OneShard<S> {
+    fn new(shard: ShardId, state: Arc<S>, at: Option<Revision>) -> Arc<Self> {
+        let revision = Mutex::new(at.unwrap_or_else(|| state.newest()));
+        Arc::new(Self { shard, state, at, revision })
+    }
+}
+
 #[async_trait]
-impl QueriedShards for OneShard {
+impl<S: ShardState + ?Sized> QueriedShards for OneShard<S> {
     fn owners(&self, _: &KeyRange) -> Vec<ShardId> {
         vec![self.shard]
     }
 
     async fn snapshot(&self, _: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
-        let revision = self.source.revision();
+        let revision = self.at.unwrap_or_else(|| self.state.newest());
         *self.revision.lock() = revision;
         Ok([(self.shard, revision)].into())
     }
@@ -130,16 +140,10 @@ impl QueriedShards for OneShard {
             Consistency::AtRevision(at) => Some(at),
             _ => None,
         };
-        match &self.source {
-            Source::State(state, _) => Ok(state.scan(request, at).await?),
-            Source::Memory(store) => store.scan(request).await,
-        }
+        self.state.page(request, at).await
     }
 
     async fn sql(&self, _: ShardId, request: SqlRequest) -> Result<SqlReply, SqlError> {
-        match &self.source {
-            Source::State(state, _) => state.sql(request).await,
-            Source::Memory(store) => store.sql(request).await,
-        }
+        self.state.query_views(request).await
     }
 }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 /// Tells a query to stop, by a deadline or when its caller is gone. The query's thread and its
 /// tasks share it.
 #[derive(Clone)]
-pub(super) struct StopSignal {
+pub struct StopSignal {
     deadline: Arc<Mutex<Instant>>,
     limit: Duration,
     /// Closed once the caller is gone.
@@ -29,7 +29,7 @@ impl StopSignal {
     }
 
     /// Whether the query must end now.
-    pub(super) fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         self.is_alone() || self.remaining().is_zero()
     }
 
@@ -90,7 +90,7 @@ impl StopSignal {
     }
 
     /// The error of a query that was stopped.
-    pub(super) fn error(&self) -> SqlError {
+    pub fn error(&self) -> SqlError {
         match self.is_alone() {
             true => ReadError::Timeout("the query was abandoned by its caller".to_owned()).into(),
             false => {

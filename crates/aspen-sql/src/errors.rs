@@ -1,11 +1,47 @@
 //! Conversion of SQLite's errors to those of a query.
 
-use aspen_core::{ReadError, SQL_COLUMNS_MAX, SqlError};
-use rusqlite::{Error, ErrorCode};
+use aspen_core::{ReadError, SQL_COLUMNS_MAX, SqlError, runtime};
+use rusqlite::{Error, ErrorCode, ffi};
 
 use super::allowed::Refused;
 use super::stop::StopSignal;
-use crate::state::sqlite::body::sql::from_sql;
+
+/// The kind of a failure that a query has not caused, and its description.
+pub enum SqliteFailure {
+    /// It is unknown what is on the disk, so a retry that succeeds proves nothing.
+    FailedSync(String),
+    /// Stored bytes fail a check.
+    Corrupt(String),
+    /// The disk is full.
+    DiskFull(String),
+    /// Any other.
+    Io(String),
+}
+
+impl From<Error> for SqliteFailure {
+    fn from(error: Error) -> Self {
+        let detail = format!("sqlite: {error}");
+        match (error.sqlite_error_code(), extended_code(&error)) {
+            (_, Some(ffi::SQLITE_IOERR_FSYNC | ffi::SQLITE_IOERR_DIR_FSYNC))
+                if !runtime::planted("retry-failed-sync") =>
+            {
+                Self::FailedSync(format!("a sync has failed: {detail}"))
+            }
+            (_, Some(ffi::SQLITE_IOERR_DATA)) => {
+                Self::Corrupt("a page does not match its checksum".to_owned())
+            }
+            (Some(ErrorCode::DiskFull), _) => Self::DiskFull(detail),
+            (Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase), _) => Self::Corrupt(detail),
+            (Some(_), _) => Self::Io(detail),
+            // Not from SQLite: a column is not what the schema says.
+            (None, _) => Self::Corrupt(detail),
+        }
+    }
+}
+
+fn extended_code(error: &Error) -> Option<std::ffi::c_int> {
+    error.sqlite_error().map(|error| error.extended_code.get())
+}
 
 /// Converts a failure to prepare or to step a query.
 pub(super) fn query_error(error: Error, refused: &Refused, stop: &StopSignal) -> SqlError {
@@ -35,8 +71,12 @@ fn code(error: &Error) -> Option<ErrorCode> {
 }
 
 /// Converts a failure that the query has not caused.
-pub(super) fn store_error(error: Error) -> SqlError {
-    ReadError::from(from_sql(error)).into()
+pub fn store_error(error: Error) -> SqlError {
+    use SqliteFailure::{Corrupt, DiskFull, FailedSync, Io};
+    match error.into() {
+        Corrupt(detail) => ReadError::Corrupt(detail).into(),
+        FailedSync(detail) | DiskFull(detail) | Io(detail) => ReadError::Unavailable(detail).into(),
+    }
 }
 
 /// Whether a failure is of the file or the machine, not of the query.

@@ -19,7 +19,7 @@ use super::join_index::{JoinHash, JoinIndex};
 use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator};
-use crate::state::sqlite::query::run::{self, value_ref};
+use crate::run::{self, value_ref};
 
 /// The most values of an `IN` that are looked up, and their size. For more, the table is scanned.
 const IN_LOOKUPS_MAX: usize = 10_000;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, OptionalExtension};
 
-use crate::state::sqlite::query::math::Number;
+use crate::math::Number;
 
 pub(super) struct JoinIndex(Mutex<Connection>);
 

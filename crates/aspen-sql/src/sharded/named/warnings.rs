@@ -10,7 +10,7 @@ use super::super::text::{
 };
 use super::ValueRange;
 use super::open_table::OpenTable;
-use crate::state::sqlite::query::run::value_ref;
+use crate::run::value_ref;
 
 /// The most warnings in a reply.
 const SQL_WARNINGS_MAX: usize = 16;

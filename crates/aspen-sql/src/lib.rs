@@ -1,0 +1,32 @@
+//! Read-only SQL over the keys of one or more shards. Start with [`ShardedSql`].
+//!
+//! An authorizer refuses everything but `SELECT` over the public tables (`allowed`), and a progress
+//! handler ends a query that takes too long or whose caller is gone (`stop`).
+
+mod allowed;
+mod errors;
+mod math;
+mod percentile;
+mod permits;
+mod run;
+mod sharded;
+mod stop;
+mod views;
+
+pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
+
+/// Lets `aspen-storage` run queries on its own SQLite connections, under the same rules.
+#[doc(hidden)]
+pub mod local {
+    pub use crate::errors::{SqliteFailure, store_error};
+    pub use crate::permits::{QueryPermits, closed};
+    pub use crate::run::{answer, configure};
+    pub use crate::sharded::ShardState;
+    pub use crate::stop::StopSignal;
+    pub use crate::views::Views;
+}
+
+/// Runs the examples of the page that a registry shows.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,92 @@
+//! The limits on running and waiting queries.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use aspen_core::{ReadError, SqlError, runtime};
+use futures_util::future::{Either, select};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::stop::StopSignal;
+
+/// How many queries of a group, or over all shards, run at once, each on a thread of its own. More
+/// serve more people; fewer leave the cores and the disk to everyone else.
+const SQL_RUNNING_MAX: usize = 2;
+
+/// How many more may wait for others to end. Those beyond are refused.
+const SQL_WAITING_MAX: usize = 32;
+
+/// How long past its time limit a query that is inside one long function is still awaited. Then the
+/// caller gets a timeout; the thread stays occupied until the function returns.
+const SQL_GRACE: Duration = Duration::from_millis(500);
+
+/// The limits on running and waiting queries.
+#[derive(Debug)]
+pub struct QueryPermits {
+    running: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+impl Default for QueryPermits {
+    fn default() -> Self {
+        let running = Arc::new(Semaphore::new(SQL_RUNNING_MAX));
+        Self { running, waiting: Semaphore::new(SQL_RUNNING_MAX + SQL_WAITING_MAX) }
+    }
+}
+
+impl QueryPermits {
+    /// Runs a query in its turn and within its time limit. Its thread keeps the permit for as long
+    /// as it is busy.
+    pub async fn run<T, F: Future<Output = Result<T, SqlError>>>(
+        &self,
+        limit_ms: u64,
+        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
+    ) -> Result<T, SqlError> {
+        // However this future ends, the query does not outlive it for long.
+        let (stop, _caller) = StopSignal::after(Duration::from_millis(limit_ms));
+        self.run_until(stop, query).await
+    }
+
+    /// Like [`QueryPermits::run`], with a signal that may outlive the call.
+    pub(crate) async fn run_until<T, F: Future<Output = Result<T, SqlError>>>(
+        &self,
+        stop: StopSignal,
+        query: impl FnOnce(OwnedSemaphorePermit, StopSignal) -> F,
+    ) -> Result<T, SqlError> {
+        let _waiting = self.waiting.try_acquire().map_err(|_| {
+            let limit = SQL_RUNNING_MAX + SQL_WAITING_MAX;
+            ReadError::Overloaded(format!("{limit} SQL queries are already running or waiting"))
+        })?;
+        let late = stop.clone();
+        let answer = async {
+            let permit = self.running.clone().acquire_owned().await.map_err(|_| closed())?;
+            query(permit, stop).await
+        };
+        match select(pin!(answer), pin!(late.passed_for(SQL_GRACE))).await {
+            Either::Left((answer, _)) => answer,
+            Either::Right(_) => Err(late.error()),
+        }
+    }
+
+    /// Runs a query on a thread of its own.
+    pub async fn run_blocking<T: Send + 'static>(
+        &self,
+        limit_ms: u64,
+        query: impl FnOnce(&StopSignal) -> Result<T, SqlError> + Send + 'static,
+    ) -> Result<T, SqlError> {
+        let run = |permit: OwnedSemaphorePermit, stop: StopSignal| async move {
+            let work = move || {
+                let _permit = permit;
+                query(&stop)
+            };
+            runtime::spawn_blocking(work).await.map_err(|_| closed())?
+        };
+        self.run(limit_ms, run).await
+    }
+}
+
+/// The error of a query whose thread or queue is gone.
+pub fn closed() -> SqlError {
+    ReadError::Unavailable("closed".to_owned()).into()
+}
