@@ -31,7 +31,9 @@ impl From<Error> for SqliteFailure {
                 Self::Corrupt("a page does not match its checksum".to_owned())
             }
             (Some(ErrorCode::DiskFull), _) => Self::DiskFull(detail),
-            (Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase), _) => Self::Corrupt(detail),
+            (Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase), _) => {
+                Self::Corrupt(detail)
+            }
             (Some(_), _) => Self::Io(detail),
             // Not from SQLite: a column is not what the schema says.
             (None, _) => Self::Corrupt(detail),
@@ -39,8 +41,9 @@ impl From<Error> for SqliteFailure {
     }
 }
 
-fn extended_code(error: &Error) -> Option<std::ffi::c_int> {
-    error.sqlite_error().map(|error| error.extended_code.get())
+#[allow(clippy::useless_conversion, reason = "the field's type depends on rusqlite's version")]
+pub(crate) fn extended_code(error: &Error) -> Option<std::ffi::c_int> {
+    error.sqlite_error().map(|error| error.extended_code.into())
 }
 
 /// Converts a failure to prepare or to step a query.

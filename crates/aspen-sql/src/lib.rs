@@ -12,6 +12,7 @@ mod run;
 mod sharded;
 mod stop;
 mod views;
+mod vtab;
 
 pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 

@@ -1,8 +1,8 @@
 //! The execution of one query, on a connection of its own.
 
 use aspen_core::{
-    KEY_BYTES_MAX, Revision, SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SqlError,
-    SqlParameters, SqlReply, SqlRequest, SqlRow, SqlRows, SqlValue, VALUE_BYTES_MAX,
+    KEY_BYTES_MAX, Revision, SQL_COLUMNS_MAX, SQL_QUERY_BYTES_MAX, SqlError, SqlParameters,
+    SqlReply, SqlRequest, SqlRow, SqlRows, SqlValue, VALUE_BYTES_MAX,
 };
 use bytes::Bytes;
 use rusqlite::config::DbConfig;

@@ -44,9 +44,9 @@ pub use snapshot::{
     SnapshotHeader, SnapshotReader, SnapshotWriter,
 };
 pub use sqlite::{
-    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql, READERS_MAX, STATE_FORMAT, SqliteStateMachine,
-    StateDigest, StateOptions, StateRebuild, StoredPosition, check_dir, check_state, is_disputed,
-    stored_position, stored_revision,
+    Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql,
+    READERS_MAX, STATE_FORMAT, SqliteStateMachine, StateDigest, StateOptions, StateRebuild,
+    StoredPosition, check_dir, check_state, is_disputed, stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};

@@ -1,12 +1,10 @@
 //! A cursor of a virtual table, which SQLite moves from row to row.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::c_int;
 use std::sync::Arc;
 
 use aspen_core::{KeyValue, ReadError, Revision, SqlError};
-use rusqlite::Error;
 use rusqlite::types::ValueRef;
-use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::cache::Recording;
 use super::pages::KeyVersion;
@@ -15,11 +13,9 @@ use super::pushdown::Pushdown;
 use super::rows::{Row, Rows};
 use super::session::{Failure, QuerySession};
 use super::wanted::{KeyType, Wanted};
+use crate::vtab::{SearchArguments, TableCursor};
 
-/// A cursor. SQLite keeps its own part of it first.
-#[repr(C)]
 pub(super) struct ShardCursor {
-    base: sqlite3_vtab_cursor,
     table: Table,
     session: Arc<QuerySession>,
     rows: Rows,
@@ -30,8 +26,7 @@ pub(super) struct ShardCursor {
 
 impl ShardCursor {
     pub(super) fn new(table: Table, session: Arc<QuerySession>) -> Self {
-        let base = sqlite3_vtab_cursor::default();
-        Self { base, table, session, rows: Rows::Counted(0), row: None, recording: None }
+        Self { table, session, rows: Rows::Counted(0), row: None, recording: None }
     }
 
     /// Moves to the first row of a new search.
@@ -125,17 +120,14 @@ fn number(number: u64) -> ValueRef<'static> {
     ValueRef::Integer(number.cast_signed())
 }
 
-// SAFETY: the struct is `repr(C)` and begins with `sqlite3_vtab_cursor`.
-#[allow(unsafe_code, reason = "the trait demands a layout that the compiler cannot check")]
-unsafe impl VTabCursor for ShardCursor {
-    fn filter(
+impl TableCursor for ShardCursor {
+    fn search(
         &mut self,
         number: c_int,
-        conditions: Option<&CStr>,
-        values: &Filters<'_>,
+        names: &str,
+        values: &SearchArguments<'_>,
     ) -> rusqlite::Result<()> {
-        let names = conditions.unwrap_or_default().to_string_lossy();
-        let conditions = || Condition::named(&names).zip(values.iter());
+        let conditions = || Condition::named(names).zip(values.iter());
         let pushdown = self.session.pushdown;
         let mut lookups = conditions().filter(|(condition, _)| *condition == Condition::Lookup);
         if !lookups.all(|(_, value)| pushdown.is_exact_lookup(value)) {
@@ -160,9 +152,9 @@ unsafe impl VTabCursor for ShardCursor {
         self.row.is_none()
     }
 
-    fn column(&self, context: &mut Context, column: c_int) -> rusqlite::Result<()> {
+    fn column(&mut self, column: c_int) -> rusqlite::Result<ValueRef<'_>> {
         match self.value(column) {
-            Some(value) => context.set_result(value),
+            Some(value) => Ok(value),
             None if matches!(self.row, Some(Row::Counted)) => {
                 let pushdown = Pushdown { counts: false, ..self.session.pushdown };
                 Err(self.session.fail(Failure::Replan(pushdown)))
@@ -172,9 +164,5 @@ unsafe impl VTabCursor for ShardCursor {
                 Err(self.session.fail(SqlError::from(error).into()))
             }
         }
-    }
-
-    fn rowid(&self) -> rusqlite::Result<i64> {
-        Err(Error::ModuleError("these tables have no row ids".to_owned()))
     }
 }

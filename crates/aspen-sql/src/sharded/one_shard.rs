@@ -23,7 +23,8 @@ pub trait ShardState: Send + Sync + 'static {
     fn newest(&self) -> Revision;
 
     /// Reads a page, at the newest revision unless one is given.
-    async fn page(&self, request: ScanRequest, at: Option<Revision>) -> Result<ScanPage, ReadError>;
+    async fn page(&self, request: ScanRequest, at: Option<Revision>)
+    -> Result<ScanPage, ReadError>;
 
     /// Runs a query on the shard's own views.
     async fn query_views(&self, request: SqlRequest) -> Result<SqlReply, SqlError>;

@@ -4,9 +4,9 @@ use std::ffi::{CStr, CString, c_int};
 
 use aspen_core::{Projection, ScanOrder};
 use rusqlite::types::ValueRef;
-use rusqlite::vtab::{IndexConstraintOp, IndexFlags, IndexInfo};
 
 use super::pushdown::Pushdown;
+use crate::vtab::{ConstraintOperator, IndexInfo};
 
 /// A virtual table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,28 +83,21 @@ impl Table {
         matches!(self, Self::Kv | Self::KvRaw)
     }
 
-    fn condition(self, column: c_int, operator: &IndexConstraintOp) -> Option<Condition> {
-        use IndexConstraintOp::{
-            SQLITE_INDEX_CONSTRAINT_EQ as EQ, SQLITE_INDEX_CONSTRAINT_GE as GE,
-            SQLITE_INDEX_CONSTRAINT_GLOB as GLOB, SQLITE_INDEX_CONSTRAINT_GT as GT,
-            SQLITE_INDEX_CONSTRAINT_LE as LE, SQLITE_INDEX_CONSTRAINT_LIKE as LIKE,
-            SQLITE_INDEX_CONSTRAINT_LT as LT,
-        };
+    fn condition(self, column: c_int, operator: ConstraintOperator) -> Option<Condition> {
         if column == self.shard_column() {
-            return (*operator == EQ).then_some(Condition::Shard);
+            return (operator == ConstraintOperator::Equal).then_some(Condition::Shard);
         }
         if Some(column) != self.key_column() {
             return None;
         }
         match operator {
-            EQ => Some(Condition::Equal),
-            GT => Some(Condition::Above),
-            GE => Some(Condition::From),
-            LT => Some(Condition::Below),
-            LE => Some(Condition::UpTo),
-            GLOB => Some(Condition::Glob),
-            LIKE => Some(Condition::Like),
-            _ => None,
+            ConstraintOperator::Equal => Some(Condition::Equal),
+            ConstraintOperator::Above => Some(Condition::Above),
+            ConstraintOperator::From => Some(Condition::From),
+            ConstraintOperator::Below => Some(Condition::Below),
+            ConstraintOperator::UpTo => Some(Condition::UpTo),
+            ConstraintOperator::Glob => Some(Condition::Glob),
+            ConstraintOperator::Like => Some(Condition::Like),
         }
     }
 }
@@ -191,36 +184,33 @@ impl TablePlan {
 /// Chooses how a query that uses columns, or only counts, reads a table.
 pub(super) fn choose(
     table: Table,
-    info: &mut IndexInfo,
+    info: &mut IndexInfo<'_>,
     pushdown: Pushdown,
     uses_columns: bool,
 ) -> rusqlite::Result<()> {
     let conditions = usable(table, info, pushdown);
     for (argument, (place, _)) in (1..).zip(&conditions) {
-        info.constraint_usage(*place).set_argv_index(argument);
+        info.pass(*place, argument, false);
     }
     let letters: String = conditions.iter().map(|(_, condition)| condition.letter()).collect();
-    info.set_idx_str(&letters)?;
     let order = order(table, info);
-    info.set_order_by_consumed(order.is_some());
-    let projection = match info.col_used() {
+    if order.is_some() {
+        info.set_ordered();
+    }
+    let projection = match info.uses_column(table.value_column()) {
         _ if table.is_by_key() && pushdown.counts && !uses_columns => Projection::CountOnly,
-        used if used & (1 << table.value_column()) == 0 => Projection::KeysOnly,
-        _ => Projection::Full,
+        false => Projection::KeysOnly,
+        true => Projection::Full,
     };
-    info.set_idx_num(TablePlan { order: order.unwrap_or_default(), projection }.number());
     estimate(table, info, &conditions);
-    Ok(())
+    info.set_plan(TablePlan { order: order.unwrap_or_default(), projection }.number(), &letters)
 }
 
 /// The conditions that narrow the rows, with their places. Only those that compare byte by byte.
-fn usable(table: Table, info: &IndexInfo, pushdown: Pushdown) -> Vec<(usize, Condition)> {
-    let usable = info.constraints().enumerate().filter(|(_, constraint)| constraint.is_usable());
-    let conditions = usable.filter_map(|(place, constraint)| {
-        let condition = table.condition(constraint.column(), &constraint.operator())?;
-        info.collation(place).ok().filter(|name| name.eq_ignore_ascii_case("BINARY"))?;
-        let constant = info.rhs_value(place).ok()?;
-        let condition = match (condition, constant) {
+fn usable(table: Table, info: &IndexInfo<'_>, pushdown: Pushdown) -> Vec<(usize, Condition)> {
+    let conditions = info.constraints().filter_map(|constraint| {
+        let condition = table.condition(constraint.column, constraint.operator)?;
+        let condition = match (condition, constraint.constant) {
             (Condition::Shard | Condition::Glob | Condition::Like, _) => Some(condition),
             // Neither affinity nor collation applies to blobs.
             _ if table == Table::KvRaw => Some(condition),
@@ -229,25 +219,21 @@ fn usable(table: Table, info: &IndexInfo, pushdown: Pushdown) -> Vec<(usize, Con
             (Condition::Equal, None) => pushdown.lookups.then_some(Condition::Lookup),
             (_, None) => pushdown.text_stays_text.then_some(condition),
         };
-        Some((place, condition?))
+        Some((constraint.place, condition?))
     });
     conditions.collect()
 }
 
 /// The order of the keys that the query asks for first. Keys are unique, so whatever it orders by
 /// afterwards changes nothing.
-fn order(table: Table, info: &IndexInfo) -> Option<ScanOrder> {
-    let first = info.order_bys().next()?;
-    let is_key = table.is_by_key() && Some(first.column()) == table.key_column();
-    is_key.then_some(match first.is_order_by_desc() {
-        true => ScanOrder::Reverse,
-        false => ScanOrder::Forward,
-    })
+fn order(table: Table, info: &IndexInfo<'_>) -> Option<ScanOrder> {
+    let (column, order) = info.first_order()?;
+    (table.is_by_key() && Some(column) == table.key_column()).then_some(order)
 }
 
 /// Tells SQLite roughly what the rows cost, so that it chooses the right side of a join to search:
 /// a request to a shard costs as much as reading some hundred rows.
-fn estimate(table: Table, info: &mut IndexInfo, conditions: &[(usize, Condition)]) {
+fn estimate(table: Table, info: &mut IndexInfo<'_>, conditions: &[(usize, Condition)]) {
     let has = |wanted: &[Condition]| conditions.iter().any(|(_, it)| wanted.contains(it));
     let rows: u32 = match table {
         Table::KvState => 10,
@@ -257,11 +243,10 @@ fn estimate(table: Table, info: &mut IndexInfo, conditions: &[(usize, Condition)
         _ if has(&[Condition::Above, Condition::From, Condition::Below, Condition::UpTo]) => 50_000,
         _ => 1_000_000,
     };
-    info.set_estimated_rows(rows.into());
-    info.set_estimated_cost(f64::from(rows) + 300.0);
+    info.set_estimate(rows.into(), f64::from(rows) + 300.0);
     // Not for a lookup, which may turn out to match several keys: SQLite skips an unused LEFT JOIN
     // that it believes to be unique, and then the lookup is never checked.
     if rows == 1 && has(&[Condition::Equal]) {
-        info.set_idx_flags(IndexFlags::SQLITE_INDEX_SCAN_UNIQUE);
+        info.set_unique();
     }
 }

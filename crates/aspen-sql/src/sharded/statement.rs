@@ -5,8 +5,8 @@ use std::sync::Arc;
 use aspen_core::request::sql::{SqlPage, SqlPaging, SqlPosition, SqlStatement};
 use aspen_core::{InvalidRequest, SqlError, SqlRequest, SqlRow, SqlRows, SqlValue};
 
-use super::super::permits::closed;
 use super::super::errors::store_error;
+use super::super::permits::closed;
 use super::super::run::{CompileError, NextRow, with_rows};
 use super::super::stop::StopSignal;
 use super::named::{NamedTables, OpenNamed};

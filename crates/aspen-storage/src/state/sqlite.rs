@@ -57,8 +57,8 @@ pub use body::stored_position::{StoredPosition, stored_position, stored_revision
 pub use digest::{DigestScan, StateDigest};
 pub use head::limits::MemoryLimits;
 pub use options::{HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, READERS_MAX, StateOptions};
-pub(crate) use query::Versions;
 pub use query::MemorySql;
+pub(crate) use query::Versions;
 pub use rebuild::StateRebuild;
 
 use self::apply::applier::{Applier, ApplyJob};

@@ -1,15 +1,11 @@
 //! The cursor of a named table. SQLite checks each condition again, so it may return extra rows.
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::ffi::{CStr, c_int};
+use std::ffi::c_int;
 use std::sync::Arc;
 
 use aspen_core::{Key, KeyRange, KeyValue, SqlValue};
-use rusqlite::Error;
-use rusqlite::fallible_streaming_iterator::FallibleStreamingIterator;
 use rusqlite::types::ValueRef;
-use rusqlite::vtab::{Context, Filters, VTabCursor, sqlite3_vtab_cursor};
 
 use super::super::cursor::ShardCursor;
 use super::super::plan::{FORWARD, Table};
@@ -20,20 +16,19 @@ use super::keyed_rows::KeyedRows;
 use super::open_table::OpenTable;
 use super::plan::{SearchTerm, TermOperator};
 use crate::run::{self, value_ref};
+use crate::vtab::{SearchArguments, TableCursor};
 
 /// The most values of an `IN` that are looked up, and their size. For more, the table is scanned.
 const IN_LOOKUPS_MAX: usize = 10_000;
 const IN_LOOKUP_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-#[repr(C)]
 pub(super) struct NamedCursor {
-    base: sqlite3_vtab_cursor,
     table: Arc<OpenTable>,
     search: NamedSearch,
     has_searched: bool,
     entry: Option<KeyValue>,
     /// Empty until a column of the entry is read.
-    row: RefCell<Vec<SqlValue>>,
+    row: Vec<SqlValue>,
 }
 
 pub(super) enum NamedSearch {
@@ -60,7 +55,7 @@ impl NamedSearch {
     fn matching(
         table: &OpenTable,
         terms: &[SearchTerm],
-        arguments: &Filters<'_>,
+        arguments: &SearchArguments<'_>,
         is_repeated: bool,
     ) -> rusqlite::Result<Self> {
         let is_lookup = |term: &SearchTerm| term.operator == TermOperator::Lookup;
@@ -121,14 +116,14 @@ impl NamedSearch {
 /// Returns the values of each term except `NULL`, or `None` if a list is too long.
 fn term_values(
     terms: &[SearchTerm],
-    arguments: &Filters<'_>,
+    arguments: &SearchArguments<'_>,
 ) -> rusqlite::Result<Option<Vec<Vec<SqlValue>>>> {
     let (mut all, mut bytes) = (Vec::new(), 0);
     for (place, (term, argument)) in terms.iter().zip(arguments.iter()).enumerate() {
         let mut values = Vec::new();
         if term.operator == TermOperator::In {
-            let mut list = arguments.in_values(place)?;
-            while let Some(value) = list.next()?.map(ValueRef::from).map(run::value) {
+            for value in arguments.list(place) {
+                let value = value?;
                 bytes += value.len_bytes();
                 if values.len() == IN_LOOKUPS_MAX || bytes > IN_LOOKUP_BYTES_MAX {
                     return Ok(None);
@@ -169,41 +164,32 @@ fn cell(row: &[SqlValue], column: usize) -> ValueRef<'_> {
 impl NamedCursor {
     pub(super) fn new(table: Arc<OpenTable>) -> Self {
         let search = NamedSearch::ranges(&table, Vec::new());
-        Self {
-            base: sqlite3_vtab_cursor::default(),
-            table,
-            search,
-            has_searched: false,
-            entry: None,
-            row: RefCell::default(),
-        }
+        Self { table, search, has_searched: false, entry: None, row: Vec::new() }
     }
 }
 
-// SAFETY: the struct is `repr(C)` and begins with `sqlite3_vtab_cursor`.
-#[allow(unsafe_code, reason = "the trait demands a layout that the compiler cannot check")]
-unsafe impl VTabCursor for NamedCursor {
-    fn filter(
+impl TableCursor for NamedCursor {
+    fn search(
         &mut self,
         _: c_int,
-        plan: Option<&CStr>,
-        arguments: &Filters<'_>,
+        plan: &str,
+        arguments: &SearchArguments<'_>,
     ) -> rusqlite::Result<()> {
-        let terms = SearchTerm::parse(&plan.unwrap_or_default().to_string_lossy());
+        let terms = SearchTerm::parse(plan);
         self.search = NamedSearch::matching(&self.table, &terms, arguments, self.has_searched)?;
         self.has_searched = true;
         self.next()
     }
 
     fn next(&mut self) -> rusqlite::Result<()> {
-        self.row.get_mut().clear();
+        self.row.clear();
         self.entry = self.search.next()?;
         // If an unlisted field's name resolved to another table, SQLite may read no column here.
         if self.table.text.shares_names
             && self.table.rows.is_sampled()
             && let Some(entry) = &self.entry
         {
-            *self.row.get_mut() = self.table.try_decode(entry).unwrap_or_default();
+            self.row = self.table.try_decode(entry).unwrap_or_default();
         }
         Ok(())
     }
@@ -212,21 +198,16 @@ unsafe impl VTabCursor for NamedCursor {
         self.entry.is_none()
     }
 
-    fn column(&self, context: &mut Context, column: c_int) -> rusqlite::Result<()> {
-        let Some(entry) = &self.entry else { return Ok(()) };
+    fn column(&mut self, column: c_int) -> rusqlite::Result<ValueRef<'_>> {
+        let Some(entry) = &self.entry else { return Ok(ValueRef::Null) };
         let Ok(column) = usize::try_from(column - 1) else {
-            return context.set_result(ValueRef::Blob(entry.key.as_bytes()));
+            return Ok(ValueRef::Blob(entry.key.as_bytes()));
         };
-        let mut row = self.row.borrow_mut();
-        if row.is_empty() {
-            *row = self.table.decode(entry)?;
+        if self.row.is_empty() {
+            self.row = self.table.decode(entry)?;
         }
-        let value = cell(&row, column);
+        let value = cell(&self.row, column);
         self.table.note_type(column, value);
-        context.set_result(value)
-    }
-
-    fn rowid(&self) -> rusqlite::Result<i64> {
-        Err(Error::ModuleError("these tables have no row ids".to_owned()))
+        Ok(value)
     }
 }

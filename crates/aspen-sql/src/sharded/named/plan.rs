@@ -1,8 +1,7 @@
 //! Chooses the conditions that a named table's cursor receives, and estimates its rows.
 
-use rusqlite::vtab::{IndexConstraintOp, IndexInfo};
-
 use super::open_table::OpenTable;
+use crate::vtab::{ConstraintOperator, IndexInfo};
 
 const SCAN_ROWS: f64 = 1_000_000.0;
 const JOIN_ROWS: f64 = 10.0;
@@ -66,7 +65,7 @@ pub(super) fn narrowed<'a>(columns: &'a [usize], terms: &[SearchTerm]) -> &'a [u
     &columns[..equal + usize::from(has_range)]
 }
 
-pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo) -> rusqlite::Result<()> {
+pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo<'_>) -> rusqlite::Result<()> {
     let mut chosen = usable(table, info);
     let by_id = chosen.iter().find(|(_, term)| table.rows.is_id(term.column) && term.is_equality());
     let by_id = by_id.copied();
@@ -89,14 +88,13 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo) -> rusqlite::Resul
         by_id.is_some() || term.operator == TermOperator::Lookup || is_indexed(term.column)
     });
     for (argument, (place, term)) in (1..).zip(&chosen) {
-        info.constraint_usage(*place).set_argv_index(argument);
         // Given the values of an `IN` one by one, SQLite would compare with another affinity.
-        info.set_in_constraint(*place, term.operator == TermOperator::In)?;
+        info.pass(*place, argument, term.operator == TermOperator::In);
     }
     // `EXPLAIN QUERY PLAN` shows this text.
     let names = indexes.iter().map(|(name, _)| format!("using {}", name.escape_debug()));
     let words: Vec<_> = chosen.iter().map(|(_, term)| term.word()).chain(names).collect();
-    info.set_idx_str(&words.join(" "))?;
+    info.set_plan(0, &words.join(" "))?;
     let narrow = |rows: f64, (_, term): &(usize, SearchTerm)| {
         rows / if term.is_equality() && is_indexed(term.column) { 100.0 } else { 4.0 }
     };
@@ -106,40 +104,35 @@ pub(super) fn choose(table: &OpenTable, info: &mut IndexInfo) -> rusqlite::Resul
         None if is_join => JOIN_ROWS,
         None => chosen.iter().fold(SCAN_ROWS, narrow).max(10.0 * JOIN_ROWS),
     };
-    info.set_estimated_rows(rows as i64);
-    info.set_estimated_cost(rows * 100.0);
+    info.set_estimate(rows as i64, rows * 100.0);
     Ok(())
 }
 
 /// Returns the conditions that compare byte by byte, with their places.
-fn usable(table: &OpenTable, info: &IndexInfo) -> Vec<(usize, SearchTerm)> {
-    use IndexConstraintOp::{
-        SQLITE_INDEX_CONSTRAINT_EQ as EQ, SQLITE_INDEX_CONSTRAINT_GE as GE,
-        SQLITE_INDEX_CONSTRAINT_GT as GT, SQLITE_INDEX_CONSTRAINT_LE as LE,
-        SQLITE_INDEX_CONSTRAINT_LT as LT,
-    };
+fn usable(table: &OpenTable, info: &IndexInfo<'_>) -> Vec<(usize, SearchTerm)> {
     let pushdown = table.session.pushdown;
     if !pushdown.lookups || pushdown.has_row_in {
         return Vec::new();
     }
     // SQLite reports `IN` only for the first 32 constraints.
-    let constraints = info.constraints().take(32).enumerate();
-    let terms = constraints.filter_map(|(place, constraint)| {
-        let column = usize::try_from(constraint.column() - 1).ok()?;
-        let operator = match constraint.operator() {
-            _ if !constraint.is_usable() => return None,
-            EQ if info.is_in_constraint(place).ok()? => TermOperator::In,
-            EQ if table.rows.is_id(column) => TermOperator::Lookup,
-            EQ if info.rhs_value(place).ok()?.is_none() => TermOperator::Lookup,
-            EQ => TermOperator::Equal,
-            GT => TermOperator::Above,
-            GE => TermOperator::From,
-            LT => TermOperator::Below,
-            LE => TermOperator::UpTo,
-            _ => return None,
+    let constraints = info.constraints().take_while(|constraint| constraint.place < 32);
+    let terms = constraints.filter_map(|constraint| {
+        let column = usize::try_from(constraint.column - 1).ok()?;
+        let operator = match constraint.operator {
+            ConstraintOperator::Equal if constraint.is_list => TermOperator::In,
+            ConstraintOperator::Equal
+                if table.rows.is_id(column) || constraint.constant.is_none() =>
+            {
+                TermOperator::Lookup
+            }
+            ConstraintOperator::Equal => TermOperator::Equal,
+            ConstraintOperator::Above => TermOperator::Above,
+            ConstraintOperator::From => TermOperator::From,
+            ConstraintOperator::Below => TermOperator::Below,
+            ConstraintOperator::UpTo => TermOperator::UpTo,
+            ConstraintOperator::Like | ConstraintOperator::Glob => return None,
         };
-        let is_binary = info.collation(place).ok()?.eq_ignore_ascii_case("BINARY");
-        is_binary.then_some((place, SearchTerm { column, operator }))
+        Some((constraint.place, SearchTerm { column, operator }))
     });
     terms.collect()
 }

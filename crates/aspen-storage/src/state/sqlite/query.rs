@@ -13,7 +13,8 @@ mod run;
 mod views;
 
 use aspen_core::{
-    Consistency, ReadError, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest, runtime,
+    Consistency, ReadError, Revision, ScanPage, ScanRequest, SqlError, SqlReply, SqlRequest,
+    runtime,
 };
 use aspen_sql::local::{ShardState, StopSignal, closed};
 use async_trait::async_trait;
@@ -90,7 +91,11 @@ impl ShardState for dyn StateMachine {
         self.revision()
     }
 
-    async fn page(&self, request: ScanRequest, at: Option<Revision>) -> Result<ScanPage, ReadError> {
+    async fn page(
+        &self,
+        request: ScanRequest,
+        at: Option<Revision>,
+    ) -> Result<ScanPage, ReadError> {
         Ok(self.scan(request, at).await?)
     }
 
