@@ -50,6 +50,8 @@ pub mod access;
 pub mod capability;
 pub mod codec;
 pub mod etcd;
+#[cfg(any(doc, doctest))]
+pub mod guide;
 pub mod pacing;
 pub mod progress;
 pub mod request;

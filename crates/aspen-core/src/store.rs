@@ -93,7 +93,7 @@ pub trait KeyValueStore: Send + Sync {
 
     /// Returns the Unix time in milliseconds for anything that other clients compare with theirs.
     /// A client whose own clock is wrong uses that of the nodes, once it has learned the shards.
-    #[doc(hidden)]
+    /// A store that wraps another should forward this method.
     fn cluster_time_ms(&self) -> u64 {
         crate::runtime::unix_time_ms()
     }

@@ -37,7 +37,7 @@
 //! | run read-only SQL | [`Aspen::sql`], [`Aspen::sql_with`], [`Aspen::sql_pages`] |
 //! | back up and restore | [`Aspen::backup`], [`Aspen::restore`], [`Aspen::restore_with`] |
 //! | grow into a cluster | `Aspen::builder` |
-//! | use the lower-level crates | [`raw`], and the examples in [`guide`] |
+//! | use the lower-level crates | [`raw`], and their `guide` modules |
 //!
 //! # Guarantees
 //!
@@ -66,8 +66,6 @@ pub mod blocking;
 pub mod coordination;
 #[cfg(feature = "documents")]
 pub mod document;
-#[cfg(any(doc, doctest))]
-pub mod guide;
 #[cfg(feature = "testing")]
 pub mod testing;
 #[cfg(feature = "time-series")]

@@ -32,7 +32,7 @@
 //! # }
 //! ```
 //!
-//! The README has an example of directories.
+//! [`guide`] has more examples.
 //!
 //! General-purpose layers:
 //!
@@ -72,11 +72,19 @@ struct Guide;
 #[doc = include_str!("../../../docs/guide/indexes.md")]
 struct IndexGuide;
 
+/// Runs two of the examples as tests.
+#[cfg(all(doctest, feature = "documents"))]
+#[doc = concat!("```\n", include_str!("../examples/own_store.rs"), "```")]
+#[doc = concat!("```\n", include_str!("../examples/issue_tracker.rs"), "```")]
+struct Examples;
+
 mod boxed;
 pub mod coordination;
 pub mod directory;
 mod error_conversions;
 pub mod feed;
+#[cfg(any(doc, doctest))]
+pub mod guide;
 mod models;
 mod names;
 mod namespace;

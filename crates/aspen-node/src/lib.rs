@@ -42,15 +42,28 @@
 //!   requests to the node's service, which batches concurrent requests into one consensus round.
 //!   The store has no watches, leases or SQL; use [`Node::client`] for those.
 //!
+//! # Running a `Node`
+//!
+//! - **Startup.** `start` returns once the node is running, and `wait_until_serving` once its
+//!   groups have leaders. Requests sent before then are retried until their deadline.
+//! - **Failure.** `Node::failed` returns when a replica has stopped because its disk failed or
+//!   filled up. Shut the node down and restart it, as the `aspen-node` binary does.
+//! - **Shutdown.** `Node::shutdown` finishes in-flight requests and closes the files. Killing the
+//!   process loses no acknowledged writes.
+//!
 //! The `program` feature, enabled by default, adds the binary and its support code: configuration
 //! [`Layers`] and [`start_logging`]. An embedded node does not need it.
 //!
 //! Architecture invariant: this is the only crate that combines storage, consensus and networking.
-//! It only connects them: it neither moves data nor defines semantics itself.
 #![allow(
     clippy::result_large_err,
     reason = "a failed write is rare and its error is handed on, not kept"
 )]
+
+/// Runs an example as a test.
+#[cfg(doctest)]
+#[doc = concat!("```\n", include_str!("../examples/embedded.rs"), "```")]
+struct Example;
 
 pub mod compose;
 

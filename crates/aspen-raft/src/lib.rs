@@ -1,58 +1,12 @@
-//! Multi-group Raft: replicas that agree on a log and apply it, with many groups per node.
+//! A replicated key-value shard: a Raft group, of which a node can run many.
 //!
 //! This is Aspen's consensus layer. Most applications should use the `aspen-db` crate instead.
 //!
-//! This example runs a single-node group with an in-memory log and state machine:
+//! It replicates Aspen's key-value state, and is not a library for other state machines. The example
+//! also needs `aspen-core`, `aspen-storage`, `async-trait`, `bytes`, `parking_lot`, `tempfile` and
+//! `tokio`.
 //!
-//! ```
-//! use std::time::Duration;
-//!
-//! use aspen_core::{ClusterController, EndpointKey, GroupId, GroupRole, NodeId, NodeRecord};
-//! use aspen_core::{Command, Key, Proposal, ReadRequest, Value, WriteCommand};
-//! use aspen_raft::{RaftHost, RaftOptions};
-//! use aspen_storage::{MemoryLogStore, MemoryStateMachine};
-//! # use aspen_core::{Lane, PeerRequest, Transport, TransportError};
-//! #
-//! # /// A network without other nodes.
-//! # struct NoPeers;
-//! #
-//! # #[async_trait::async_trait]
-//! # impl Transport for NoPeers {
-//! #     async fn call(
-//! #         &self,
-//! #         node: NodeId,
-//! #         _: Lane,
-//! #         _: PeerRequest,
-//! #         _: Duration,
-//! #     ) -> Result<bytes::Bytes, TransportError> {
-//! #         Err(TransportError::Unreachable { node, detail: "there are no peers".to_owned() })
-//! #     }
-//! # }
-//!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let dir = tempfile::tempdir()?;
-//! # let transport = std::sync::Arc::new(NoPeers);
-//! let (id, group) = (NodeId::new(1), GroupId::META);
-//! let host = RaftHost::new(id, transport, RaftOptions::default());
-//! let state = MemoryStateMachine::new(group, dir.path());
-//! let replica = host.open_group(group, MemoryLogStore::new().group(group), state).await?;
-//!
-//! // Set the initial voters. An operator does this once, on one node.
-//! let endpoint = EndpointKey::new([1; 32]);
-//! host.init(group, vec![NodeRecord { id, endpoint, addresses: Vec::new() }]).await?;
-//! replica.wait_metrics(Duration::from_secs(30), |it| it.role == GroupRole::Leader).await?;
-//!
-//! let (key, value) = (Key::try_from("greeting")?, Value::try_from("hello")?);
-//! let set = WriteCommand::Set { key: key.clone(), value }.into_transaction()?;
-//! let proposal = Proposal { session: None, command: Command::Transaction(set) };
-//! replica.propose(vec![proposal]).await.remove(0)?;
-//! let found = replica.read(vec![ReadRequest::one(key)]).await.remove(0)?;
-//! assert!(found.values[0].is_some());
-//! host.shutdown().await;
-//! # Ok(())
-//! # }
-//! ```
+#![doc = concat!("```\n", include_str!("../examples/three_replicas.rs"), "```")]
 //!
 //! * A [`RaftHost`] holds this node's replica ([`Group`]) of every group that the node belongs to.
 //!   It handles requests from peers ([`aspen_core::PeerHandler`]) and from operators
@@ -115,3 +69,8 @@ pub use integrity::fetch::SnapshotFetch;
 pub use leases::homes::LeaseHomes;
 pub use options::{InvalidOptions, RaftOptions};
 pub use peers::watch_interest::Listener;
+
+/// Runs the examples of the page that a registry shows.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

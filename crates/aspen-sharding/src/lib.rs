@@ -2,25 +2,7 @@
 //!
 //! Most applications should use the `aspen-db` crate, which handles sharding transparently.
 //!
-//! ```
-//! use std::sync::Arc;
-//!
-//! use aspen_core::{Key, KeyRange, KeyValueStore, MemoryStore, ScanRequest, Value};
-//! use aspen_sharding::{ShardCount, ShardedStore};
-//!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let count = ShardCount::new(4)?;
-//! let store = ShardedStore::new(count.shards().map(|_| Arc::new(MemoryStore::new())).collect())?;
-//! for name in ["cherry", "apple", "banana"] {
-//!     store.set(Key::try_from(name)?, Value::default()).await?;
-//! }
-//! let page = store.scan(ScanRequest::new(KeyRange::all())).await?;
-//! let names: Vec<String> = page.entries.iter().map(|entry| entry.key.to_string()).collect();
-//! assert_eq!(names, ["apple", "banana", "cherry"]);
-//! # Ok(())
-//! # }
-//! ```
+#![doc = concat!("```\n", include_str!("../examples/four_stores.rs"), "```")]
 //!
 //! * A key's *partition* is the bytes before its first zero byte, or the whole key if it has none
 //!   ([`partition`]). All keys in a partition are stored in the same shard.
@@ -64,3 +46,8 @@ pub use topology::{
     Epoch, InvalidTopology, SHARD_REPLICAS_MAX, ShardPlacement, ShardState, Topology,
     TopologyDecodeError,
 };
+
+/// Runs the examples of the page that a registry shows.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

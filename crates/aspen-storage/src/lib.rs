@@ -2,41 +2,9 @@
 //!
 //! This is Aspen's storage layer. Most applications should use the `aspen-db` crate instead.
 //!
-//! ```
-//! use aspen_core::{Command, GroupId, Key, LogIndex, Proposal, ProposalBatch, Value, WriteCommand};
-//! use aspen_storage::{
-//!     Entry, EntryPayload, LogOptions, LogRecord, Position, RedbLogStore, SqliteStateMachine,
-//!     StateMachine, StateOptions,
-//! };
-//! use bytes::Bytes;
+//! The example also needs `aspen-core`, `bytes`, `tempfile` and `tokio`.
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let dir = tempfile::tempdir()?;
-//! # let dir = dir.path();
-//! let group = GroupId::META;
-//! let logs = RedbLogStore::open(&dir.join("log.redb"), LogOptions::default())?;
-//! let log = logs.group(group);
-//! let state = SqliteStateMachine::open(&dir.join("state"), group, StateOptions::default())?;
-//!
-//! let (key, value) = (Key::try_from("greeting")?, Value::try_from("hello")?);
-//! let set = WriteCommand::Set { key: key.clone(), value }.into_transaction()?;
-//! let proposals = vec![Proposal { session: None, command: Command::Transaction(set) }];
-//! let payload = aspen_core::codec::encode(&ProposalBatch { time_ms: 0, proposals })?;
-//!
-//! // Returns once the entry is durable. Raft applies it once a majority has it.
-//! let index = LogIndex::new(1);
-//! log.append(vec![LogRecord { index, payload: payload.clone() }]).await?;
-//! let position = Position { index, marker: Bytes::new() };
-//! state.apply(vec![Entry { position, payload: EntryPayload::Batch(payload) }]).await?;
-//!
-//! let found = state.read(vec![(vec![key], None)]).await.remove(0)?;
-//! assert!(found.values[0].is_some());
-//! # state.close().await?;
-//! # logs.close().await?;
-//! # Ok(())
-//! # }
-//! ```
+#![doc = concat!("```\n", include_str!("../examples/log_and_state.rs"), "```")]
 //!
 //! * [`GroupLog`] is one group's view of the log. [`RedbLogStore`] stores the logs of all of a
 //!   node's groups in one redb file and syncs their appends together (group commit). Tests use
@@ -53,6 +21,8 @@
 mod early_writeback;
 #[doc(hidden)]
 pub mod error_text;
+#[cfg(any(doc, doctest))]
+pub mod guide;
 pub mod log;
 #[doc(hidden)]
 pub mod own_files;
@@ -70,3 +40,8 @@ pub use state::{
     MemoryStateMachine, MemoryTables, NamedTable, Position, QueriedShards, ReadSnapshot,
     ShardedSql, SnapshotFile, SqliteStateMachine, StateError, StateMachine, StateOptions, Tables,
 };
+
+/// Runs the examples of the page that a registry shows.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

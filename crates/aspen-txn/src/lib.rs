@@ -43,6 +43,7 @@
 //!   transactions. They are prepared in each shard, decided in one, and then finished in all.
 //! * Every [`TransactionError`] has a kind that tells the caller how to react. A conflict error
 //!   includes the conflicting key.
+//! * [`guide`] has more examples. [`conformance`] says what a store of your own must provide.
 //!
 //! Architecture invariant: this crate depends only on `aspen-core` and `aspen-sharding`, and uses
 //! no network or disk.
@@ -55,10 +56,13 @@ mod attachments;
 mod backoff;
 mod builder;
 mod commit;
+pub mod conformance;
 mod cross_shard;
 mod database;
 mod error;
 mod expiry;
+#[cfg(any(doc, doctest))]
+pub mod guide;
 mod inner;
 mod moved;
 mod options;

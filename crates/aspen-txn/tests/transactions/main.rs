@@ -4,6 +4,7 @@
 mod builder;
 mod concurrent_reads;
 mod conflicts;
+mod conformance;
 mod cross_shard;
 mod guide;
 mod leases;

@@ -1,4 +1,4 @@
-//! Leases with `aspen-core`: granting, renewing and revoking.
+//! Leases: granting, renewing and revoking.
 //!
 //! `Client` and `MemoryStore` implement the `Leases` trait. `Node::store()` does not, so use
 //! `Node::client()` on an embedded node.

@@ -1,4 +1,4 @@
-//! Snapshots with `aspen-txn`: long reads of one state, and pins.
+//! Snapshots: long reads of one state, and pins.
 //!
 //! A transaction should take a few seconds at most. For a report or a backup, use a `Snapshot`. It
 //! reads a single revision for as long as the group retains its MVCC history, which is 5 minutes by

@@ -1,4 +1,4 @@
-//! Watches with `aspen-core`: revisions, positions and batches.
+//! Watches: revisions, positions and batches.
 //!
 //! `Client` and `MemoryStore` implement the `Watch` trait. `Node::store()` does not, so use
 //! `Node::client()` on an embedded node.

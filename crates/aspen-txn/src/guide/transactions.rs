@@ -1,4 +1,4 @@
-//! Transactions with `aspen-txn`: ranges, versionstamps, conflicts and retry options.
+//! Transactions: ranges, versionstamps, conflicts and retry options.
 //!
 //! A `Database` behaves the same over any `KeyValueStore`: a `MemoryStore`, an embedded node or a
 //! remote cluster.

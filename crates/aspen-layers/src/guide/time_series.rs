@@ -1,4 +1,4 @@
-//! Time series with `aspen-layers`: batches, grouping by tag and retention.
+//! Time series: batches, grouping by tag and retention.
 //!
 //! ```rust
 //! use std::sync::Arc;
@@ -12,7 +12,7 @@
 //! const SECOND: i64 = 1_000_000_000;
 //! const MINUTE: i64 = 60 * SECOND;
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let database = Database::new(Arc::new(MemoryStore::new()));
 //!     let layer = TimeSeriesLayer::new(&database);
@@ -52,7 +52,7 @@
 //!
 //! const HOUR: i64 = 3_600_000_000_000;
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let layer = TimeSeriesLayer::new(&Database::new(Arc::new(MemoryStore::new())));
 //!     let options =

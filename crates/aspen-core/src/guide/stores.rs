@@ -1,4 +1,4 @@
-//! Stores with `aspen-core`: the `KeyValueStore` trait, and nodes without the `Aspen` handle.
+//! Stores: the `KeyValueStore` trait and its errors.
 //!
 //! `Node::store`, a client from `Client::connect` and `MemoryStore` all implement the
 //! `KeyValueStore` trait. That trait has no watches, leases or SQL; on an embedded node, use
@@ -9,7 +9,7 @@
 //! ```rust
 //! use aspen_core::{Key, KeyRange, KeyValueStore, MemoryStore, ScanRequest, Value, WriteCommand};
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     work(&MemoryStore::new()).await
 //! }
@@ -59,12 +59,3 @@
 //! until the deadline (10 s by default), within a session that deduplicates retries. It returns
 //! `Maybe` if the outcome is still unknown at the deadline, or if the shard has dropped the session
 //! or the result.
-//!
-//! # Running a `Node`
-//!
-//! - **Startup.** `start` returns once the node is running, and `wait_until_serving` once its
-//!   groups have leaders. Requests sent before then are retried until their deadline.
-//! - **Failure.** `Node::failed` returns when a replica has stopped because its disk failed or
-//!   filled up. Shut the node down and restart it, as the `aspen-node` binary does.
-//! - **Shutdown.** `Node::shutdown` finishes in-flight requests and closes the files. Killing the
-//!   process loses no acknowledged writes.

@@ -1,4 +1,4 @@
-//! SQL with `aspen-core`: request options, and tests without a node.
+//! SQL: request options, and tests without a node.
 //!
 //! `Client` implements the `SqlQuery` trait, which takes a `SqlRequest` with the query and its
 //! options. `Node::store()` does not, so use `Node::client()` on an embedded node.
@@ -21,7 +21,7 @@
 //!     Ok(store.sql(SqlRequest::new(query)).await?.rows)
 //! }
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let store = MemoryStore::new().with_sql(MemorySql::default()); // or a `Client`
 //!     store.set(Key::try_from("customer/1")?, Value::try_from(r#"{"country": "NL"}"#)?).await?;

@@ -1,4 +1,4 @@
-//! Documents with `aspen-layers`: untyped JSON, patches, JSONPath and typed collections.
+//! Documents: untyped JSON, patches, JSONPath and typed collections.
 //!
 //! ```rust
 //! use std::sync::Arc;
@@ -12,7 +12,7 @@
 //! use futures_util::TryStreamExt;
 //! use serde_json::json;
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let database = Database::new(Arc::new(MemoryStore::new()));
 //!     let options = CollectionOptions::default()
@@ -67,7 +67,7 @@
 //! use aspen_txn::Database;
 //! use serde_json::json;
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let database = Database::new(Arc::new(MemoryStore::new()));
 //!     let schema = json!({"properties": {"balance": {"type": "integer", "minimum": 0}}});
@@ -197,7 +197,7 @@
 //!     city: String,
 //! }
 //!
-//! #[tokio::main]
+//! #[tokio::main(flavor = "current_thread")]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     let database = Database::new(Arc::new(MemoryStore::new()));
 //!     let users =

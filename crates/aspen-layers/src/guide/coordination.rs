@@ -1,4 +1,4 @@
-//! Coordination with `aspen-layers`: locks, fencing, elections and queues.
+//! Coordination: locks, fencing, elections and queues.
 //!
 //! `db.coordinator()` returns the handle's `Coordinator`. You can also create one over a
 //! `MemoryStore` or a `Client`, including the client of an embedded node (`Node::client`).

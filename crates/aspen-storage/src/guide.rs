@@ -1,0 +1,3 @@
+//! Guides with examples. These modules contain only documentation.
+
+pub mod sql;

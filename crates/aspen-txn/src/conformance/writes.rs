@@ -1,0 +1,123 @@
+//! The checks of conflicts and operations.
+
+use aspen_core::{
+    Applied, AtomicOperation, Compare, Key, KeyRange, Operation, OperationResult, ReadConflict,
+    Rejection, Revision, ScanRequest, StampPosition, Transaction, Value, Versionstamp,
+    WriteCommand, WriteError, WriteFailure, runtime,
+};
+
+use super::{Checked, Subject, expect};
+use crate::Database;
+
+const TASKS: usize = 4;
+const COMMITS_PER_TASK: usize = 8;
+
+impl Subject {
+    pub(super) async fn conflicts(&self) -> Checked {
+        let (key, range) = (self.key("in/a")?, KeyRange::prefix(self.key("in/")?.into_bytes()));
+        for (what, writes, of_key, of_range) in [
+            ("an unrelated write", vec![self.put("out", "1")?], false, false),
+            ("a write of the same value", vec![self.put("in/a", "1")?], true, true),
+            ("a delete", vec![self.delete("in/a")?], true, true),
+            ("a delete and a put", vec![self.delete("in/a")?, self.put("in/a", "1")?], true, true),
+            ("a put and a delete", vec![self.put("in/b", "1")?, self.delete("in/b")?], false, true),
+            ("a new key", vec![self.put("in/b", "1")?], false, true),
+        ] {
+            let read_revision = self.write(vec![self.put("in/a", "1")?]).await?;
+            for write in writes {
+                self.write(vec![write]).await?;
+            }
+            let read = ReadConflict::Key { key: key.clone(), expected: read_revision };
+            expect(
+                &format!("a key's conflict after {what}"),
+                self.is_conflict(read).await?,
+                of_key,
+            )?;
+            let read = ReadConflict::Range { range: range.clone(), read_revision };
+            let found = self.is_conflict(read).await?;
+            expect(&format!("a range's conflict after {what}"), found, of_range)?;
+        }
+        for (name, exists) in [("in/b", true), ("in/c", false)] {
+            let read = ReadConflict::Key { key: self.key(name)?, expected: Revision::ZERO };
+            expect("the conflict of a key that was absent", self.is_conflict(read).await?, exists)?;
+        }
+        Ok(())
+    }
+
+    /// Writes under a read conflict, and checks that the write takes effect unless it is rejected.
+    async fn is_conflict(&self, read: ReadConflict) -> Checked<bool> {
+        self.write(vec![self.delete("written")?]).await?;
+        let (read_conflicts, success) = (vec![read], vec![self.put("written", "1")?]);
+        let transaction = Transaction { read_conflicts, success, ..Transaction::default() };
+        let is_conflict = match self.store.write(WriteCommand::Transaction(transaction)).await {
+            Ok(_) => false,
+            Err(WriteError {
+                failure: WriteFailure::Rejected(Rejection::Conflict(_)),
+                applied: Applied::No,
+            }) => true,
+            Err(error) => return Err(error.into()),
+        };
+        let is_written = self.store.get(self.key("written")?).await?.is_some();
+        expect("a write takes effect unless it conflicts", is_written, !is_conflict)?;
+        Ok(is_conflict)
+    }
+
+    pub(super) async fn concurrent_commits(&self) -> Checked {
+        let (database, key) = (Database::new(self.store.clone()), self.key("tally")?);
+        let task = |_| runtime::spawn(lengthen(database.clone(), key.clone()));
+        for task in (0..TASKS).map(task).collect::<Vec<_>>() {
+            task.await??;
+        }
+        let length = self.store.get(key).await?.map_or(0, |entry| entry.value.len());
+        expect("the number of concurrent updates that last", length, TASKS * COMMITS_PER_TASK)
+    }
+
+    pub(super) async fn operations(&self) -> Checked {
+        let old = KeyRange::prefix(self.key("old/")?.into_bytes());
+        self.write(vec![self.put("old/a", "1")?, self.put("old/b", "1")?]).await?;
+        let append = AtomicOperation::AppendIfFits(Value::try_from("2")?);
+        let failure = vec![
+            Operation::DeleteRange { range: old },
+            self.put("old/b", "1")?,
+            Operation::Atomic { key: self.key("old/b")?, operation: append },
+            Operation::Get { key: self.key("old/b")? },
+        ];
+        let (compares, success) =
+            (vec![Compare::absent(self.key("old/a")?)], vec![self.put("x", "1")?]);
+        let transaction = Transaction { compares, success, failure, ..Transaction::default() };
+        let outcome = self.store.write(WriteCommand::Transaction(transaction)).await?;
+        expect("the result of a false compare", outcome.succeeded, false)?;
+        let [deleted, _, _, OperationResult::Get(found)] = &outcome.results[..] else {
+            return Err(
+                format!("expected a result for each operation: {:?}", outcome.results).into()
+            );
+        };
+        expect("the result of a range delete", deleted, &OperationResult::Deleted { count: 2 })?;
+        expect("a get after other operations", self.text(found), "old/b=12")?;
+        let page = self.store.scan(ScanRequest::new(self.range())).await?;
+        expect("the keys afterwards", self.text(&page.entries), "old/b=12")?;
+
+        let (key, value) = (self.key("stamp")?, Value::new(Versionstamp::PLACEHOLDER.to_vec())?);
+        let position = StampPosition::Value(0);
+        let put = Operation::PutVersionstamped { key: key.clone(), value, position, lease: None };
+        let stamp = Versionstamp::of(self.write(vec![put]).await?);
+        let found = self.store.get(key).await?.map(|entry| entry.value);
+        expect("a versionstamp", found, Some(Value::new(stamp.as_bytes().to_vec())?))
+    }
+}
+
+/// Adds a byte to a value, several times.
+async fn lengthen(database: Database, key: Key) -> Checked {
+    for _ in 0..COMMITS_PER_TASK {
+        let add = |tx: crate::Transaction| {
+            let key = key.clone();
+            async move {
+                let length = tx.get(&key).await?.map_or(0, |value| value.len());
+                runtime::sleep(std::time::Duration::from_millis(1)).await;
+                Checked::Ok(tx.set(key, Value::new(vec![0; length + 1])?)?)
+            }
+        };
+        database.run(add).await?;
+    }
+    Ok(())
+}

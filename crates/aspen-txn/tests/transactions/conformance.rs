@@ -1,0 +1,82 @@
+//! The conformance test passes on Aspen's stores, and names the rule that another store breaks.
+
+use std::sync::Arc;
+
+use aspen_core::{
+    Consistency, KeyRange, KeyValueStore, MemoryStore, Operation, ReadConflict, ReadError,
+    ReadReply, ReadRequest, ScanOrder, ScanPage, ScanRequest, ShardId, TransactionOutcome,
+    WriteCommand, WriteError,
+};
+use aspen_txn::{CrossShardStore, conformance};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Flaw {
+    NoVersions,
+    NoHistory,
+    NoReverse,
+    NoRangeChecks,
+    NoRangeDeletes,
+}
+
+struct Flawed(MemoryStore, Flaw);
+
+#[async_trait::async_trait]
+impl KeyValueStore for Flawed {
+    async fn read(&self, mut request: ReadRequest) -> Result<ReadReply, ReadError> {
+        if self.1 == Flaw::NoHistory {
+            request.consistency = Consistency::Linearizable;
+        }
+        let mut reply = self.0.read(request).await?;
+        if self.1 == Flaw::NoVersions {
+            reply.values.iter_mut().flatten().for_each(|entry| entry.version = 1);
+        }
+        Ok(reply)
+    }
+
+    async fn scan(&self, mut request: ScanRequest) -> Result<ScanPage, ReadError> {
+        if self.1 == Flaw::NoReverse {
+            request.order = ScanOrder::Forward;
+        }
+        self.0.scan(request).await
+    }
+
+    async fn write(&self, command: WriteCommand) -> Result<TransactionOutcome, WriteError> {
+        let mut write = command.into_transaction()?;
+        if self.1 == Flaw::NoRangeChecks {
+            write.read_conflicts.retain(|read| matches!(read, ReadConflict::Key { .. }));
+        }
+        if self.1 == Flaw::NoRangeDeletes {
+            write.failure.retain(|operation| !matches!(operation, Operation::DeleteRange { .. }));
+        }
+        self.0.write(WriteCommand::Transaction(write)).await
+    }
+
+    fn sole_shard(&self, range: &KeyRange) -> Option<ShardId> {
+        self.0.sole_shard(range)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_shard_and_several_pass_and_keep_no_keys() {
+    let several =
+        CrossShardStore::<MemoryStore>::new(vec![Arc::default(), Arc::default()]).unwrap();
+    for store in [Arc::new(MemoryStore::new()) as Arc<dyn KeyValueStore>, Arc::new(several)] {
+        conformance::check(store.clone()).await.unwrap();
+        assert_eq!(store.scan(ScanRequest::new(KeyRange::all())).await.unwrap().entries, []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_flaw_breaks_its_rule() {
+    for (flaw, rule) in [
+        (Flaw::NoVersions, "revisions"),
+        (Flaw::NoHistory, "history"),
+        (Flaw::NoReverse, "scans"),
+        (Flaw::NoRangeChecks, "conflicts"),
+        (Flaw::NoRangeDeletes, "operations"),
+    ] {
+        let broken =
+            conformance::check(Arc::new(Flawed(MemoryStore::new(), flaw))).await.unwrap_err();
+        assert_eq!(broken.rule, rule, "{broken}");
+    }
+}
