@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The commits of the releases, oldest first.
-const RELEASES: &[&str] = &["5435214", "a200506", "da86474a", "92c0b773", "68f65a33"];
+pub(crate) const RELEASES: &[&str] = &["5435214", "a200506", "da86474a", "92c0b773", "68f65a33"];
 
 pub(crate) const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
