@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod backup;
+#[doc(hidden)]
 pub mod commit;
 pub mod contention;
 pub mod credentials;
@@ -16,6 +17,7 @@ pub mod growth;
 pub mod health;
 pub mod integrity;
 pub mod replication;
+#[doc(hidden)]
 pub mod snapshot;
 pub mod sql;
 pub mod transfers;

@@ -88,6 +88,7 @@ pub mod guide;
 mod models;
 mod names;
 mod namespace;
+#[doc(hidden)]
 pub mod number;
 mod removal_progress;
 pub mod sql;

@@ -159,6 +159,7 @@ impl Group {
     ///
     /// # Errors
     /// See [`ReadError`].
+    #[doc(hidden)]
     pub fn validate_now(
         &self,
         reads: Vec<ReadConflict>,
@@ -177,6 +178,7 @@ impl Group {
 
     /// Returns whether a transaction's prepare should be refused for now, because it would lock
     /// keys that a read has long been waiting for.
+    #[doc(hidden)]
     pub fn holds_back_prepare(&self, transaction: &aspen_core::Transaction) -> bool {
         self.replica.prepare_gate.refuses(transaction, aspen_core::runtime::now())
     }
@@ -234,6 +236,7 @@ impl Group {
     ///
     /// # Errors
     /// See [`ReadError`].
+    #[doc(hidden)]
     pub fn aged_ttls<'a>(
         &'a self,
         leases: &'a [LeaseId],
@@ -243,6 +246,7 @@ impl Group {
 
     /// Waits until a sole voter has deleted the keys whose `expires_at` has passed. The caller must
     /// bound the wait.
+    #[doc(hidden)]
     pub fn overdue_keys_deleted(&self) -> BoxFuture<'_, ()> {
         Box::pin(ttl_clock::wait_for_overdue(&self.leases))
     }
@@ -359,11 +363,13 @@ impl Group {
     }
 
     /// Returns how long the oldest entry that another leader has committed has waited for `apply`.
+    #[doc(hidden)]
     pub fn apply_lag(&self) -> Duration {
         self.replica.apply_lag()
     }
 
     /// Returns whether this is a follower whose log or state is at least `lag` behind.
+    #[doc(hidden)]
     pub fn lags_by(&self, lag: Duration) -> bool {
         !self.replica.is_leader() && self.replica.read_lag() >= lag
     }

@@ -140,6 +140,7 @@ impl RaftHost {
 
     /// Limits the log entries that all groups together cache or read ahead, in bytes. By default,
     /// only each group has a limit.
+    #[doc(hidden)]
     pub fn limit_entry_memory(&self, bytes_max: usize) {
         self.entry_memory.set_limit(bytes_max);
     }
@@ -211,6 +212,7 @@ impl RaftHost {
 
     /// Returns how long a write may wait for those of other groups. It is zero unless the node is
     /// short of CPU time.
+    #[doc(hidden)]
     pub fn write_pacing(&self) -> Duration {
         self.rounds.round_time().unwrap_or_default()
     }

@@ -71,7 +71,7 @@ mod tests {
         let tree = Tree::of([
             ("docs/guide/a.md", document),
             ("docs/b.md", ""),
-            ("crates/aspen-core/src/key.rs", ""),
+            ("crates/aspen-core/src/kv/key.rs", ""),
             ("README.md", ""),
         ]);
         check(&tree).into_iter().map(|finding| finding.message).collect()
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn paths_that_exist_pass() {
         assert!(findings("`docs/b.md` [b](../b.md#part) `../b.md` [r](/README.md)").is_empty());
-        assert!(findings("`crates/aspen-core/` `aspen-core/src/key.rs`").is_empty());
+        assert!(findings("`crates/aspen-core/` `aspen-core/src/kv/key.rs`").is_empty());
     }
 
     #[test]

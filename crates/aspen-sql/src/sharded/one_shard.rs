@@ -65,6 +65,7 @@ impl ShardedSql {
     ///
     /// # Errors
     /// See [`SqlError`].
+    #[doc(hidden)]
     pub async fn run_on_shard_at<S: ShardState + ?Sized>(
         &self,
         shard: ShardId,

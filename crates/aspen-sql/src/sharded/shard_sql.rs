@@ -20,6 +20,7 @@ const SUBQUERY_MARK: &str = "/* aspen subquery */ ";
 impl ShardedSql {
     /// Returns whether a cross-shard query has sent this request. It reads history up to a revision
     /// that is already fixed, so transaction locks do not concern it.
+    #[doc(hidden)]
     pub fn is_subquery(request: &SqlRequest) -> bool {
         request.query.starts_with(SUBQUERY_MARK)
     }

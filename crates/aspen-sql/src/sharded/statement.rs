@@ -20,6 +20,7 @@ impl ShardedSql {
     ///
     /// # Errors
     /// If the request exceeds a limit, or the node is overloaded.
+    #[doc(hidden)]
     pub async fn names_tables(&self, request: SqlRequest) -> Result<bool, SqlError> {
         request.validate()?;
         let limit_ms = request.timeout_ms;

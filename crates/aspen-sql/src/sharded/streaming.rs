@@ -71,6 +71,7 @@ impl ShardedSql {
     ///
     /// # Errors
     /// See [`SqlError`].
+    #[doc(hidden)]
     pub async fn start(
         &self,
         shards: Arc<dyn QueriedShards>,
@@ -108,6 +109,7 @@ impl ShardedSql {
     ///
     /// # Errors
     /// See [`SqlError`].
+    #[doc(hidden)]
     pub async fn resume(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
         statement.validate()?;
         let limit = Duration::from_millis(statement.request.timeout_ms);
@@ -117,6 +119,7 @@ impl ShardedSql {
     }
 
     /// Ends all paused queries.
+    #[doc(hidden)]
     pub fn end_paused(&self) {
         self.paused.clear();
     }

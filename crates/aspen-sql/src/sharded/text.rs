@@ -86,6 +86,7 @@ pub(super) struct QueryText {
 impl ShardedSql {
     /// Returns the identifiers and keywords of a query as it spells them, and `*` if it selects all
     /// columns of some table.
+    #[doc(hidden)]
     pub fn names_in(query: &str) -> BTreeSet<String> {
         names(&tokenize(query, &SqlParameters::default()))
     }

@@ -373,6 +373,7 @@ pub trait StateMachine: Send + Sync + 'static {
     fn head_bytes(&self) -> usize;
 
     /// Returns how long [`StateMachine::apply`] has been delayed since the state was opened.
+    #[doc(hidden)]
     fn write_delays(&self) -> WriteDelays {
         WriteDelays::default()
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 /// The total time for which writes were delayed, by the background work that was behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct WriteDelays {
     /// Writing the memtable to the database.
     pub flush: Duration,

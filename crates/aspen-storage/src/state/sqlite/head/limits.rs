@@ -15,6 +15,7 @@ const EVICTION_STEP_BYTES: usize = 4 * 1024 * 1024;
 
 /// The sizes of a state machine's memtable and caches, without SQLite's page caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct MemoryLimits {
     head_bytes: usize,
     /// Shared by the layers of the memtable and the block cache.

@@ -10,7 +10,7 @@ pub struct KeyValue {
     /// The key.
     pub key: Key,
     /// The value; empty in a keys-only scan.
-    #[serde(with = "crate::key::stored_value")]
+    #[serde(with = "crate::kv::key::stored_value")]
     pub value: Value,
     /// Starts at 1 when the key is created and increases with each change. It restarts at 1 after a
     /// delete.

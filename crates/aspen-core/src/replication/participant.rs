@@ -31,6 +31,7 @@ pub trait Participant: KeyValueStore {
     async fn validate(&self, reads: Vec<ReadConflict>) -> Result<Validation, ReadError>;
 
     /// Returns whether [`Participant::validate_now`] is worth trying.
+    #[doc(hidden)]
     fn can_validate_now(&self) -> bool {
         false
     }
@@ -235,6 +236,7 @@ pub trait Shards: Send + Sync {
     ///
     /// # Errors
     /// Fails like any write.
+    #[doc(hidden)]
     async fn commit_with(
         &self,
         coordinator: ShardId,
