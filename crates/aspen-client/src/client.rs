@@ -18,11 +18,11 @@ use futures_util::future::join;
 
 #[cfg(not(madsim))]
 use crate::ConnectError;
-use crate::read::revision_of;
-use crate::rerouting::retry_moved;
-use crate::shards::write_unsent;
+use crate::operations::read::revision_of;
+use crate::retry::rerouting::retry_moved;
+use crate::routing::shards::write_unsent;
+use crate::routing::topology_cache::{CachedTopology, TopologyCache};
 use crate::shared::Shared;
-use crate::topology_cache::{CachedTopology, TopologyCache};
 use crate::{Channel, ClientOptions};
 
 /// How long closing waits for transactions to finish. Nodes resolve the rest after a few seconds.

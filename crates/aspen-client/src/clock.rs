@@ -15,7 +15,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_net::PeerAddress;
 use tokio::sync::Mutex;
 
-use crate::routes::Affinity;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 /// A smaller difference is left alone.

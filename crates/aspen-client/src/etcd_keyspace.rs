@@ -5,7 +5,7 @@ use aspen_core::request::RequestError;
 use aspen_core::request::etcd::{CreateEtcdKeyspace, HasEtcdKeyspace};
 use aspen_core::{GroupId, Reply, WriteError};
 
-use crate::propose::AnyCommand;
+use crate::operations::propose::AnyCommand;
 use crate::{Client, ShardClient};
 
 impl Client {

@@ -61,48 +61,25 @@
     reason = "a failed write is rare and its error is handed on, not kept"
 )]
 
+mod operations;
+mod retry;
+mod routing;
 pub mod version;
 
-mod admission;
-mod attempts;
-mod backoff;
-mod breaker;
 mod channel;
 mod client;
 mod clock;
-mod cluster_access;
-mod compaction;
-mod control;
-mod deadline;
 mod error;
 mod etcd_keyspace;
-mod fixed_shards;
-mod group;
-mod lease;
 mod options;
-mod participant;
 #[cfg(not(madsim))]
 mod probe;
-mod propose;
-mod read;
-mod refresh;
 #[cfg(not(madsim))]
 mod renewal;
-mod request;
-mod rerouting;
-mod routes;
-mod sealing;
 mod session;
 mod shard_client;
-mod shards;
 mod shared;
-mod sql;
-mod store_watch;
-mod succession;
-mod topology_cache;
-mod turns;
 mod watching;
-mod write;
 
 pub use aspen_core::LeaseGuard;
 pub use aspen_sharding as sharding;

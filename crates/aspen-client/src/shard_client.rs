@@ -10,7 +10,7 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
-use crate::group::ClientGroup;
+use crate::routing::group::ClientGroup;
 use crate::shared::Shared;
 
 /// A client for a single shard, with all the features of one Raft group: a single sequence of

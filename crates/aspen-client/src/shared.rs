@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::clock::ClusterClock;
-use crate::group::ClientGroup;
-use crate::refresh::RefreshGate;
-use crate::routes::Routes;
-use crate::turns::ClaimLimits;
+use crate::operations::turns::ClaimLimits;
+use crate::routing::group::ClientGroup;
+use crate::routing::refresh::RefreshGate;
+use crate::routing::routes::Routes;
 use crate::watching::poll_window::QUEUED_POLLS_MAX;
 use crate::{Channel, ClientOptions};
 

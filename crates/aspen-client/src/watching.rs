@@ -15,6 +15,7 @@ mod pace;
 pub(crate) mod poll_window;
 mod serve;
 mod session;
+pub(crate) mod store_watch;
 
 use std::sync::Arc;
 

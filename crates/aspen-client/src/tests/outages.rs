@@ -9,7 +9,7 @@ use aspen_core::{
 };
 
 use super::fake::{FakeCluster, address, key, maybe, value};
-use crate::attempts::{DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
+use crate::retry::attempts::{DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
 use crate::{Client, ClientOptions};
 
 fn unavailable() -> WriteFailure {

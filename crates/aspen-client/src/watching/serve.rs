@@ -7,9 +7,9 @@ use aspen_core::{WatchError, runtime};
 
 use super::session;
 use crate::ShardClient;
-use crate::backoff::backoff;
 use crate::error::closed_reason;
-use crate::routes::Affinity;
+use crate::retry::backoff::backoff;
+use crate::routing::routes::Affinity;
 
 /// How long the task stays when no watch is left. Longer spares opening another session for a
 /// client that watches again and again; shorter frees the old one.

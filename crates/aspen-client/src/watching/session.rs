@@ -24,7 +24,7 @@ use super::hub::FeedChanges;
 use super::pace;
 use super::poll_window::PollWindow;
 use crate::ShardClient;
-use crate::group::ClientGroup;
+use crate::routing::group::ClientGroup;
 use crate::shared::Shared;
 
 /// How long a poll waits at its node when nothing changes, in milliseconds. Longer costs idle

@@ -3,11 +3,11 @@
 use aspen_core::{GroupId, TRANSACTION_BYTES_MAX};
 
 use crate::ClientOptions;
-use crate::admission::Admission;
-use crate::breaker::Breaker;
+use crate::operations::turns::GroupTurns;
+use crate::retry::admission::Admission;
+use crate::retry::breaker::Breaker;
+use crate::retry::succession::Succession;
 use crate::session::GroupSession;
-use crate::succession::Succession;
-use crate::turns::GroupTurns;
 use crate::watching::Hub;
 
 /// Bounds the large writes in flight. Otherwise a burst of them times out while it is queued on the

@@ -10,10 +10,10 @@ use aspen_core::runtime::{self, Backoff, Instant};
 use aspen_core::{EndpointKey, GroupId, NodeId, NotLeader};
 use aspen_net::{CallError, PeerAddress};
 
-use crate::backoff::backoff;
-use crate::deadline::Deadline;
 use crate::error::closed_reason;
-use crate::routes::Affinity;
+use crate::retry::backoff::backoff;
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 /// How many nodes are asked before the next pause; it keeps an outage of a large cluster from

@@ -8,10 +8,10 @@ use aspen_core::{
 };
 use aspen_net::{CallError, PeerAddress};
 
-use crate::attempts::Attempts;
-use crate::deadline::Deadline;
-use crate::refresh::STATUS_TIMEOUT_MIN;
-use crate::routes::Affinity;
+use crate::retry::attempts::Attempts;
+use crate::retry::deadline::Deadline;
+use crate::routing::refresh::STATUS_TIMEOUT_MIN;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 impl Shared {

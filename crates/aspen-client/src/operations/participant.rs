@@ -17,10 +17,10 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use crate::ShardClient;
-use crate::read::{AttemptTimeout, ReadCall, wrong_answer};
-use crate::routes::Affinity;
-use crate::shards::write_unsent;
-use crate::write::wrong_reply;
+use crate::operations::read::{AttemptTimeout, ReadCall, wrong_answer};
+use crate::operations::write::wrong_reply;
+use crate::routing::routes::Affinity;
+use crate::routing::shards::write_unsent;
 
 /// How long commits prepare all their shards before they check again for a finished upgrade.
 const PAUSE_IF_UNSUPPORTED: Duration = Duration::from_secs(30);

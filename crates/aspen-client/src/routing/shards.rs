@@ -9,7 +9,7 @@ use aspen_core::{
 };
 use aspen_sharding::{ShardedStore, Topology};
 
-use crate::topology_cache::{CachedTopology, ListedTopologies};
+use crate::routing::topology_cache::{CachedTopology, ListedTopologies};
 use crate::{Client, ShardClient};
 
 /// How long after the cluster was asked its topology is trusted to be the latest.

@@ -14,9 +14,9 @@ use aspen_core::{
 use aspen_net::{CallError, PeerAddress};
 
 use crate::ShardClient;
-use crate::attempts::{Attempts, DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
-use crate::deadline::Deadline;
-use crate::routes::Affinity;
+use crate::retry::attempts::{Attempts, DISK_FULL_RETRY_TIME, UNAVAILABLE_RETRY_TIME};
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 
 /// The client cannot see a write cross the links between the nodes, and a retry would queue another
 /// copy on them. From this size on, it leaves the attempt's timeout to the leader, which can.

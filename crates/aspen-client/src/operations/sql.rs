@@ -10,9 +10,9 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
-use crate::deadline::Deadline;
-use crate::read::{AttemptTimeout, ReadCall, affinity, revision_of, wrong_answer};
-use crate::rerouting::{MovedError, retry_moved};
+use crate::operations::read::{AttemptTimeout, ReadCall, affinity, revision_of, wrong_answer};
+use crate::retry::deadline::Deadline;
+use crate::retry::rerouting::{MovedError, retry_moved};
 use crate::{Client, ShardClient};
 
 use all_shards::AllShardsCall;

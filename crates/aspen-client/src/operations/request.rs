@@ -11,9 +11,9 @@ use aspen_core::{ErrorKind, GroupId, Rights};
 use aspen_net::{CallError, PeerAddress};
 
 use crate::Client;
-use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
-use crate::deadline::Deadline;
-use crate::routes::Affinity;
+use crate::retry::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 /// How many attempt timeouts a request gets that waits for other nodes.

@@ -10,11 +10,11 @@ use aspen_core::{
 use aspen_net::{CallError, PeerAddress};
 
 use crate::ShardClient;
-use crate::admission::Priority;
-use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
-use crate::breaker::Breaker;
-use crate::deadline::Deadline;
-use crate::routes::Affinity;
+use crate::retry::admission::Priority;
+use crate::retry::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
+use crate::retry::breaker::Breaker;
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 
 impl ShardClient {
     /// The answer of a node in this process, if it has one at once.

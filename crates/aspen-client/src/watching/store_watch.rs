@@ -9,11 +9,11 @@ use aspen_core::{
 use async_trait::async_trait;
 
 use crate::Client;
-use crate::backoff::backoff;
 use crate::error::closed_reason;
-use crate::rerouting::retry_moved;
-use crate::shards::watch_unsent;
-use crate::topology_cache::{CachedTopology, ListedTopologies};
+use crate::retry::backoff::backoff;
+use crate::retry::rerouting::retry_moved;
+use crate::routing::shards::watch_unsent;
+use crate::routing::topology_cache::{CachedTopology, ListedTopologies};
 
 /// A watch of the shards of one topology after the other: the next ones begin where the last ones
 /// have told everything, so that no change is missing and none comes twice.

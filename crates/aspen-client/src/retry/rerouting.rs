@@ -3,8 +3,8 @@
 use aspen_core::{Applied, ReadError, WatchError, WriteError, WriteFailure, runtime};
 
 use crate::ClientOptions;
-use crate::backoff::backoff;
-use crate::deadline::Deadline;
+use crate::retry::backoff::backoff;
+use crate::retry::deadline::Deadline;
 
 /// An error that may say that the keys of a request have moved, and that it had no effect.
 pub(crate) trait MovedError {

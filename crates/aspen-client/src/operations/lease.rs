@@ -12,11 +12,11 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
-use crate::read::{AttemptTimeout, ReadCall, wrong_answer};
-use crate::rerouting::retry_moved;
-use crate::routes::Affinity;
-use crate::shards::write_unsent;
-use crate::write::wrong_reply;
+use crate::operations::read::{AttemptTimeout, ReadCall, wrong_answer};
+use crate::operations::write::wrong_reply;
+use crate::retry::rerouting::retry_moved;
+use crate::routing::routes::Affinity;
+use crate::routing::shards::write_unsent;
 use crate::{Client, ShardClient};
 
 /// A scoped ticket has only 2^32 lease ids, so the one that a node draws may be taken.

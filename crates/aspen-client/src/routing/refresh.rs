@@ -9,7 +9,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_core::{ClientRequest, ClientResponse, ControlRequest, ControlResponse, GroupId};
 use parking_lot::Mutex;
 
-use crate::routes::Affinity;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 /// How many nodes one refresh asks before it gives up; the next failure starts another.

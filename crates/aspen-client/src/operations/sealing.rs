@@ -3,7 +3,7 @@
 use aspen_core::{LoadId, LoadStep, Reply, Revision, WriteError};
 
 use crate::ShardClient;
-use crate::write::wrong_reply;
+use crate::operations::write::wrong_reply;
 
 impl ShardClient {
     /// Returns the final revision of a shard that a load has closed, provided that no transaction

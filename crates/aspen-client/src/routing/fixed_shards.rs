@@ -8,7 +8,7 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
-use crate::topology_cache::CachedTopology;
+use crate::routing::topology_cache::CachedTopology;
 
 /// When the number of shards changes, these go on answering reads at a revision, and refuse others
 /// as moved.

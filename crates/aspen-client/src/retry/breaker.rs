@@ -7,7 +7,7 @@ use aspen_core::runtime::{self, Instant};
 use aspen_core::{ReadError, WriteError, WriteFailure, wording};
 use parking_lot::Mutex;
 
-use crate::attempts::UNAVAILABLE_RETRY_TIME;
+use crate::retry::attempts::UNAVAILABLE_RETRY_TIME;
 use crate::{Client, ShardClient};
 
 /// How many requests keep trying during an outage. Their first answer ends it.

@@ -20,9 +20,9 @@ use tokio::sync::{Semaphore, oneshot};
 use self::hot_keys::HotKeys;
 use self::probe::Probes;
 use crate::ShardClient;
-use crate::attempts::Attempts;
-use crate::deadline::Deadline;
-use crate::routes::Affinity;
+use crate::retry::attempts::Attempts;
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 
 /// How many of a client's transactions wait at nodes; further ones wait in the client, in order.
 /// Each takes one of the unbatched calls that watches need too.

@@ -17,8 +17,8 @@ use aspen_net::{CallError, PeerAddress};
 use parking_lot::Mutex;
 
 use crate::ShardClient;
-use crate::attempts::SLOW_ANSWER;
-use crate::routes::Affinity;
+use crate::retry::attempts::SLOW_ANSWER;
+use crate::routing::routes::Affinity;
 
 /// How often the client asks once an answer is slow, for all requests to a group together.
 const ASK_INTERVAL: Duration = Duration::from_millis(200);

@@ -8,10 +8,12 @@ use aspen_core::{
 };
 
 use crate::ShardClient;
-use crate::admission::{Permit, Priority};
-use crate::deadline::Deadline;
-use crate::group::window_share;
-use crate::propose::{AnyCommand, ProposalAnswer, ProposeCall, is_clean_up, transaction_bytes};
+use crate::operations::propose::{
+    AnyCommand, ProposalAnswer, ProposeCall, is_clean_up, transaction_bytes,
+};
+use crate::retry::admission::{Permit, Priority};
+use crate::retry::deadline::Deadline;
+use crate::routing::group::window_share;
 use crate::session::Session;
 
 impl ShardClient {

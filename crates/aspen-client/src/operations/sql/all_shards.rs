@@ -11,10 +11,10 @@ use aspen_core::{
 };
 use aspen_net::{CallError, PeerAddress};
 
-use crate::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
-use crate::deadline::Deadline;
-use crate::read::wrong_answer;
-use crate::routes::Affinity;
+use crate::operations::read::wrong_answer;
+use crate::retry::attempts::{Attempts, UNAVAILABLE_RETRY_TIME};
+use crate::retry::deadline::Deadline;
+use crate::routing::routes::Affinity;
 use crate::shared::Shared;
 
 /// The error when no node knows the request.

@@ -2,9 +2,9 @@
 
 use aspen_core::{Command, Position, Reply, Revision, ShardRevisions, WriteError, WriteFailure};
 
-use crate::deadline::Deadline;
-use crate::propose::ProposeCall;
-use crate::shards::write_unsent;
+use crate::operations::propose::ProposeCall;
+use crate::retry::deadline::Deadline;
+use crate::routing::shards::write_unsent;
 use crate::{Client, ShardClient};
 
 impl ShardClient {
