@@ -14,48 +14,27 @@
 //! The etcd keyspace is recorded as one more shard, and the credentials with the cuts. Objects
 //! cannot be appended to, so in object storage each upload is a segment of its own.
 
-mod ancestry;
-mod branch;
-mod catalog;
-mod choice;
-mod destination;
-mod directory;
-mod feed;
-mod follower;
-mod inspection;
-mod metrics;
+pub(crate) mod layout;
 mod options;
-mod past_keys;
-mod past_restore;
-mod past_state;
-mod plan;
-mod prefetch;
-mod prune;
-mod readable;
-mod recorder;
+pub(crate) mod record;
+pub(crate) mod restore;
 mod retention;
-mod retry;
-mod segment;
-mod segment_writer;
-mod separate_etcd;
-mod tip;
-mod witness;
 
 use aspen_core::runtime;
 use futures_util::future::BoxFuture;
 
 use crate::BackupError;
 
-pub(crate) use choice::Choice;
-pub use destination::Candidate;
-pub use inspection::{Inspection, inspect, inspect_location, last_recorded_ms};
-pub use metrics::last_metrics;
+pub use self::layout::destination::Candidate;
+pub use self::record::metrics::last_metrics;
+pub use self::record::plan::{BackupPlan, follow};
+pub(crate) use self::restore::choice::Choice;
+pub use self::restore::inspection::{Inspection, inspect, inspect_location, last_recorded_ms};
+pub(crate) use self::restore::past_keys::{KeyQuery, PastKeys};
+pub(crate) use self::restore::past_restore::load_past;
+pub use self::restore::past_restore::restore_past;
+pub use self::restore::past_state::{PastMoment, PastState};
 pub use options::{FollowOptions, FollowStatus};
-pub(crate) use past_keys::{KeyQuery, PastKeys};
-pub(crate) use past_restore::load_past;
-pub use past_restore::restore_past;
-pub use past_state::{PastMoment, PastState};
-pub use plan::{BackupPlan, follow};
 
 /// Cuts that are further apart than this, in milliseconds, have a gap between them if keys changed.
 const GAP_MS: u64 = 5_000;

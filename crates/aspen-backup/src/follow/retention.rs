@@ -5,12 +5,14 @@
 //! jumps ahead stretches one interval, and its correction starts a new branch, so the longest
 //! interval of each branch is left out.
 
+pub(crate) mod prune;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use aspen_core::runtime::{self, Instant};
 
-use super::branch::{BaseName, Branch};
+use super::layout::branch::{BaseName, Branch};
 
 /// When this process first saw each base.
 #[derive(Debug, Default)]
