@@ -66,6 +66,9 @@
 struct Example;
 
 pub mod compose;
+pub(crate) mod counters;
+#[cfg(not(madsim))]
+pub(crate) mod monitoring;
 
 mod audit;
 mod contention;
@@ -76,7 +79,6 @@ mod disk_guard;
 mod error;
 mod etcd;
 mod integrity;
-mod metrics;
 mod peers;
 mod placement;
 mod recovery;
@@ -103,8 +105,6 @@ mod backup_job;
 mod config;
 #[cfg(not(madsim))]
 mod node;
-#[cfg(not(madsim))]
-mod ops;
 #[cfg(not(madsim))]
 mod start;
 #[cfg(all(feature = "program", not(madsim)))]

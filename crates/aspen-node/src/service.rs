@@ -1,41 +1,14 @@
 //! Request handler for clients and joining nodes.
 
-mod admission;
-pub(crate) mod all_shards_sql;
-pub(crate) mod backup;
-pub(crate) mod checks;
-mod client_clocks;
-mod closed_shard;
-mod connect_peer;
-mod contended_writes;
-mod control;
-mod credentials;
-mod damage;
+pub(crate) mod access;
+pub(crate) mod cluster;
+pub(crate) mod cross_shard;
 mod data;
-mod extended_commits;
-mod keep_alives;
-mod layer_tables;
-mod named_ticket;
-mod node_reports;
-mod owners;
 mod refusal;
-pub(crate) mod renewed_locks;
-mod replacement;
-mod replication;
 mod requests;
-mod rights;
-mod scope;
-pub(crate) mod shared_snapshots;
 mod slow_requests;
-mod status;
-mod stranded_watches;
 #[cfg(test)]
 mod tests;
-mod tickets;
-mod transfers;
-mod unlogged_reads;
-mod wait_for_members;
-pub(crate) mod waiting_snapshots;
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -47,12 +20,12 @@ use aspen_core::{
 };
 use async_trait::async_trait;
 
-use self::all_shards_sql::AllShardsSql;
+use self::cross_shard::all_shards_sql::AllShardsSql;
 pub(crate) use self::data::not_here;
+use self::data::stranded_watches::StrandedWatches;
 use self::slow_requests::SlowLog;
-use self::stranded_watches::StrandedWatches;
 use crate::core::Core;
-use crate::metrics::foreground::Served;
+use crate::counters::foreground::Served;
 
 const UNNAMED: &str = "unnamed ticket";
 
@@ -64,7 +37,7 @@ pub(crate) struct Service {
     all_shards: OnceLock<Weak<AllShardsSql>>,
     slow_log: SlowLog,
     stranded: StrandedWatches,
-    quotas: scope::Quotas,
+    quotas: access::scope::Quotas,
 }
 
 impl Service {
@@ -75,7 +48,7 @@ impl Service {
             all_shards: OnceLock::new(),
             slow_log: SlowLog::default(),
             stranded: StrandedWatches::default(),
-            quotas: scope::Quotas::default(),
+            quotas: access::scope::Quotas::default(),
         }
     }
 
@@ -122,11 +95,16 @@ impl Service {
         let timer = self.slow_log.time(&requests);
         let mut batch = data::Batch::default();
         let mut others = Vec::new();
-        let mut checks = checks::BatchChecks::new(&self.core);
+        let mut checks = data::checks::BatchChecks::new(&self.core);
         let who = || (!self.core.directory.is_node(caller.endpoint)).then(|| who.to_owned());
         for (position, request) in requests.into_iter().enumerate() {
-            let permitted =
-                rights::check(&checks.registry, &self.core.audit, who, caller.rights, request);
+            let permitted = access::rights::check(
+                &checks.registry,
+                &self.core.audit,
+                who,
+                caller.rights,
+                request,
+            );
             let request = match permitted.and_then(|request| checks.check(position, request)) {
                 Ok(request) => request,
                 Err(refusal) => {
@@ -137,7 +115,7 @@ impl Service {
             match request {
                 ClientRequest::Read { group, request } => batch.read(position, group, request),
                 ClientRequest::Propose { group, session, mut command } => {
-                    renewed_locks::defer_abort(&self.core, caller, &mut command);
+                    cross_shard::renewed_locks::defer_abort(&self.core, caller, &mut command);
                     batch.propose(position, group, session, command, &self.core);
                 }
                 ClientRequest::Scan { .. }
@@ -152,7 +130,7 @@ impl Service {
                 }
             }
         }
-        let keep_alives = keep_alives::KeepAlives::among(&others);
+        let keep_alives = data::keep_alives::KeepAlives::among(&others);
         let mut responses = tokio::select! {
             biased;
             never = keep_alives.hold(&self.core) => never,
@@ -168,11 +146,11 @@ impl Service {
 /// Reads from memory, if that needs no round and passes every check.
 pub(crate) fn read_now(core: &Core, id: GroupId, request: &ReadRequest) -> Option<ReadReply> {
     let group = core.host.group(id)?;
-    let restore = closed_shard::RestoreGuard::new(&group);
+    let restore = data::closed_shard::RestoreGuard::new(&group);
     let reply = group.read_now(request)?;
-    let counts = closed_shard::refuse_read(core, &group).is_none()
+    let counts = data::closed_shard::refuse_read(core, &group).is_none()
         && restore.check(request.consistency).is_ok()
-        && checks::allows_read(core, &group, request);
+        && data::checks::allows_read(core, &group, request);
     counts.then_some(reply)
 }
 
@@ -187,7 +165,7 @@ impl RequestHandler for Service {
     }
 
     async fn join_with(&self, request: JoinRequest, options: JoinOptions) -> JoinReply {
-        admission::admit(&self.core, request, &options).await
+        cluster::join::admit(&self.core, request, &options).await
     }
 
     async fn handle_encoded(&self, caller: Caller, request: EncodedRequest) -> EncodedResponse {
@@ -198,6 +176,6 @@ impl RequestHandler for Service {
         self: Arc<Self>,
         id: TicketId,
     ) -> Result<Arc<dyn TicketHandler>, RequestError> {
-        Ok(Arc::new(named_ticket::NamedTicket::admit(self, id).await?))
+        Ok(Arc::new(access::named_ticket::NamedTicket::admit(self, id).await?))
     }
 }

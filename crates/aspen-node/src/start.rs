@@ -37,7 +37,9 @@ use crate::disk_guard::FileSystemProbe;
 use crate::peers::join::succeeds;
 use crate::retry::RetryTimer;
 use crate::tasks::save_ticket;
-use crate::{Config, NodeBuilder, NodeOptions, StartError, backup_job, ops, recovery};
+use crate::{
+    Config, NodeBuilder, NodeOptions, StartError, backup_job, monitoring as ops, recovery,
+};
 
 pub use init::init_cluster;
 use memory::NodeMemory;

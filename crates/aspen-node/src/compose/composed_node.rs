@@ -19,7 +19,7 @@ use super::running::Running;
 use super::{Founding, PeerSink};
 use crate::core::Core;
 use crate::service::Service;
-use crate::service::all_shards_sql::AllShardsSql;
+use crate::service::cross_shard::all_shards_sql::AllShardsSql;
 
 /// How often [`ComposedNode::wait_until_serving`] checks.
 const CHECK_EVERY: Duration = Duration::from_millis(20);

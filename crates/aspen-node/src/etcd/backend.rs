@@ -20,12 +20,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use crate::core::{Core, is_stall};
+use crate::counters::foreground::Served;
 use crate::disk_guard::DiskLevel;
-use crate::metrics::foreground::Served;
 use crate::peers::remote::write_registry;
 use crate::registry::etcd::set_alarm;
 use crate::registry::freshness::{CURRENT_FOR, TRUSTED_FOR};
-use crate::service::checks;
+use crate::service::data::checks;
 
 /// How soon a new or rebuilt replica is noticed.
 const REPLICA_CHECK_INTERVAL: Duration = Duration::from_millis(200);

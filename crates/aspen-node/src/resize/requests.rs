@@ -19,7 +19,7 @@ use crate::core::{Core, is_stall};
 use crate::peers::remote::{ask, request_all};
 use crate::placement::{node_views, replication};
 use crate::registry::{self, ChangeError, Registry};
-use crate::service::backup::restoring;
+use crate::service::data::backup::restoring;
 
 /// How long an operator's request may take to be written.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

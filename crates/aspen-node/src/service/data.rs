@@ -1,5 +1,14 @@
 //! Reads and writes of a batch: those of one group share a call, and so a round of consensus.
 
+pub(crate) mod backup;
+pub(crate) mod checks;
+pub(crate) mod closed_shard;
+pub(crate) mod contended_writes;
+pub(crate) mod damage;
+pub(crate) mod keep_alives;
+pub(crate) mod owners;
+pub(crate) mod stranded_watches;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
@@ -15,14 +24,17 @@ use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{BoxFuture, join_all, join3};
 
-use super::closed_shard::RestoreGuard;
-use super::contended_writes::{propose_in_turn, refuse_for_reads};
-use super::damage;
-use super::waiting_snapshots::SnapshotLock;
-use super::{Service, client_clocks, closed_shard, control, owners};
+use self::closed_shard::RestoreGuard;
+use self::contended_writes::{propose_in_turn, refuse_for_reads};
+use self::damage;
+use self::{closed_shard, owners};
+use super::Service;
+use super::cluster::control;
+use super::cross_shard::client_clocks;
+use super::cross_shard::waiting_snapshots::SnapshotLock;
 use crate::contention::led_shard;
 use crate::core::Core;
-use crate::metrics::foreground::Served;
+use crate::counters::foreground::Served;
 use crate::peers::directory::Directory;
 
 /// A batch, sorted by what can share a call. Positions are the requests' places in it.
@@ -139,7 +151,8 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers = super::extended_commits::propose(core, &group, proposals).await;
+            let answers =
+                super::cross_shard::extended_commits::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.waiting_snapshots.record(id, lock, reply);

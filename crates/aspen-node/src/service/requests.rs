@@ -29,14 +29,15 @@ use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
 use aspen_core::{Caller, ErrorKind, KeyRange, ReadError, Rights, codec, runtime};
 
-use super::named_ticket::NamedTicket;
-use super::scope::Touches;
-use super::{
-    Service, UNNAMED, backup, checks, credentials, replication, rights, tickets, transfers,
-};
+use super::access::named_ticket::NamedTicket;
+use super::access::scope::Touches;
+use super::access::{credentials, rights, tickets};
+use super::cluster::{replication, transfers};
+use super::data::{backup, checks};
+use super::{Service, UNNAMED};
 use crate::core::Core;
 use crate::etcd::keyspace;
-use crate::{contention, integrity, metrics, resize, upgrade, watches};
+use crate::{contention, counters as metrics, integrity, resize, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -64,7 +65,7 @@ macro_rules! handlers {
             }
             // The only request that reads through the node's own client.
             if request.id() == SqlStatement::SPEC.id {
-                let handle = |statement| super::all_shards_sql::statement(service, statement);
+                let handle = |statement| super::cross_shard::all_shards_sql::statement(service, statement);
                 return Box::pin(serve(core, ticket, caller, &request, handle)).await;
             }
             Err(RequestError::unsupported())
@@ -105,17 +106,17 @@ handlers! {
     ProtectReads => contention::protect_reads,
     EndClaim => contention::end_claim,
     GetContendedKeys => contention::contended_keys,
-    GetLeader => super::status::leader,
-    GetAilments => super::status::ailments,
+    GetLeader => super::cluster::status::leader,
+    GetAilments => super::cluster::status::ailments,
     GetLatencies => metrics::foreground::latencies,
     GetSpace => resize::space::report,
     SetGrowth => resize::auto::set_policy,
     GetGrowth => resize::auto::status,
     DefragmentEtcd => super::data::defragment_etcd,
-    TakeSnapshot => super::shared_snapshots::take,
-    ValidateNow => super::unlogged_reads::validate_now,
-    RenewLocks => super::renewed_locks::renew,
-    GetTime => super::client_clocks::time,
+    TakeSnapshot => super::cross_shard::shared_snapshots::take,
+    ValidateNow => super::cross_shard::unlogged_reads::validate_now,
+    RenewLocks => super::cross_shard::renewed_locks::renew,
+    GetTime => super::cross_shard::client_clocks::time,
 }
 
 fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {
@@ -186,7 +187,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::metrics::requests::REQUESTS;
+    use crate::counters::requests::REQUESTS;
 
     #[test]
     fn ids_and_metric_labels_are_unique() {

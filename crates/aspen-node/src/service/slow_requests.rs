@@ -8,7 +8,7 @@ use aspen_core::{ClientRequest, GroupId};
 use parking_lot::Mutex;
 use tracing::Span;
 
-use crate::metrics::requests::RequestLabel;
+use crate::counters::requests::RequestLabel;
 
 /// A request that takes longer is logged.
 const SLOW: Duration = Duration::from_secs(1);

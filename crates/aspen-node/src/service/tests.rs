@@ -7,7 +7,9 @@ use aspen_core::{
 };
 use aspen_sharding::{ShardCount, Topology};
 
-use super::{admission::decide, owners, rights};
+use super::access::rights;
+use super::cluster::join::decide;
+use super::data::owners;
 use crate::registry::{Registry, registration};
 
 const DATA: GroupId = GroupId::shard(ShardId::new(0));

@@ -13,7 +13,7 @@ use crate::compose::ComposedNode;
 use crate::config::etcd::{EXPOSED, EtcdSettings, LISTEN, ListenUrl};
 use crate::config::{ConfigError, OpenSettings};
 use crate::core::Core;
-use crate::ops::Monitor;
+use crate::monitoring::Monitor;
 
 const MEMBERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);

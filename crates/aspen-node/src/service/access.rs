@@ -1,0 +1,7 @@
+//! Who may do what: rights, named tickets and their scopes.
+
+pub(crate) mod credentials;
+pub(crate) mod named_ticket;
+pub(crate) mod rights;
+pub(crate) mod scope;
+pub(crate) mod tickets;

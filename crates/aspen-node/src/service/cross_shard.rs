@@ -1,0 +1,10 @@
+//! The node's part in commits, snapshots and queries that span shards.
+
+pub(crate) mod all_shards_sql;
+pub(crate) mod client_clocks;
+pub(crate) mod extended_commits;
+pub(crate) mod layer_tables;
+pub(crate) mod renewed_locks;
+pub(crate) mod shared_snapshots;
+pub(crate) mod unlogged_reads;
+pub(crate) mod waiting_snapshots;

@@ -1,0 +1,320 @@
+//! SQL over all shards, which this node reads through its own client.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+
+use aspen_client::txn::CrossShardStore;
+use aspen_client::{Client, ShardClient};
+use aspen_core::request::RequestError;
+use aspen_core::request::sql::{SqlPage, SqlStatement};
+use aspen_core::{
+    Consistency, GroupId, InvalidRequest, KeyRange, KeyValue, KeyValueStore, ReadError,
+    ReadRequest, Revision, ScanPage, ScanRequest, ShardId, SqlError, SqlQuery, SqlReply,
+    SqlRequest, WriteError, runtime,
+};
+use aspen_layers::Namespace;
+use aspen_layers::sql::{SqlCursor, take_namespace, take_revisions};
+use aspen_sharding::ShardedStore;
+use aspen_storage::{QueriedShards, ShardedSql};
+use async_trait::async_trait;
+
+use super::layer_tables;
+use crate::service::Service;
+
+/// How often a query runs at most.
+const SQL_ATTEMPTS_MAX: usize = 5;
+
+/// Handles a [`SqlStatement`].
+pub(crate) async fn statement(
+    service: &Service,
+    statement: SqlStatement,
+) -> Result<Result<Option<SqlPage>, SqlError>, RequestError> {
+    let Some(all_shards) = service.all_shards.get().and_then(Weak::upgrade) else {
+        return Err(ReadError::Unavailable("the node is starting or stopping".to_owned()).into());
+    };
+    let (began, _timer) = (runtime::now(), service.slow_log.time_statement(statement.group));
+    let page = all_shards.run_statement(&statement).await;
+    // Without a page, the client sends the query again, and that request is counted.
+    if !matches!(page, Ok(None)) {
+        service.core.requests.record_statement(began, page.as_ref().err());
+    }
+    if all_shards.is_stopping.load(Ordering::SeqCst) {
+        all_shards.sql.end_paused();
+    }
+    Ok(page.map_err(|error| {
+        let error = if statement.position.is_some() { expire_cursor(error) } else { error };
+        all_shards.retry_elsewhere_if_stopping(error)
+    }))
+}
+
+fn expire_cursor(error: SqlError) -> SqlError {
+    match error {
+        SqlError::Read(ReadError::Compacted { .. } | ReadError::Moved(_)) => SqlCursor::expired(),
+        other => other,
+    }
+}
+
+/// Answers SQL over all shards.
+pub(crate) struct AllShardsSql {
+    client: Client,
+    sql: ShardedSql,
+    is_stopping: AtomicBool,
+}
+
+impl AllShardsSql {
+    pub(crate) fn new(client: Client) -> Arc<Self> {
+        Arc::new(Self { client, sql: ShardedSql::default(), is_stopping: AtomicBool::new(false) })
+    }
+
+    /// Must be called before the node closes its client.
+    pub(crate) fn stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.sql.end_paused();
+    }
+
+    /// Replaces the final error of this node's closed client by one that the caller retries.
+    pub(crate) fn retry_elsewhere_if_stopping(&self, error: SqlError) -> SqlError {
+        if self.is_stopping.load(Ordering::SeqCst) {
+            return ReadError::Unavailable("the node is stopping".to_owned()).into();
+        }
+        error
+    }
+
+    async fn run_statement(&self, statement: &SqlStatement) -> Result<Option<SqlPage>, SqlError> {
+        // A simulation has no threads, and so only the views of one shard.
+        if cfg!(madsim) {
+            return Ok(None);
+        }
+        if statement.is_plain() && !self.sql.names_tables(statement.request.clone()).await? {
+            return Ok(None);
+        }
+        if let Some(page) = self.sql.resume(statement).await? {
+            return Ok(Some(page));
+        }
+        let namespace = Namespace::new(statement.namespace.clone())?;
+        let revisions = statement.position.as_ref().map(|position| position.revisions.clone());
+        let shards = self.shards(statement.group, revisions).await?;
+        let (names, is_whole) =
+            (ShardedSql::names_in(&statement.request.query), shards.only.is_none());
+        let page = self.sql.start(shards, statement, move |name, read| {
+            // Collections and typed tables span shards.
+            if is_whole { layer_tables::open(&namespace, name, &names, read) } else { Ok(None) }
+        });
+        page.await.map(Some)
+    }
+
+    /// Returns all shards or that of one `group`, at their newest state or at `revisions`.
+    async fn shards(
+        &self,
+        group: Option<GroupId>,
+        revisions: Option<Vec<Revision>>,
+    ) -> Result<Arc<ClientShards>, SqlError> {
+        if revisions.is_some() {
+            // The revisions may be from after a resize that the client has not seen yet.
+            self.client.scan(probe()).await?;
+        }
+        let one_of_several = match group {
+            Some(group) if !self.is_only_shard(group).await => Some(group),
+            _ => None,
+        };
+        let mut shards = ClientShards::new(self.client.sharded().await?);
+        if let Some(group) = one_of_several {
+            let has_group =
+                |id: &ShardId| shards.shard(*id).is_ok_and(|shard| shard.group() == group);
+            let found = shards.owners(&KeyRange::all()).into_iter().find(has_group);
+            let missing = || InvalidRequest::new(format!("group {group} is not a current shard"));
+            shards.only = Some(found.ok_or_else(missing)?);
+        }
+        if let Some(revisions) = revisions {
+            let owners = shards.owners(&KeyRange::all());
+            if owners.len() != revisions.len() {
+                return Err(SqlCursor::expired());
+            }
+            shards.revisions = Some(owners.into_iter().zip(revisions).collect());
+        }
+        Ok(Arc::new(shards))
+    }
+
+    /// Runs a query, and again if the number of shards changes meanwhile.
+    pub(crate) async fn sql(&self, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        for _ in 1..SQL_ATTEMPTS_MAX {
+            match self.run(request.clone()).await {
+                Err(SqlError::Read(ReadError::Moved(moved))) => {
+                    tracing::debug!(%moved, "retrying a query");
+                }
+                answer => return answer.map_err(|error| self.retry_elsewhere_if_stopping(error)),
+            }
+        }
+        self.run(request).await.map_err(|error| self.retry_elsewhere_if_stopping(error))
+    }
+
+    async fn run(&self, mut request: SqlRequest) -> Result<SqlReply, SqlError> {
+        let sharded = self.client.sharded().await?;
+        if let Some(shard) = sharded.only() {
+            return shard.sql(request).await;
+        }
+        let namespace = take_namespace(&mut request)?;
+        let result = self.sql.run(Arc::new(ClientShards::new(sharded)), request.clone()).await;
+        self.retry_with_layers(None, namespace, request, result).await
+    }
+
+    /// Runs a query again if it may have failed because it names a collection or a typed table.
+    /// Those span shards, so a query of one `group` sees them only if that is the only shard.
+    /// An older client's request for a page always fails at first, and is answered here.
+    pub(crate) async fn retry_with_layers(
+        &self,
+        group: Option<GroupId>,
+        namespace: Namespace,
+        mut request: SqlRequest,
+        result: Result<SqlReply, SqlError>,
+    ) -> Result<SqlReply, SqlError> {
+        // `NotAllowed` is the error for a collection that has the name of an internal table.
+        let Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) = result else {
+            return result;
+        };
+        if let Some(group) = group
+            && !self.is_only_shard(group).await
+        {
+            return Err(error);
+        }
+        let Some(revisions) = take_revisions(&mut request) else {
+            let shards = Arc::new(ClientShards::new(self.client.sharded().await?));
+            return self.run_on_layers(shards, namespace, request, error).await;
+        };
+        self.run_at(revisions, namespace, request).await.map_err(expire_cursor)
+    }
+
+    /// Runs a query at a revision of each shard.
+    async fn run_at(
+        &self,
+        revisions: Vec<Revision>,
+        namespace: Namespace,
+        request: SqlRequest,
+    ) -> Result<SqlReply, SqlError> {
+        let shards = self.shards(None, Some(revisions)).await?;
+        match self.sql.run(shards.clone(), request.clone()).await {
+            Err(error @ (SqlError::InvalidSql(_) | SqlError::NotAllowed(_))) => {
+                self.run_on_layers(shards, namespace, request, error).await
+            }
+            result => result,
+        }
+    }
+
+    async fn run_on_layers(
+        &self,
+        shards: Arc<ClientShards>,
+        namespace: Namespace,
+        request: SqlRequest,
+        error: SqlError,
+    ) -> Result<SqlReply, SqlError> {
+        let mut names = ShardedSql::names_in(&request.query);
+        if shards.revisions.is_some() {
+            // The next page may run on an older node. Without names no index is used, so both
+            // return the rows in the same order.
+            names.clear();
+        }
+        self.sql
+            .retry_with_tables(shards, request, error, move |name, read| {
+                layer_tables::open(&namespace, name, &names, read)
+            })
+            .await
+    }
+
+    async fn is_only_known_shard(&self, group: GroupId) -> bool {
+        let only = self.client.sharded().await.ok().and_then(ShardedStore::only);
+        only.is_some_and(|shard| shard.group() == group)
+    }
+
+    async fn is_only_shard(&self, group: GroupId) -> bool {
+        if self.is_only_known_shard(group).await {
+            return true;
+        }
+        // The client learns of a resize only when a request is redirected.
+        let stale = ScanRequest { consistency: Consistency::Stale, ..probe() };
+        self.client.scan(stale).await.is_ok() && self.is_only_known_shard(group).await
+    }
+}
+
+/// Returns a cheap read.
+fn probe() -> ScanRequest {
+    ScanRequest::new(KeyRange::half_open("\0", "\0\0"))
+}
+
+/// The shards as a client knew them when a query began.
+struct ClientShards {
+    sharded: ShardedStore<ShardClient>,
+    whole: CrossShardStore<ShardClient>,
+    /// The state to read, if not the newest.
+    revisions: Option<BTreeMap<ShardId, Revision>>,
+    /// The shard to read, if not all.
+    only: Option<ShardId>,
+}
+
+impl ClientShards {
+    fn new(sharded: &ShardedStore<ShardClient>) -> Self {
+        Self {
+            sharded: sharded.clone(),
+            whole: CrossShardStore::over(sharded),
+            revisions: None,
+            only: None,
+        }
+    }
+
+    fn shard(&self, shard: ShardId) -> Result<&ShardClient, ReadError> {
+        let missing = || ReadError::Bug(format!("there is no shard {shard}"));
+        self.sharded.shard(shard).map(|it| &**it).ok_or_else(missing)
+    }
+}
+
+#[async_trait]
+impl QueriedShards for ClientShards {
+    fn owners(&self, range: &KeyRange) -> Vec<ShardId> {
+        if let Some(only) = self.only {
+            return vec![only];
+        }
+        self.whole.shards().map_or_else(|| vec![ShardId::new(0)], |shards| shards.owners(range))
+    }
+
+    async fn snapshot(&self, range: &KeyRange) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
+        if let Some(revisions) = &self.revisions {
+            return Ok(revisions.clone());
+        }
+        if let Some(only) = self.only {
+            // Like every query of a shard, this waits for the transactions that hold locks in it.
+            return match self.shard(only)?.sql(SqlRequest::new("SELECT 1")).await {
+                Ok(reply) => Ok([(only, reply.revision)].into()),
+                Err(SqlError::Read(error)) => Err(error),
+                Err(error) => Err(ReadError::Unavailable(error.to_string())),
+            };
+        }
+        if let Some(shards) = self.whole.shards() {
+            return shards.snapshot(range).await.map_err(WriteError::into_read_error);
+        }
+        // Any linearizable read returns the revision of the only shard.
+        let only = ShardId::new(0);
+        Ok([(only, self.scan(only, probe()).await?.revision)].into())
+    }
+
+    async fn snapshot_of_shard(
+        &self,
+        shard: ShardId,
+    ) -> Result<BTreeMap<ShardId, Revision>, ReadError> {
+        match &self.revisions {
+            Some(revisions) => Ok(revisions.clone()),
+            None => self.whole.snapshot_of_shard(shard).await,
+        }
+    }
+
+    async fn scan(&self, shard: ShardId, request: ScanRequest) -> Result<ScanPage, ReadError> {
+        self.shard(shard)?.scan(request).await
+    }
+
+    async fn read(&self, shard: ShardId, request: ReadRequest) -> Result<Vec<KeyValue>, ReadError> {
+        Ok(self.shard(shard)?.read(request).await?.values.into_iter().flatten().collect())
+    }
+
+    async fn sql(&self, shard: ShardId, request: SqlRequest) -> Result<SqlReply, SqlError> {
+        self.shard(shard)?.sql(request).await
+    }
+}

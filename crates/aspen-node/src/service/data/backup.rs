@@ -1,0 +1,79 @@
+//! Handlers of the requests for backups and restores.
+
+use std::collections::BTreeSet;
+
+use aspen_core::request::RequestError;
+use aspen_core::request::backup::{
+    BackupJob, GetAgedTtls, GetBackupJob, GetConsistentRevisions, GetGrantedTtls,
+    GetRestoringGroups,
+};
+use aspen_core::{Caller, ErrorKind, GroupId, NodeId, Revision, ShardId, Shards};
+
+use super::damage;
+use super::not_here;
+use crate::core::Core;
+use crate::peers::remote;
+use crate::service::cross_shard::shared_snapshots::store_with;
+
+pub(crate) async fn consistent_revisions(
+    core: &Core,
+    _: Caller,
+    request: GetConsistentRevisions,
+) -> Result<Option<Vec<(ShardId, Revision)>>, RequestError> {
+    let Some(shards) = store_with(core, request.group)? else { return Ok(None) };
+    Ok(Some(shards.snapshot(&request.range).await?.into_iter().collect()))
+}
+
+pub(crate) async fn granted_ttls(
+    core: &Core,
+    caller: Caller,
+    request: GetGrantedTtls,
+) -> Result<Vec<Option<u64>>, RequestError> {
+    let group = core.host.group(request.group).ok_or_else(|| not_here(core, request.group))?;
+    if group.state().revision() < request.revision {
+        return Err(RequestError::new(ErrorKind::Refresh, "the replica is behind"));
+    }
+    let ttls = group.state().granted_ttls(request.leases.clone()).await;
+    let mut ttls = ttls.map_err(|error| damage::redirect(core, error.into()))?;
+    // A replica that was built from a snapshot lacks the leases that had ended by then.
+    if ttls.contains(&None) {
+        for theirs in remote::request_all(core, core.nodes_to_ask(caller), &request).await {
+            ttls.iter_mut().zip(theirs).for_each(|(own, theirs)| *own = own.or(theirs));
+        }
+    }
+    Ok(ttls)
+}
+
+pub(crate) async fn aged_ttls(
+    core: &Core,
+    _: Caller,
+    request: GetAgedTtls,
+) -> Result<Vec<Option<u64>>, RequestError> {
+    let group = core.host.group(request.group).ok_or_else(|| not_here(core, request.group))?;
+    Ok(group.aged_ttls(&request.leases).await?)
+}
+
+pub(crate) async fn job(
+    core: &Core,
+    caller: Caller,
+    request: GetBackupJob,
+) -> Result<Option<BackupJob>, RequestError> {
+    let own = core.backup_job.lock().clone();
+    let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
+    Ok(others.into_iter().flatten().chain(own).max_by_key(|job| job.restorable_ms))
+}
+
+pub(crate) async fn restoring_groups(
+    core: &Core,
+    caller: Caller,
+    _: GetRestoringGroups,
+) -> Result<Vec<GroupId>, RequestError> {
+    Ok(restoring(core, core.nodes_to_ask(caller)).await)
+}
+
+/// Returns the groups that a restore has closed, of those that this node or one of `others` leads.
+pub(crate) async fn restoring(core: &Core, others: Vec<NodeId>) -> Vec<GroupId> {
+    let others = remote::request_all(core, others, &GetRestoringGroups).await.into_iter().flatten();
+    let own = core.host.groups().into_iter().filter(|it| it.is_being_restored()).map(|it| it.id());
+    own.chain(others).collect::<BTreeSet<_>>().into_iter().collect()
+}
