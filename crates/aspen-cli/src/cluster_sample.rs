@@ -22,7 +22,7 @@ use futures_util::StreamExt;
 use futures_util::future::{OptionFuture, join};
 use futures_util::stream::FuturesUnordered;
 
-use crate::commands::resize::last as last_resize;
+use crate::commands::shard::resize::last as last_resize;
 use crate::outage::OutageProbe;
 use crate::text;
 

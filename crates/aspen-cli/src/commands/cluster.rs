@@ -1,5 +1,10 @@
 //! The commands `aspen cluster` and `aspen node`.
 
+pub(crate) mod replication;
+pub(crate) mod upgrade;
+pub(crate) mod verify;
+pub(crate) mod view;
+
 use std::collections::BTreeSet;
 
 use aspen_client::Client;
@@ -8,7 +13,7 @@ use aspen_core::{
 };
 use serde_json::json;
 
-use super::{cluster_view, replication, upgrade, verify};
+use self::{replication, upgrade, verify, view as cluster_view};
 use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
 use crate::cluster_sample::without_stale_leaders;

@@ -1,5 +1,7 @@
 //! The command `aspen doc`.
 
+pub(crate) mod find;
+
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -15,7 +17,7 @@ use aspen_layers::document::{
 };
 use serde_json::{Value as Json, json};
 
-use super::doc_find;
+use self::find as doc_find;
 use super::operations::with_progress;
 use crate::args::document::{CollectionArgs, DocCommand};
 use crate::exit::CliError;

@@ -1,5 +1,7 @@
 //! The command `aspen export`.
 
+pub(crate) mod etcd;
+
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;

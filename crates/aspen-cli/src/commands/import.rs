@@ -1,5 +1,6 @@
 //! The command `aspen import`.
 
+pub(crate) mod etcd;
 mod preview;
 pub(super) mod progress;
 

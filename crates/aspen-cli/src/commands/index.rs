@@ -10,8 +10,8 @@ use aspen_layers::index::{CheckReport, Finding, IndexState, IndexStatistics, Pro
 use aspen_text::documents::explanation_json;
 use serde_json::{Value as Json, json};
 
+use super::doc::find::{open_queried, query};
 use super::doc::open;
-use super::doc_find::{open_queried, query};
 use super::operations::with_progress;
 use crate::args::document::{ExplainArgs, IndexCommand, IndexCreateArgs};
 use crate::exit::CliError;

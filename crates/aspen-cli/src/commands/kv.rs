@@ -1,9 +1,16 @@
 //! The command `aspen kv`.
 
+pub(crate) mod outcome;
+pub(crate) mod read;
+pub(crate) mod scan;
+pub(crate) mod value;
+pub(crate) mod write;
+
 use aspen_core::KeyValueStore;
 
-use super::kv_read::LeaseSource;
-use super::{kv_read, kv_scan, kv_write, txn};
+use self::read::LeaseSource;
+use self::{read as kv_read, scan as kv_scan, write as kv_write};
+use super::txn;
 use crate::args::kv::KvCommand;
 use crate::exit::CliError;
 use crate::output::Output;

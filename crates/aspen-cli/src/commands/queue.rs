@@ -12,7 +12,7 @@ use aspen_layers::coordination::{Coordinator, MessageId, Queue, QueueOptions, Wa
 use serde_json::json;
 
 use super::input;
-use super::kv_value::value_from;
+use super::kv::value::value_from;
 use crate::args::queue::QueueCommand;
 use crate::exit::CliError;
 use crate::output::{Cell, Output};

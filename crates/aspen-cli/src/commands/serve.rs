@@ -12,7 +12,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::{TIMEOUT_DEFAULT, client_options, cluster_view, doctor, interrupt, parse_ticket};
+use super::cluster::view as cluster_view;
+use super::{TIMEOUT_DEFAULT, client_options, doctor, interrupt, parse_ticket};
 use crate::args::GlobalArgs;
 use crate::args::serve::{ServeArgs, UiArgs};
 use crate::cluster_sample::ClusterSample;

@@ -1,12 +1,15 @@
 //! The command `aspen shard`.
 
 pub(super) mod auto;
+pub(crate) mod resize;
 
 use aspen_client::Client;
 use aspen_core::{ControlRequest, ResizeRequest, ShardId};
 
+use self::resize;
 use super::cluster::change;
-use super::{cluster_view, interrupt, resize};
+use super::cluster::view as cluster_view;
+use super::interrupt;
 use crate::args::shard::ShardCommand;
 use crate::cluster_sample::without_stale_leaders;
 use crate::exit::CliError;

@@ -7,7 +7,7 @@ use aspen_layers::Namespace;
 use aspen_layers::document::parse;
 use aspen_layers::table::{TableKeys, key_to_json, table_names};
 
-use super::kv_scan::next_page;
+use super::kv::scan::next_page;
 use crate::args::table::{TableCommand, TableScanArgs};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};

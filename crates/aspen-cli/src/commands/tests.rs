@@ -9,7 +9,7 @@ mod tables;
 use clap::Parser;
 use serde_json::Value as Json;
 
-use super::kv_read::LeaseSource;
+use super::kv::read::LeaseSource;
 use super::*;
 use crate::output::tests::Captured;
 

@@ -72,7 +72,7 @@ async fn print_once(
             runtime::sleep(args.interval).await;
             app.update(loader::sample(client, probe).await?);
         }
-        Screen::Shards => app.update(Message::Resize(super::resize::last(client).await)),
+        Screen::Shards => app.update(Message::Resize(super::shard::resize::last(client).await)),
         Screen::Keys => {
             outcome = loader::load_keys(client, &mut app).await;
             if let Err(error) = &outcome {

@@ -5,7 +5,7 @@ use std::path::Path;
 use aspen_core::KeyValueStore;
 
 use super::input;
-use super::outcome::print_branch;
+use super::kv::outcome::print_branch;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::txn;

@@ -9,9 +9,9 @@ use aspen_core::{GroupId, GroupMetrics, GroupRole, NodeId, NodeReport, NodeState
 use super::finding::Severity::{Critical, Note, Warning};
 use super::finding::{Finding, judge_disk, judge_syncs};
 use crate::cluster_sample::{ClusterSample, has_majority, is_online};
-use crate::commands::cluster_view::ids;
-use crate::commands::cluster_view::resize::{has_ended, sentence};
-use crate::commands::upgrade::summary;
+use crate::commands::cluster::upgrade::summary;
+use crate::commands::cluster::view::ids;
+use crate::commands::cluster::view::resize::{has_ended, sentence};
 
 /// The entries that a member may lack at both looks.
 const LAG_ENTRIES_TOLERATED: u64 = 1_000;

@@ -18,7 +18,7 @@ async fn aspen(store: &MemoryStore, line: &str) -> (String, u8) {
         Command::Kv { command, .. } => {
             super::super::kv::run(
                 store,
-                crate::commands::kv_read::LeaseSource::Group(store),
+                crate::commands::kv::read::LeaseSource::Group(store),
                 command,
                 &mut output,
             )

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use super::app::{App, Message, Screen};
 use super::key_tree::{self, folder_of};
 use crate::cluster_sample::{ClusterSample, REPORTS_TIMEOUT};
-use crate::commands::resize;
+use crate::commands::shard::resize;
 use crate::outage::{ADVICE, OutageProbe};
 use crate::text;
 

@@ -9,7 +9,7 @@ use ratatui::widgets::{Paragraph, RenderDirection, Row, Sparkline, Table, TableS
 
 use super::panel;
 use crate::cluster_sample::ClusterSample;
-use crate::commands::cluster_view::{GROUP_COLUMNS, group_row, ids, resize, state};
+use crate::commands::cluster::view::{GROUP_COLUMNS, group_row, ids, resize, state};
 use crate::commands::top::app::{App, SCREENS, Screen, requests_per_s};
 use crate::text;
 

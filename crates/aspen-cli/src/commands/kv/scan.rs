@@ -6,13 +6,13 @@ use aspen_core::{
 };
 use serde_json::{Value as Json, json};
 
-use super::kv_read::{ENTRY_COLUMNS, entry_row};
+use super::read::{ENTRY_COLUMNS, entry_row};
 use crate::args::kv::{GetArgs, ScanArgs};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
 use crate::text;
 
-pub(super) async fn scan(
+pub(crate) async fn scan(
     store: &dyn KeyValueStore,
     args: ScanArgs,
     output: &mut Output,
@@ -36,7 +36,7 @@ pub(super) async fn scan(
 }
 
 /// Runs `kv get --prefix`.
-pub(super) async fn get_prefixes(
+pub(crate) async fn get_prefixes(
     store: &dyn KeyValueStore,
     GetArgs { keys, key, consistency, hex, .. }: GetArgs,
     output: &mut Output,
@@ -127,7 +127,7 @@ async fn scan_all(
 
 /// Reads a page of a scan that needs `left` more entries. A scan that ends with its first page
 /// needs no snapshot of the rest of its range.
-pub(super) async fn next_page(
+pub(crate) async fn next_page(
     store: &dyn KeyValueStore,
     request: &ScanRequest,
     left: u64,

@@ -8,7 +8,7 @@ use crate::output::Output;
 use crate::text;
 
 /// Prints which branch ran and its results; a failed compare is exit code 3.
-pub(super) fn print_branch(
+pub(crate) fn print_branch(
     outcome: &TransactionOutcome,
     output: &mut Output,
 ) -> Result<(), CliError> {
@@ -43,7 +43,7 @@ fn entry_text(entry: &KeyValue) -> String {
 }
 
 /// Adds the revision of a write, if it has a single one.
-pub(super) fn with_revision(done: &str, outcome: &TransactionOutcome) -> String {
+pub(crate) fn with_revision(done: &str, outcome: &TransactionOutcome) -> String {
     match text::revision(outcome.revision) {
         Some(revision) => format!("{done}, revision {revision}"),
         None => done.to_owned(),

@@ -7,15 +7,15 @@ use aspen_core::request::access::{
 use aspen_core::{InvalidRequest, Rights, runtime};
 use serde_json::{Map, Value as Json, json};
 
-use super::backup::shown::utc;
-use super::input::milliseconds;
-use super::ticket::rights;
+use super::rights;
 use crate::args::cluster::TicketArgs;
+use crate::commands::backup::shown::utc;
+use crate::commands::input::milliseconds;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::text;
 
-pub(super) async fn issue(
+pub(crate) async fn issue(
     client: &Client,
     name: &str,
     args: &TicketArgs,
@@ -32,7 +32,7 @@ pub(super) async fn issue(
     Ok(client.request(&request).await?)
 }
 
-pub(super) async fn revoke(
+pub(crate) async fn revoke(
     client: &Client,
     name: &str,
     output: &mut Output,
@@ -44,7 +44,7 @@ pub(super) async fn revoke(
     }
 }
 
-pub(super) async fn list(client: &Client, output: &mut Output) -> Result<(), CliError> {
+pub(crate) async fn list(client: &Client, output: &mut Output) -> Result<(), CliError> {
     let records = client.request(&ListTickets).await?;
     if output.is_json() {
         return records.iter().try_for_each(|record| output.json(&to_json(record)));

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use aspen_core::{VALUE_BYTES_MAX, Value};
 
-use super::input;
+use crate::commands::input;
 use crate::exit::CliError;
 
 /// How much of what is too large is counted, in bytes: enough to name the size of any file that was
@@ -14,7 +14,7 @@ use crate::exit::CliError;
 const COUNTED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// A value from a file, byte for byte; `-` is standard input.
-pub(super) fn value_from(path: &Path) -> Result<Value, CliError> {
+pub(crate) fn value_from(path: &Path) -> Result<Value, CliError> {
     let failed = || CliError::io(format!("cannot read {}", path.display()));
     let source: Box<dyn Read> = match path.as_os_str() == "-" {
         true => Box::new(io::stdin()),

@@ -14,14 +14,14 @@ use aspen_etcd::export::{PreparedSnapshot, SnapshotBuilder};
 use aspen_etcd::proto::{AuthStore, Message};
 use aspen_import::export::Exported;
 
-use super::import_etcd::TEMPORARY;
-use super::{export, interrupt};
 use crate::args::GlobalArgs;
 use crate::args::data::ExportArgs;
+use crate::commands::import::etcd::TEMPORARY;
+use crate::commands::{export, interrupt};
 use crate::exit::CliError;
 use crate::output::Output;
 
-pub(super) async fn run(
+pub(crate) async fn run(
     global: &GlobalArgs,
     args: ExportArgs,
     output: &mut Output,
@@ -41,7 +41,7 @@ pub(super) async fn run(
         to_file(snapshot, &args.file).await?;
         export::summary(Exported { records, leased: 0 }, revision, output)
     };
-    super::with_bulk_client(global, export).await
+    crate::commands::with_bulk_client(global, export).await
 }
 
 /// Refuses flags that the format would ignore.

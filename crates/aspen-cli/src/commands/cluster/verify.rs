@@ -11,7 +11,7 @@ use crate::output::Output;
 
 type GroupResult = (GroupId, Result<Verification, RequestError>);
 
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &Client,
     only: Option<GroupId>,
     output: &mut Output,

@@ -8,7 +8,7 @@ use aspen_core::request::replication::{GetReplication, ReplicationStatus, SetRep
 use aspen_core::{ControlError, ErrorKind, runtime};
 use serde_json::json;
 
-use super::interrupt;
+use crate::commands::interrupt;
 use crate::exit::CliError;
 use crate::output::Output;
 
@@ -21,7 +21,7 @@ const STUCK_MAX: Duration = Duration::from_secs(60);
 const CONTINUES: &str =
     "the change remains in effect; `aspen cluster replication` shows its progress";
 
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &Client,
     factor: Option<u8>,
     detach: bool,

@@ -2,7 +2,7 @@
 
 mod integrity;
 mod placement;
-pub(super) mod resize;
+pub(crate) mod resize;
 mod shards;
 
 use aspen_client::version::with_commit;
@@ -18,11 +18,11 @@ use crate::output::Output;
 pub(super) use shards::{shard, shards};
 
 const NODE_COLUMNS: &[&str] = &["node", "state", "address", "version", "disk", "zone", "leads"];
-pub(super) const GROUP_COLUMNS: &[&str] =
+pub(crate) const GROUP_COLUMNS: &[&str] =
     &["group", "leader", "term", "revision", "applied", "voters", "learners", "lag"];
 
 /// The whole cluster.
-pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), CliError> {
+pub(crate) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), CliError> {
     let (status, growth) = (&sample.status, sample.growth());
     let commit = |node: &NodeStatus| sample.commit(node.record.id);
     if output.is_json() {
@@ -51,12 +51,12 @@ pub(super) fn status(sample: &ClusterSample, output: &mut Output) -> Result<(), 
     sample
         .auto_growth
         .iter()
-        .map(super::shard::auto::sentence)
+        .map(crate::commands::shard::auto::sentence)
         .try_for_each(|line| output.line(line))?;
     growth.map_or(Ok(()), |advice| output.line(format!("growth: {advice}")))
 }
 
-pub(super) fn sample_json(sample: &ClusterSample) -> Json {
+pub(crate) fn sample_json(sample: &ClusterSample) -> Json {
     let (status, growth) = (&sample.status, sample.growth());
     let mut json = status_json(status);
     for (at, node) in status.nodes.iter().enumerate() {
@@ -79,7 +79,7 @@ pub(super) fn sample_json(sample: &ClusterSample) -> Json {
 }
 
 /// The nodes alone.
-pub(super) fn nodes(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
+pub(crate) fn nodes(status: &ClusterStatus, output: &mut Output) -> Result<(), CliError> {
     match output.is_json() {
         true => output.json(&json!({"nodes": nodes_json(status)})),
         false => nodes_table(status, output),
@@ -87,7 +87,7 @@ pub(super) fn nodes(status: &ClusterStatus, output: &mut Output) -> Result<(), C
 }
 
 /// One node, with its role in every group.
-pub(super) fn node(
+pub(crate) fn node(
     status: &ClusterStatus,
     id: NodeId,
     output: &mut Output,
@@ -144,7 +144,7 @@ fn node_row(node: &NodeStatus, status: &ClusterStatus) -> Vec<String> {
     ]
 }
 
-pub(super) fn group_row(group: &GroupMetrics) -> Vec<String> {
+pub(crate) fn group_row(group: &GroupMetrics) -> Vec<String> {
     let lag =
         group.replication.iter().map(|(node, progress)| format!("{node}:{}", progress.lag_entries));
     vec![
@@ -163,11 +163,11 @@ fn unknown() -> String {
     "?".to_owned()
 }
 
-pub(super) fn ids(nodes: &[NodeId]) -> String {
+pub(crate) fn ids(nodes: &[NodeId]) -> String {
     nodes.iter().map(NodeId::to_string).collect::<Vec<_>>().join(" ")
 }
 
-pub(super) fn state(state: NodeState) -> &'static str {
+pub(crate) fn state(state: NodeState) -> &'static str {
     match state {
         NodeState::Online => "online",
         NodeState::Offline => "offline",

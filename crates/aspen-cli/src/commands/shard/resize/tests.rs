@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use rustix::process::Signal;
 use tokio::sync::mpsc;
 
-use super::super::cluster_view::resize::tests::copying;
 use super::*;
+use crate::commands::cluster::view::resize::tests::copying;
 use crate::output::tests::Captured;
 
 fn at(phase: ResizePhase, copied_permille: u16) -> ResizeStatus {

@@ -19,15 +19,15 @@ use aspen_import::FileFormat;
 use futures_util::TryStreamExt;
 use serde_json::json;
 
-use super::backup::failed;
-use super::backup::shown::{counter, watched};
 use crate::args::GlobalArgs;
 use crate::args::data::{BATCH_DEFAULT, IN_FLIGHT_DEFAULT, ImportArgs};
+use crate::commands::backup::failed;
+use crate::commands::backup::shown::{counter, watched};
 use crate::exit::CliError;
 use crate::output::Output;
 
 const PEM_BYTES_MAX: usize = 1024 * 1024;
-pub(super) const TEMPORARY: &str = "cannot write the snapshot to a temporary file (see TMPDIR)";
+pub(crate) const TEMPORARY: &str = "cannot write the snapshot to a temporary file (see TMPDIR)";
 
 fn url(args: &ImportArgs) -> Option<&str> {
     let is_url = |text: &&str| text.starts_with("http://") || text.starts_with("https://");
@@ -35,7 +35,7 @@ fn url(args: &ImportArgs) -> Option<&str> {
 }
 
 /// Refuses flags that the format would ignore.
-pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
+pub(crate) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     if args.etcd_cacert.is_some() != url(args).is_some_and(|url| url.starts_with("https")) {
         let detail = "--etcd-cacert and an https etcd URL must be used together";
         return Err(CliError::Invalid(detail.to_owned()));
@@ -70,7 +70,7 @@ pub(super) fn check_flags(args: &ImportArgs) -> Result<(), CliError> {
     }
 }
 
-pub(super) async fn run(
+pub(crate) async fn run(
     global: &GlobalArgs,
     args: ImportArgs,
     output: &mut Output,
@@ -104,7 +104,7 @@ pub(super) async fn run(
             line = format!("imported {contents}; new revisions are above {first}");
             Ok(())
         };
-        super::with_bulk_client(global, import).await?;
+        crate::commands::with_bulk_client(global, import).await?;
         let outcome = "the import lacks these changes, so delete the imported keys";
         require_unchanged(source.as_ref(), revision, outcome).await?;
     }
@@ -200,7 +200,7 @@ async fn load_auth(client: &Client, auth: &AuthStore) -> Result<(), CliError> {
 async fn load(client: &Client, mut snapshot: Snapshot<File>) -> Result<RestoreSummary, CliError> {
     let store = StoreShards::single(client.create_etcd_keyspace().await?);
     let is_continued = client.request(&GetRestoringGroups).await?.contains(&GroupId::ETCD);
-    if !is_continued && super::restore::has_etcd_keys(client).await? {
+    if !is_continued && crate::commands::restore::has_etcd_keys(client).await? {
         let detail =
             "the etcd keyspace is not empty, so nothing was imported; delete its keys first";
         return Err(CliError::Invalid(detail.to_owned()));

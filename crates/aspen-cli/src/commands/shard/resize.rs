@@ -11,8 +11,8 @@ use aspen_core::{
 };
 use indicatif::{HumanBytes, ProgressBar};
 
-use super::cluster_view::resize::{copied_permille, has_ended, json, sentence};
-use super::interrupt::Interrupts;
+use crate::commands::cluster::view::resize::{copied_permille, has_ended, json, sentence};
+use crate::commands::interrupt::Interrupts;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::progress_bar::style;
@@ -37,7 +37,7 @@ pub(crate) async fn last(client: &Client) -> Option<ResizeStatus> {
 }
 
 /// Asks for something, and shows how far the change is then.
-pub(super) async fn request(
+pub(crate) async fn request(
     client: &Client,
     request: ResizeRequest,
     output: &mut Output,
@@ -50,7 +50,7 @@ pub(super) async fn request(
 }
 
 /// Changes the number of shards, and waits for it.
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &Client,
     start: ResizeRequest,
     mut interrupts: Interrupts,
@@ -116,7 +116,7 @@ async fn wait(
                     "the resize continues: `aspen shard list` shows its progress, and `aspen shard \
                      cancel` cancels it",
                 );
-                return Err(super::interrupt::ended_by(signal));
+                return Err(crate::commands::interrupt::ended_by(signal));
             }
             answer = asking => answer,
         };

@@ -9,7 +9,7 @@ use aspen_core::capability::Capabilities;
 use aspen_core::request::upgrade::{FinishUpgrade, GetUpgradeStatus, MemberBuild, UpgradeStatus};
 use serde_json::{Value as Json, json};
 
-use super::cluster_view::state;
+use super::view::state;
 use crate::args::cluster::UpgradeCommand;
 use crate::exit::CliError;
 use crate::output::Output;
@@ -17,7 +17,7 @@ use crate::output::Output;
 /// The last second of the year 9999, which is the latest time that RFC 3339 can express.
 const TIME_S_MAX: u64 = 253_402_300_799;
 
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &Client,
     command: UpgradeCommand,
     output: &mut Output,
@@ -48,7 +48,7 @@ fn show(status: &UpgradeStatus, output: &mut Output) -> Result<(), CliError> {
 }
 
 /// Returns one sentence about the state of the upgrade.
-pub(super) fn summary(status: &UpgradeStatus) -> String {
+pub(crate) fn summary(status: &UpgradeStatus) -> String {
     if status.is_finished() {
         return "the upgrade is finished".to_owned();
     }

@@ -10,7 +10,7 @@ use aspen_text::documents::parse_query;
 use futures_util::{StreamExt, TryStreamExt};
 use serde_json::{Map, Value as Json, json};
 
-use super::doc::open;
+use super::open;
 use crate::args::document::{DocQueryArgs, FindArgs, PathArgs};
 use crate::exit::CliError;
 use crate::output::{Cell, Output};
@@ -18,7 +18,7 @@ use crate::output::{Cell, Output};
 /// The most rows of one table; more rows begin another.
 const TABLE_ROWS: usize = 1_000;
 
-pub(super) async fn get(
+pub(crate) async fn get(
     documents: &Collection,
     ids: Vec<String>,
     output: &mut Output,
@@ -51,12 +51,12 @@ pub(super) async fn get(
 }
 
 /// The query that was typed, without a limit.
-pub(super) fn query(args: &DocQueryArgs) -> Result<Query, CliError> {
+pub(crate) fn query(args: &DocQueryArgs) -> Result<Query, CliError> {
     Ok(parse_query(args.filter.as_deref(), &args.order_by)?)
 }
 
 /// Opens the collection of a query, limited to the index that it names.
-pub(super) async fn open_queried(
+pub(crate) async fn open_queried(
     database: &Database,
     namespace: &Namespace,
     args: &DocQueryArgs,
@@ -69,7 +69,7 @@ fn predicate(text: Option<&str>) -> Result<Predicate, CliError> {
     Ok(text.map(filter).transpose()?.unwrap_or_default())
 }
 
-pub(super) async fn find(
+pub(crate) async fn find(
     database: &Database,
     namespace: &Namespace,
     args: FindArgs,
@@ -139,7 +139,7 @@ async fn print_fields(
     .await
 }
 
-pub(super) async fn path(
+pub(crate) async fn path(
     database: &Database,
     namespace: &Namespace,
     args: PathArgs,

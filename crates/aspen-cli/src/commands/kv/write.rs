@@ -15,17 +15,17 @@ use aspen_core::{
 use aspen_text::Dialect;
 use serde_json::json;
 
-use super::input;
-use super::kv_read::LeaseSource;
-use super::kv_value::value_from;
 use super::outcome::{print_branch, with_revision};
+use super::read::LeaseSource;
+use super::value::value_from;
 use crate::args::kv::{CasArgs, DelArgs, ExpireArgs, SetArgs};
+use crate::commands::input;
 use crate::exit::CliError;
 use crate::output::Output;
 use crate::removal::check_removal;
 use crate::{number, text};
 
-pub(super) async fn set(
+pub(crate) async fn set(
     store: &dyn KeyValueStore,
     args: SetArgs,
     output: &mut Output,
@@ -48,7 +48,7 @@ pub(super) async fn set(
     if outcome.succeeded { print_done(&outcome, output) } else { print_branch(&outcome, output) }
 }
 
-pub(super) async fn expire(
+pub(crate) async fn expire(
     store: LeaseSource<'_>,
     args: ExpireArgs,
     output: &mut Output,
@@ -67,7 +67,7 @@ pub(super) async fn expire(
     if output.is_json() { output.json(&json!({"succeeded": true})) } else { output.line("ok") }
 }
 
-pub(super) async fn incr(
+pub(crate) async fn incr(
     store: &dyn KeyValueStore,
     key: Key,
     by: i64,
@@ -90,7 +90,7 @@ pub(super) async fn incr(
     output.json(&json!({"number": number, "revision": text::revision(outcome.revision)}))
 }
 
-pub(super) async fn del(
+pub(crate) async fn del(
     store: &dyn KeyValueStore,
     args: DelArgs,
     output: &mut Output,
@@ -163,7 +163,7 @@ fn deleted_count(result: &OperationResult) -> u64 {
     }
 }
 
-pub(super) async fn cas(
+pub(crate) async fn cas(
     store: &dyn KeyValueStore,
     args: CasArgs,
     output: &mut Output,

@@ -10,16 +10,16 @@ use crate::output::{Cell, Output};
 use crate::{number, text};
 
 /// The columns of a table of entries.
-pub(super) const ENTRY_COLUMNS: &[&str] = &["key", "value", "version", "created", "modified"];
+pub(crate) const ENTRY_COLUMNS: &[&str] = &["key", "value", "version", "created", "modified"];
 
 /// The store that knows the leases of keys.
 #[derive(Clone, Copy)]
-pub(super) enum LeaseSource<'a> {
+pub(crate) enum LeaseSource<'a> {
     Cluster(&'a Client),
     Group(&'a dyn Leases),
 }
 
-pub(super) async fn get(
+pub(crate) async fn get(
     store: &dyn KeyValueStore,
     leases: LeaseSource<'_>,
     args: GetArgs,
@@ -66,7 +66,7 @@ pub(super) async fn get(
     }
 }
 
-pub(super) async fn ttl(
+pub(crate) async fn ttl(
     store: &dyn KeyValueStore,
     leases: LeaseSource<'_>,
     key: Key,
@@ -153,7 +153,7 @@ fn print_table(
 }
 
 /// One entry as a table's row.
-pub(super) fn entry_row(entry: &KeyValue, hex: bool) -> Vec<Cell> {
+pub(crate) fn entry_row(entry: &KeyValue, hex: bool) -> Vec<Cell> {
     let value = entry.value.as_bytes();
     vec![
         Cell::Name(entry.key.as_bytes().into()),
