@@ -1,43 +1,33 @@
 //! State that the services and tasks of a running node share.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use aspen_client::Client;
-use aspen_core::request::backup::BackupJob;
 use aspen_core::request::health::Ailment;
-use aspen_core::runtime::Instant;
 use aspen_core::{
-    Caller, ClusterId, Consistency, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord,
-    NotLeader, ReadError, Rights, Transport,
+    Caller, ClusterId, EndpointKey, GroupId, GroupMetrics, NodeId, NodeRecord, NotLeader, Rights,
+    Transport,
 };
 use aspen_net::{ClusterUnknown, Ticket};
 use aspen_raft::{Group, Listener, RaftHost};
-use aspen_sharding::Topology;
 use aspen_sharding::placement::Zone;
-use aspen_storage::RedbLogStore;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Notify;
 
 use crate::audit::AuditLog;
 use crate::compose::{GroupSource, Links};
 use crate::contention::Contention;
-use crate::counters::foreground::Foreground;
-use crate::counters::proposals::ProposalCounters;
-use crate::counters::requests::RequestMetrics;
+use crate::counters::NodeCounters;
 use crate::disk_guard::DiskGuard;
+use crate::etcd::GatewayState;
 use crate::integrity::IntegrityState;
 use crate::peers::directory::Directory;
 use crate::placement::PlacementState;
-use crate::registry::Registry;
-use crate::registry::etcd::GatewayRecord;
-use crate::registry::freshness::Freshness;
+use crate::registry::view::RegistryView;
 use crate::resize::ResizeProgress;
 use crate::resize::auto::Notice;
-use crate::service::cross_shard::renewed_locks::RenewedLocks;
-use crate::service::cross_shard::shared_snapshots::SharedSnapshots;
-use crate::service::cross_shard::waiting_snapshots::WaitingSnapshots;
+use crate::service::cross_shard::CrossShardState;
+use crate::service::data::backup::BackupJobState;
 use crate::upgrade::UpgradeState;
 use crate::watches::Watches;
 
@@ -53,48 +43,30 @@ pub(crate) struct Core {
     pub(crate) meta: RwLock<(Arc<Group>, Listener)>,
     /// The source of the logs and state machines of further groups.
     pub(crate) source: Arc<dyn GroupSource>,
-    /// For its metrics. Whoever has composed the node owns it.
-    pub(crate) log: Weak<RedbLogStore>,
     /// The node's own client, which holds this state in turn.
     pub(crate) client: OnceLock<Weak<Client>>,
-    pub(crate) started: Instant,
-    pub(crate) directory: Directory,
-    /// The registry as this node's replica of the meta group had it a moment ago.
-    pub(crate) registry: RwLock<Arc<Registry>>,
-    pub(crate) freshness: Freshness,
-    pub(crate) audit: AuditLog,
-    pub(crate) guard: Arc<DiskGuard>,
-    /// Wakes the task that keeps the directory when the registry was changed through this node.
-    pub(crate) registry_changed: Notify,
-    pub(crate) proposals: ProposalCounters,
-    pub(crate) waiting_snapshots: WaitingSnapshots,
-    pub(crate) renewed_locks: RenewedLocks,
-    pub(crate) shared_snapshots: SharedSnapshots,
-    pub(crate) contention: Contention,
-    pub(crate) watches: Watches,
-    pub(crate) requests: RequestMetrics,
-    pub(crate) foreground: Foreground,
     /// The zone of this node.
     pub(crate) zone: Option<Zone>,
-    pub(crate) placement: PlacementState,
-    /// The progress of the resize that this node coordinates.
-    pub(crate) resize: ResizeProgress,
-    pub(crate) growth_notice: Notice,
-    /// This node's part in rolling upgrades.
-    pub(crate) upgrade: UpgradeState,
-    pub(crate) integrity: IntegrityState,
-    /// This node's etcd gateway, if it has one.
-    pub(crate) gateway: OnceLock<GatewayRecord>,
-    /// What this node knows of the backup job; `None` if it has no destination.
-    pub(crate) backup_job: Mutex<Option<BackupJob>>,
-    pub(crate) backup_progress: Arc<aspen_backup::Progress>,
-    /// The spans without restore points that the job has found while it ran here.
-    #[cfg(not(madsim))]
-    pub(crate) backup_gaps: std::sync::atomic::AtomicU64,
-    /// What is wrong with the gateway's certificates.
-    pub(crate) certificate_problem: Mutex<Option<String>>,
     /// How long the shards keep their history.
     pub(crate) history: Duration,
+
+    // The state of each part of the node, which that part's module defines.
+    pub(crate) audit: AuditLog,
+    pub(crate) backup: BackupJobState,
+    pub(crate) contention: Contention,
+    pub(crate) counters: NodeCounters,
+    pub(crate) cross_shard: CrossShardState,
+    pub(crate) directory: Directory,
+    pub(crate) gateway: GatewayState,
+    pub(crate) growth_notice: Notice,
+    pub(crate) guard: Arc<DiskGuard>,
+    pub(crate) integrity: IntegrityState,
+    pub(crate) placement: PlacementState,
+    pub(crate) registry: RegistryView,
+    pub(crate) resize: ResizeProgress,
+    pub(crate) upgrade: UpgradeState,
+    pub(crate) watches: Watches,
+
     /// Why the cluster does not accept this node as a member; `None` while it does, as far as is
     /// known.
     pub(crate) refusal: Mutex<Option<String>>,
@@ -106,7 +78,7 @@ impl Core {
     /// Returns what is wrong with this node. A certificate is only a warning: those of all nodes
     /// often expire together, and native clients need none.
     pub(crate) fn ailments(&self) -> Vec<Ailment> {
-        let problem = self.certificate_problem.lock().clone();
+        let problem = self.gateway.certificate_problem.lock().clone();
         let certificate = problem.map(|detail| Ailment::new(Ailment::CERTIFICATE, false, detail));
         self.host.ailments().into_iter().chain(certificate).collect()
     }
@@ -184,63 +156,6 @@ impl Core {
         let grant = Some(self.links.issue_grant(rights, ttl_ms)?);
         let peers = self.directory.ticket_peers(self.node);
         Ok(Ticket { cluster: self.cluster, peers, grant })
-    }
-
-    /// The registry as this node's replica of the meta group had it a moment ago.
-    pub(crate) fn registry(&self) -> Arc<Registry> {
-        self.registry.read().clone()
-    }
-
-    /// The registry as this node's replica of the meta group has it now. It is read only if the
-    /// replica has moved on.
-    pub(crate) async fn current_registry(&self) -> Arc<Registry> {
-        if self.meta().state().revision() != self.registry().revision {
-            match Registry::load(&self.meta(), Consistency::Stale).await {
-                Ok(current) => self.keep_newer(current),
-                Err(error) => tracing::debug!(%error, "failed to read the registry"),
-            }
-        }
-        self.registry()
-    }
-
-    /// Reads the registry with a quorum's confirmation, and returns it or a newer one.
-    pub(crate) async fn latest_registry(&self) -> Result<Arc<Registry>, ReadError> {
-        self.keep_newer(Registry::load(&self.meta(), Consistency::Linearizable).await?);
-        Ok(self.registry())
-    }
-
-    fn keep_newer(&self, registry: Registry) {
-        let mut known = self.registry.write();
-        if registry.revision > known.revision {
-            *known = Arc::new(registry);
-        }
-    }
-
-    /// Registered nodes and members of groups. Until this node's replica of the registry has this
-    /// node itself, also the nodes that it was told of when it joined: those will contact it. And
-    /// the nodes that it was told of when it asked because it knew no leader.
-    pub(crate) fn known_nodes(&self, registry: &Registry) -> BTreeMap<NodeId, NodeRecord> {
-        let own = self.record();
-        let mut nodes = BTreeMap::new();
-        if !registry.nodes.contains_key(&own.id) {
-            nodes.extend(self.directory.all().into_iter().map(|record| (record.id, record)));
-        }
-        let introduced = self.directory.introduced().into_iter();
-        let introduced = introduced.filter(|record| !registry.removed.contains_key(&record.id));
-        nodes.extend(introduced.map(|record| (record.id, record)));
-        for group in self.host.groups() {
-            // The registry's records win below; most members are there, and need not be copied.
-            let others = group.members_where(|node| !registry.nodes.contains_key(&node));
-            nodes.extend(others.into_iter().map(|record| (record.id, record)));
-        }
-        nodes.extend(registry.nodes.clone());
-        nodes.insert(own.id, own);
-        nodes
-    }
-
-    /// The topology, once this node's replica of the meta group has it.
-    pub(crate) fn topology(&self) -> Option<Arc<Topology>> {
-        self.registry.read().topology.clone()
     }
 
     /// Whether every group that this node is to hold is here, has a leader and has this node as a

@@ -33,6 +33,7 @@ pub(crate) mod freshness;
 mod keys;
 #[cfg(test)]
 mod tests;
+pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

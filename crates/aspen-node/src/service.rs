@@ -65,9 +65,9 @@ impl Service {
     ) -> Option<ReadReply> {
         let began = runtime::now();
         let reply = read_now(&self.core, id, request)?;
-        self.core.requests.record_read(began);
+        self.core.counters.requests.record_read(began);
         if !request.keys.is_empty() {
-            self.core.foreground.record(client, Served::READ, began);
+            self.core.counters.foreground.record(client, Served::READ, began);
         }
         Some(reply)
     }
@@ -137,8 +137,8 @@ impl Service {
             responses = timer.timeline.scope(batch.run(self, caller, others)) => responses,
         };
         checks.recheck(&mut responses);
-        self.core.requests.record(began, &responses);
-        self.core.foreground.record(caller.endpoint, served, began);
+        self.core.counters.requests.record(began, &responses);
+        self.core.counters.foreground.record(caller.endpoint, served, began);
         responses
     }
 }

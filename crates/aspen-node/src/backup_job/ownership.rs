@@ -78,7 +78,7 @@ async fn wait_for_failure(core: &Core, owner: NodeId, silence_max: &mut Duration
             if !has_failed(&report) && report.node == owner {
                 healthy = now;
             }
-            let mut known = core.backup_job.lock();
+            let mut known = core.backup.job.lock();
             // A restarted owner has forgotten the latest restore point.
             if let Some(known) = known.as_ref().filter(|job| job.restorable_ms.is_some())
                 && report.restorable_ms.is_none()

@@ -59,14 +59,14 @@ impl JobRunner {
         mut plan: BackupPlan,
         period_ms: Option<u64>,
     ) -> Self {
-        *core.backup_job.lock() = Some(BackupJob {
+        *core.backup.job.lock() = Some(BackupJob {
             node: core.node,
             destination: plan.directory.display().to_string(),
             restorable_ms: None,
             overdue_ms: runtime::unix_time_ms() + GRACE_MS,
             problem: None,
         });
-        plan.progress = core.backup_progress.clone();
+        plan.progress = core.backup.progress.clone();
         let (has_seen_data, is_finishing) = Default::default();
         Self { core, client, plan, period_ms, has_seen_data, is_finishing }
     }
@@ -143,7 +143,7 @@ impl JobRunner {
             let mut counted = 0;
             let mut observe = |status: &FollowStatus| {
                 let gaps = status.gaps - std::mem::replace(&mut counted, status.gaps);
-                self.core.backup_gaps.fetch_add(gaps, Relaxed);
+                self.core.backup.gaps.fetch_add(gaps, Relaxed);
                 self.reached(status.time_ms);
             };
             let store = store().await?;
@@ -209,7 +209,7 @@ impl JobRunner {
 
     /// Returns the latest restore point, and the bytes of all full backups so far.
     fn progress(&self) -> (Option<u64>, u64) {
-        let restorable_ms = self.core.backup_job.lock().as_ref().and_then(|job| job.restorable_ms);
+        let restorable_ms = self.core.backup.job.lock().as_ref().and_then(|job| job.restorable_ms);
         (restorable_ms, self.plan.progress.bytes())
     }
 
@@ -224,7 +224,7 @@ impl JobRunner {
     }
 
     fn update(&self, change: impl FnOnce(&mut BackupJob)) {
-        if let Some(job) = self.core.backup_job.lock().as_mut() {
+        if let Some(job) = self.core.backup.job.lock().as_mut() {
             change(job);
         }
     }

@@ -76,7 +76,7 @@ async fn init_group(core: &Core, group: GroupId, shards: usize) -> Result<(), Co
     if core.host.group(group).is_none() {
         let opened = open_group(&core.host, &*core.source, group, shards).await;
         opened.map_err(|error| ControlError::Unavailable(error.to_string()))?;
-        core.proposals.begin(group);
+        core.counters.proposals.begin(group);
     }
     core.host.init(group, vec![core.record()]).await
 }

@@ -135,7 +135,7 @@ impl ComposedNode {
         self.running.tasks.start_disk_guard(&self.core, self.disk_check_every);
         self.running.tasks.start_membership(&self.core, sink);
         self.running.tasks.start_transaction_resolver(&self.core, self.client());
-        self.running.tasks.start(self.core.shared_snapshots.start());
+        self.running.tasks.start(self.core.cross_shard.shared_snapshots.start());
         self.running.tasks.start_integrity(&self.core, self.client());
         self.running.tasks.start_resizes(&self.core, self.client());
     }
@@ -152,7 +152,10 @@ impl ComposedNode {
         use crate::etcd::backend::{NodeBackend, default_name};
 
         let name = name.unwrap_or_else(|| default_name(self.id()));
-        self.core.gateway.get_or_init(|| crate::registry::etcd::GatewayRecord { name, urls });
+        self.core
+            .gateway
+            .record
+            .get_or_init(|| crate::registry::etcd::GatewayRecord { name, urls });
         // As in etcd, the shortest TTL grows with the time that a failover takes.
         let failover_s = self.core.host.options().election_ms_max.div_ceil(1_500);
         options.min_lease_ttl_s =
@@ -202,7 +205,7 @@ impl ComposedNode {
 
     pub(crate) async fn close_client(&self) {
         self.all_shards_sql.stop();
-        self.core.shared_snapshots.stop().await;
+        self.core.cross_shard.shared_snapshots.stop().await;
         self.client.close().await;
     }
 

@@ -58,7 +58,7 @@ impl LocalChannel {
         let label = RequestLabel::from(&request);
         let handling = self.service.handle(self.caller(), vec![request]);
         let Ok(mut answers) = runtime::timeout(timeout, handling).await else {
-            self.core.requests.record_timeout(label, timeout);
+            self.core.counters.requests.record_timeout(label, timeout);
             return Err(CallError::Timeout);
         };
         answers.pop().ok_or_else(|| CallError::Lost("the node returned no response".to_owned()))

@@ -9,13 +9,11 @@ use aspen_raft::{Group, OpenError, RaftHost, RaftOptions};
 use aspen_sharding::placement::Zone;
 use aspen_storage::{LogError, RedbLogStore};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::Notify;
 
 use super::running::Running;
 use super::{ComposedNode, DiskLimits, DiskProbe, GroupParts, GroupSource, Links};
 use crate::core::Core;
-use crate::counters::proposals::ProposalCounters;
-use crate::counters::requests::RequestMetrics;
+use crate::counters::NodeCounters;
 use crate::disk_guard::DiskGuard;
 use crate::integrity::{self, IntegrityState};
 use crate::peers::directory::Directory;
@@ -150,40 +148,28 @@ impl OpenNode {
             transport: self.transport,
             meta: RwLock::new((self.meta.clone(), self.meta.listen())),
             source: self.source,
-            log: Arc::downgrade(&self.log),
             client: std::sync::OnceLock::new(),
-            started: runtime::now(),
-            registry: RwLock::default(),
-            freshness: Default::default(),
+            registry: Default::default(),
+            counters: NodeCounters::new(&self.log),
+            cross_shard: Default::default(),
+            backup: Default::default(),
             audit: Default::default(),
             directory: Directory::new(entry.nodes),
             guard: Arc::new(DiskGuard::new(self.disk, self.settings.disk)),
-            registry_changed: Notify::new(),
-            proposals: ProposalCounters::default(),
-            waiting_snapshots: Default::default(),
-            renewed_locks: Default::default(),
-            shared_snapshots: Default::default(),
             contention: Default::default(),
             watches: Watches::default(),
-            requests: RequestMetrics::default(),
             zone: self.settings.zone,
             placement: PlacementState::new(self.settings.placement),
             resize: ResizeProgress::default(),
-            #[cfg(not(madsim))]
-            backup_gaps: Default::default(),
-            backup_progress: Default::default(),
             growth_notice: Default::default(),
-            foreground: Default::default(),
             upgrade: UpgradeState::new(self.finish_upgrade_after),
             integrity: IntegrityState::new(self.verify_every, is_new),
-            gateway: std::sync::OnceLock::new(),
-            backup_job: Mutex::default(),
-            certificate_problem: Mutex::default(),
+            gateway: Default::default(),
             history: Duration::from_millis(self.settings.raft.history_ms),
             refusal: Mutex::default(),
             lost_files: Default::default(),
         };
-        core.host.groups().iter().for_each(|group| core.proposals.begin(group.id()));
+        core.host.groups().iter().for_each(|group| core.counters.proposals.begin(group.id()));
         Ok(ComposedNode::new(core, self.running, self.settings.disk_check_every))
     }
 

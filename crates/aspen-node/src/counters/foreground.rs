@@ -137,7 +137,7 @@ pub(crate) async fn latencies(
         GetLatencies::WithoutCaller => (Some(caller.endpoint), core.directory.all()),
         GetLatencies::Forwarded(client) => (client.filter(|_| core.is_other_node(caller)), vec![]),
     };
-    let own = (core.node, core.foreground.report(ignored));
+    let own = (core.node, core.counters.foreground.report(ignored));
     let others = others.iter().map(|record| record.id).filter(|node| *node != core.node).collect();
     let answers = request_all(core, others, &GetLatencies::Forwarded(ignored)).await;
     Ok(answers.into_iter().flatten().chain([own]).collect())

@@ -103,7 +103,7 @@ impl Backend for NodeBackend {
     async fn catch_up(&self) -> Result<(), ReadError> {
         let began = runtime::now();
         self.replica()?.read_revision().await?;
-        self.core.foreground.record(self.core.endpoint, Served::READ, began);
+        self.core.counters.foreground.record(self.core.endpoint, Served::READ, began);
         Ok(())
     }
 
@@ -193,7 +193,7 @@ impl Backend for NodeBackend {
         nodes.extend(self.replica().map(|group| group.metrics().voters).unwrap_or_default());
         let member = |node: NodeId| {
             let addresses = registry.nodes.get(&node)?.addresses.iter().take(1);
-            let own = self.core.gateway.get().filter(|_| node == self.core.node);
+            let own = self.core.gateway.record.get().filter(|_| node == self.core.node);
             let gateway = own.or(registry.etcd.gateways.get(&node));
             Some(Member {
                 id: node.get(),
@@ -238,7 +238,7 @@ impl Backend for NodeBackend {
 
     fn alarms(&self) -> Vec<AlarmMember> {
         let alarm = |&(member_id, alarm)| AlarmMember { member_id, alarm };
-        self.core.registry.read().etcd.alarms.iter().map(alarm).collect()
+        self.core.registry.known.read().etcd.alarms.iter().map(alarm).collect()
     }
 
     fn is_disk_full(&self) -> bool {

@@ -53,7 +53,7 @@ pub(crate) async fn create(
             .map_err(|error| RequestError::new(ErrorKind::Unavailable, error.to_string())),
     };
     registry::change(&core.meta(), decide).await?;
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }
 
@@ -106,7 +106,7 @@ pub(crate) async fn maintain(core: &Core, registry: &Registry) {
     {
         tracing::debug!(%error, "failed to create the etcd keyspace");
     }
-    let gateway = core.gateway.get();
+    let gateway = core.gateway.record.get();
     if registry.etcd.gateways.get(&core.node) != gateway
         && registry.enabled.contains(Capability::ETCD_KEYSPACE)
         && let Err(error) = write_registry(core, etcd::set_gateway(core.node, gateway)).await

@@ -8,13 +8,13 @@ use super::prometheus::Family;
 use crate::core::Core;
 
 pub(super) fn families(core: &Core) -> [Family; 4] {
-    let (job, now_ms) = (core.backup_job.lock().clone(), runtime::unix_time_ms());
+    let (job, now_ms) = (core.backup.job.lock().clone(), runtime::unix_time_ms());
     let since = |time_ms: u64| (Vec::new(), now_ms.saturating_sub(time_ms) as f64 / 1_000.0);
     [
         Family::counters(
             "aspen_backup_gaps",
             "Spans without restore points that the job has found on this node.",
-            job.as_ref().map(|_| (Vec::new(), core.backup_gaps.load(Relaxed))),
+            job.as_ref().map(|_| (Vec::new(), core.backup.gaps.load(Relaxed))),
         ),
         Family::gauges(
             "aspen_backup_failing",

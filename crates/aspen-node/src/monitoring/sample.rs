@@ -89,7 +89,7 @@ impl Monitor {
             hears_majority: group.hears_majority(),
             log_conflicts: group.log_conflicts(),
             head_bytes: group.state().head_bytes() as u64,
-            proposals: core.proposals.get(group.id()),
+            proposals: core.counters.proposals.get(group.id()),
             leases: group.lease_count().unwrap_or(0),
             prepared_transactions: group.prepared_transactions(),
         };
@@ -166,7 +166,7 @@ impl Monitor {
         families.extend(self.log_metrics());
         let usage = self.disk.usage().await;
         #[cfg(feature = "etcd")]
-        if core.gateway.get().is_some() {
+        if core.gateway.record.get().is_some() {
             families.extend(super::etcd_metrics::of_node(core, &self.log, usage.as_ref()));
             families.extend(super::etcd_metrics::of_replication(core));
             families.extend(super::process_metrics::families().await);
@@ -181,7 +181,7 @@ impl Monitor {
     fn request_metrics(&self) -> [Family; 3] {
         let limited = self.core.links.rate_limited();
         let limited = [("operations", limited.operations), ("bytes", limited.bytes)];
-        let requests = &self.core.requests;
+        let requests = &self.core.counters.requests;
         let label = |kind: &str, name, value: &str| {
             vec![("kind", kind.to_owned()), (name, value.to_owned())]
         };

@@ -97,8 +97,10 @@ impl Core {
 
 pub(crate) async fn confirm_on_demand(core: Arc<Core>) {
     loop {
-        core.freshness.wanted.notified().await;
-        while !core.freshness.is_within(CONFIRM_AFTER) && core.confirmed_registry().await.is_err() {
+        core.registry.freshness.wanted.notified().await;
+        while !core.registry.freshness.is_within(CONFIRM_AFTER)
+            && core.confirmed_registry().await.is_err()
+        {
             runtime::sleep(RETRY_INTERVAL).await;
         }
     }

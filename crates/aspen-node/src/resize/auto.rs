@@ -144,7 +144,7 @@ pub(crate) async fn set_policy(
         Ok::<_, RequestError>(change.into_iter().collect())
     };
     registry::change(&core.meta(), decide).await?;
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }
 

@@ -257,7 +257,7 @@ impl<'a> Coordinator<'a> {
         decide: impl Fn(&Registry) -> Result<Vec<Operation>, Interrupted>,
     ) -> Result<Registry, Interrupted> {
         let written = registry::change(&self.core.meta(), decide).await;
-        self.core.registry_changed.notify_one();
+        self.core.registry.changed.notify_one();
         written.map_err(|error| match error {
             ChangeError::Refused(interrupted) => interrupted,
             other => Interrupted::Failed(other.to_string()),

@@ -45,7 +45,7 @@ impl PastShardsAge {
             Ok::<_, ()>(expired(registry).iter().map(|it| registry::set_past(*it, None)).collect())
         };
         match registry::change(&core.meta(), decide).await {
-            Ok(_) => core.registry_changed.notify_one(),
+            Ok(_) => core.registry.changed.notify_one(),
             Err(error) => tracing::debug!(%error, "cannot remove the old shards yet"),
         }
     }

@@ -256,7 +256,7 @@ async fn change(
         ChangeError::Refused(refusal) => refusal,
         other => ControlError::Unavailable(other.to_string()),
     })?;
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }
 

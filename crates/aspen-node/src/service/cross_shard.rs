@@ -8,3 +8,10 @@ pub(crate) mod renewed_locks;
 pub(crate) mod shared_snapshots;
 pub(crate) mod unlogged_reads;
 pub(crate) mod waiting_snapshots;
+
+#[derive(Default)]
+pub(crate) struct CrossShardState {
+    pub(crate) renewed_locks: renewed_locks::RenewedLocks,
+    pub(crate) shared_snapshots: shared_snapshots::SharedSnapshots,
+    pub(crate) waiting_snapshots: waiting_snapshots::WaitingSnapshots,
+}

@@ -74,7 +74,7 @@ impl Batch {
         if let Err(refusal) = admitted.and_then(|()| core.guard.admit(&command)) {
             return self.answer(position, ClientResponse::Propose(Err(refusal)));
         }
-        if let Some(held) = core.waiting_snapshots.overtaken_by(group, &command) {
+        if let Some(held) = core.cross_shard.waiting_snapshots.overtaken_by(group, &command) {
             return self
                 .answer(position, ClientResponse::Propose(Ok(Reply::Rejected(held.into()))));
         }
@@ -145,7 +145,7 @@ pub(super) async fn propose(
     positions: Vec<usize>,
     proposals: Vec<Proposal>,
 ) -> Answers {
-    core.proposals.add(id, proposals.len());
+    core.counters.proposals.add(id, proposals.len());
     let results: Vec<_> = match core.host.group(id) {
         Some(group) => {
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
@@ -155,7 +155,7 @@ pub(super) async fn propose(
                 super::cross_shard::extended_commits::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
-                core.waiting_snapshots.record(id, lock, reply);
+                core.cross_shard.waiting_snapshots.record(id, lock, reply);
             }
             for answer in &answers {
                 if let Ok(Reply::Rejected(rejection)) = answer {
@@ -185,13 +185,13 @@ pub(super) async fn propose_etcd(
         if stored_bytes > 0 {
             core.guard.require_room()?;
         }
-        core.proposals.add(GroupId::ETCD, 1);
+        core.counters.proposals.add(GroupId::ETCD, 1);
         let registry = core.registry();
         let (session, command) = (Some(session), ExtendedCommand::etcd(command, &registry.enabled));
         group.propose_extended(ExtendedProposal { session, command }, &registry.enabled).await
     };
     let (began, result) = (runtime::now(), proposing.await);
-    core.foreground.record(caller.endpoint, Served::write(stored_bytes), began);
+    core.counters.foreground.record(caller.endpoint, Served::write(stored_bytes), began);
     Ok(result.map_err(|error| locate_write(&core.directory, error)))
 }
 

@@ -140,7 +140,7 @@ async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>
             .map_err(|error| RequestError::new(ErrorKind::Bug, error.to_string()).maybe_applied())
     };
     let response = responding.await;
-    core.requests.record_encoded(R::SPEC.label, began, response.as_ref().err());
+    core.counters.requests.record_encoded(R::SPEC.label, began, response.as_ref().err());
     response
 }
 

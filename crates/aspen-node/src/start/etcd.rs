@@ -99,8 +99,10 @@ async fn report_expiry(core: Arc<Core>, monitor: Arc<Monitor>, tls: Arc<Tls>) {
     loop {
         let expiry = tls.expiry().await;
         *monitor.etcd_certificate_expiry_s.lock() = Some(expiry.unix_time_s);
-        let known =
-            std::mem::replace(&mut *core.certificate_problem.lock(), expiry.problem.clone());
+        let known = std::mem::replace(
+            &mut *core.gateway.certificate_problem.lock(),
+            expiry.problem.clone(),
+        );
         if let Some(problem) = expiry.problem.filter(|problem| Some(problem) != known.as_ref()) {
             tracing::warn!("{problem}");
         }

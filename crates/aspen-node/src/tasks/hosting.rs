@@ -75,7 +75,7 @@ async fn open_placed(core: &Core, registry: &Registry, later: &mut BTreeMap<Grou
     for group in missing.into_iter().filter(|group| placed.contains(group)) {
         integrity::enable_for_new_states(core, &latest).await;
         if open(core, group, sibling_count(group, &placed)).await {
-            core.proposals.begin(group);
+            core.counters.proposals.begin(group);
         } else {
             later.insert(group, runtime::now() + OPEN_AGAIN_AFTER);
         }

@@ -59,7 +59,7 @@ async fn wait_for_change(core: &Core) {
     tokio::select! {
         biased;
         () = runtime::sleep(CHECK_EVERY) => {}
-        () = core.registry_changed.notified() => {}
+        () = core.registry.changed.notified() => {}
     }
 }
 

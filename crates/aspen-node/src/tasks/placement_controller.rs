@@ -236,6 +236,6 @@ async fn write(
         (leads && current.has_contents_of(decided_on)).then(|| operations.clone()).ok_or(Outdated)
     };
     registry::change(&core.meta(), decide).await?;
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }

@@ -48,8 +48,10 @@ struct Held {
 pub(super) async fn resolve_abandoned(core: Arc<Core>, client: Client) {
     let mut seen = HeldSince::default();
     loop {
-        let _ = runtime::timeout(CHECK_EVERY, core.waiting_snapshots.overdue.notified()).await;
-        core.renewed_locks.drop_expired();
+        let _ =
+            runtime::timeout(CHECK_EVERY, core.cross_shard.waiting_snapshots.overdue.notified())
+                .await;
+        core.cross_shard.renewed_locks.drop_expired();
         let Some(topology) = core.topology() else { continue };
         let overdue = seen.overdue(held(&core, &topology).await, runtime::now());
         if overdue.is_empty() {
@@ -76,7 +78,7 @@ async fn held(core: &Core, topology: &Topology) -> Vec<Held> {
         }
         let leads = group.leader() == Some(core.node);
         let blocking = group.transactions_blocking_expiry().await;
-        let overdue = core.waiting_snapshots.overdue_ticket(group.id());
+        let overdue = core.cross_shard.waiting_snapshots.overdue_ticket(group.id());
         let is_closed = group.state().resize_number().is_some();
         let allowance = core.slow_disk_allowance();
         held.extend(locks.into_iter().map(|lock| {
@@ -86,7 +88,9 @@ async fn held(core: &Core, topology: &Topology) -> Vec<Held> {
                 patience = Duration::ZERO;
             } else if blocking.contains(&lock.holder) {
                 patience = patience.min(BLOCKS_EXPIRY_MAX);
-            } else if topology.shards().len() > 1 && core.renewed_locks.contains(&lock.holder) {
+            } else if topology.shards().len() > 1
+                && core.cross_shard.renewed_locks.contains(&lock.holder)
+            {
                 patience = RENEWED_TIME_MAX;
             }
             Held { shard: placement.shard, lock, patience: leads.then_some(patience) }

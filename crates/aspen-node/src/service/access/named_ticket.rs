@@ -90,7 +90,7 @@ impl NamedTicket {
             self.service.core.audit.denied(&self.who, reason);
         }
         let response = refusal.answer(request);
-        self.service.core.requests.record(runtime::now(), std::slice::from_ref(&response));
+        self.service.core.counters.requests.record(runtime::now(), std::slice::from_ref(&response));
         response
     }
 }

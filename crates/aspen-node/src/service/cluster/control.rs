@@ -179,7 +179,7 @@ async fn request(
     core.require_meta_leader()?;
     let changed = registry::change(&core.meta(), decide).await;
     changed.map_err(control_error)?;
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }
 

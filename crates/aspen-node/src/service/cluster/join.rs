@@ -53,7 +53,7 @@ pub(crate) async fn admit(core: &Core, request: JoinRequest, options: &JoinOptio
             }
             tracing::info!(node = %node.id, endpoint = %node.endpoint, "node is registered");
             registry.nodes.insert(node.id, node);
-            core.registry_changed.notify_one();
+            core.registry.changed.notify_one();
             JoinReply::Welcome { cluster: core.cluster, nodes: contacts(core, registry) }
         }
         Err(ChangeError::Refused(Denial::NotYet(cause))) => JoinReply::Retry(cause),

@@ -38,11 +38,17 @@ async fn own_report(core: &Core) -> NodeReport {
     let peers = || nodes.iter().map(|record| record.id);
     NodeReport {
         node: core.node,
-        uptime_ms: runtime::now().saturating_duration_since(core.started).as_millis() as u64,
+        uptime_ms: runtime::now().saturating_duration_since(core.counters.started).as_millis()
+            as u64,
         time_ms: runtime::unix_time_ms(),
         clock_offset_ms: 0,
-        requests: core.requests.data_latencies(),
-        syncs: core.log.upgrade().map(|log| log.commit_durations().into()).unwrap_or_default(),
+        requests: core.counters.requests.data_latencies(),
+        syncs: core
+            .counters
+            .log
+            .upgrade()
+            .map(|log| log.commit_durations().into())
+            .unwrap_or_default(),
         disconnected_peers: peers().filter(|node| !core.links.peer_online(*node)).collect(),
         relayed_peers: peers().filter(|node| core.links.is_relayed(*node)).collect(),
         groups,
@@ -56,7 +62,7 @@ async fn led_groups(core: &Core) -> Vec<GroupLoad> {
     let load = |group| GroupLoad {
         group,
         state_bytes: sizes.get(&group).copied().unwrap_or(0),
-        writes_per_s: core.proposals.per_s(group),
+        writes_per_s: core.counters.proposals.per_s(group),
     };
     led.into_iter().map(load).collect()
 }

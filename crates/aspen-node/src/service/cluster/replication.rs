@@ -25,7 +25,7 @@ pub(crate) async fn set(
     let is_online = |node| core.links.peer_online(node);
     let before = registry::change(&core.meta(), |it| decide(it, factor, &is_online)).await?;
     tracing::info!(from = replication(&before).get(), to = factor.get(), "replication factor set");
-    core.registry_changed.notify_one();
+    core.registry.changed.notify_one();
     Ok(())
 }
 

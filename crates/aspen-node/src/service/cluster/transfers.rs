@@ -15,7 +15,7 @@ pub(crate) async fn report(
     let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
     let own = NodeTransfers {
         node: core.node,
-        backup_bytes: core.backup_progress.base_bytes(),
+        backup_bytes: core.backup.progress.base_bytes(),
         repair: core.integrity.fetch.lock().upgrade().and_then(|fetch| fetch.progress()),
     };
     Ok(others.into_iter().flatten().chain([own]).collect())

@@ -37,7 +37,7 @@ pub(crate) async fn statement(
     let page = all_shards.run_statement(&statement).await;
     // Without a page, the client sends the query again, and that request is counted.
     if !matches!(page, Ok(None)) {
-        service.core.requests.record_statement(began, page.as_ref().err());
+        service.core.counters.requests.record_statement(began, page.as_ref().err());
     }
     if all_shards.is_stopping.load(Ordering::SeqCst) {
         all_shards.sql.end_paused();

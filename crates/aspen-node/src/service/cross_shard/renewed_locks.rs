@@ -64,14 +64,14 @@ pub(crate) async fn renew(
         return Err(RequestError::invalid("group: expected a shard"));
     }
     led_shard(core, group)?;
-    Ok(core.renewed_locks.insert(TicketTag::of(caller.endpoint.as_bytes()), id)?)
+    Ok(core.cross_shard.renewed_locks.insert(TicketTag::of(caller.endpoint.as_bytes()), id)?)
 }
 
 /// Turns a client's abort of a renewed transaction into a query for its outcome. A scoped ticket's
 /// renewals bind only that ticket, so that it cannot lock others out.
 pub(crate) fn defer_abort(core: &Core, caller: Caller, command: &mut Command) {
     if let Command::Commit(CommitStep::Resolve { id, abort }) = command
-        && core.renewed_locks.contains(id)
+        && core.cross_shard.renewed_locks.contains(id)
         && TicketTag::of(caller.endpoint.as_bytes()) == TicketTag::of(&id.nonce)
         && !core.directory.is_node(caller.endpoint)
     {

@@ -118,9 +118,14 @@ pub(crate) async fn take(
     let allowance_ms = 2 * core.slow_disk_allowance().as_millis() as u64;
     options.lock_ms = (options.lock_ms + allowance_ms).min(options.wait_ms);
     let store = store.with_options(options).map_err(WriteError::from)?;
-    let _serving = core.shared_snapshots.serving.try_read().map_err(|_| not_running())?;
+    let _serving =
+        core.cross_shard.shared_snapshots.serving.try_read().map_err(|_| not_running())?;
     let (response, taken) = oneshot::channel();
-    let sent = core.shared_snapshots.queue()?.try_send(SnapshotCaller { request, store, response });
+    let sent = core.cross_shard.shared_snapshots.queue()?.try_send(SnapshotCaller {
+        request,
+        store,
+        response,
+    });
     sent.map_err(|error| match error {
         TrySendError::Full(_) => RequestError::new(
             ErrorKind::Retry,
@@ -130,7 +135,7 @@ pub(crate) async fn take(
     })?;
     let taken = taken.await.map_err(|_| not_running())?;
     // The caller would take the error of this node's closed client as final.
-    core.shared_snapshots.queue().map(|_| taken)
+    core.cross_shard.shared_snapshots.queue().map(|_| taken)
 }
 
 async fn run_rounds(mut queue: mpsc::Receiver<SnapshotCaller>) {

@@ -15,6 +15,17 @@ use crate::core::Core;
 use crate::peers::remote;
 use crate::service::cross_shard::shared_snapshots::store_with;
 
+/// What this node knows of the cluster's backup job.
+#[derive(Default)]
+pub(crate) struct BackupJobState {
+    /// `None` if this node has no destination.
+    pub(crate) job: parking_lot::Mutex<Option<aspen_core::request::backup::BackupJob>>,
+    pub(crate) progress: std::sync::Arc<aspen_backup::Progress>,
+    /// The spans without restore points that the job has found while it ran here.
+    #[cfg(not(madsim))]
+    pub(crate) gaps: std::sync::atomic::AtomicU64,
+}
+
 pub(crate) async fn consistent_revisions(
     core: &Core,
     _: Caller,
@@ -58,7 +69,7 @@ pub(crate) async fn job(
     caller: Caller,
     request: GetBackupJob,
 ) -> Result<Option<BackupJob>, RequestError> {
-    let own = core.backup_job.lock().clone();
+    let own = core.backup.job.lock().clone();
     let others = remote::request_all(core, core.nodes_to_ask(caller), &request).await;
     Ok(others.into_iter().flatten().chain(own).max_by_key(|job| job.restorable_ms))
 }

@@ -34,7 +34,7 @@ pub(crate) fn require_member(core: &Core) -> Result<(), ReadError> {
 pub(crate) fn allows_read(core: &Core, group: &Group, request: &ReadRequest) -> bool {
     core.is_member()
         && core.lost_files.get().is_none()
-        && owners::owns_keys(&core.registry.read(), group.id(), &request.keys)
+        && owners::owns_keys(&core.registry.known.read(), group.id(), &request.keys)
         && !group.is_disputed()
 }
 
