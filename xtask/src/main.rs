@@ -22,6 +22,7 @@ mod http;
 mod install;
 mod junit;
 mod lint;
+mod neighbours;
 mod python;
 mod releases;
 mod repeat;

@@ -10,6 +10,7 @@ use crate::failure::{Failure, Outcome};
 use crate::full::{self, Selection};
 use crate::http::{CONSOLE, HTTP};
 use crate::lint::LINTS;
+use crate::neighbours::{NEIGHBOURS, OLDEST_SQLITE};
 use crate::python::{PYTHON, SLOW_PYTHON};
 use crate::releases::EARLIER_RELEASES;
 use crate::scope::Scope;
@@ -78,7 +79,8 @@ pub(crate) const PROGRAMS_BUILT: &str = "XTASK_PROGRAMS_BUILT";
 
 fn full_steps() -> Vec<Check> {
     let last = [SLOW_SIMULATION, IGNORED_TESTS, SLOW_PYTHON, CONSOLE, CLIENT_ONLY, FUZZ, DENY, API];
-    [&[TOOLS], LINTS, DEFAULT, &[EARLIER_RELEASES], EXTENDED, &last].concat()
+    [&[TOOLS], LINTS, DEFAULT, &[EARLIER_RELEASES], EXTENDED, &[NEIGHBOURS, OLDEST_SQLITE], &last]
+        .concat()
 }
 
 fn step_ids() -> PossibleValuesParser {

@@ -50,6 +50,12 @@ pub(crate) async fn run(
     if let Some(option) = args.ignored_option() {
         return Err(CliError::Invalid(format!("{option} does not apply to `{}`", args.workload)));
     }
+    if cfg!(debug_assertions) {
+        output.remark(
+            "note: this is a debug build, several times slower than a release; to measure Aspen, \
+             use `cargo xtask cluster launch --release`",
+        );
+    }
     let global = &processes::read_ticket_file(global)?;
     let clients = open_clients(global, &args).await?;
     let done = run_with(&clients, global, &args, output).await;

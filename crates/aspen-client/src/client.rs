@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::pacing::{Clients, ClusterLatencies};
+use aspen_core::runtime::boxed;
 use aspen_core::turn::Turns;
 use aspen_core::{
     ClusterStatus, ControlError, ControlRequest, ControlResponse, KeyRange, KeyValueStore, Moved,
@@ -141,6 +142,11 @@ impl Client {
     /// It first waits up to three seconds for acknowledged cross-shard transactions to release
     /// their locks and records, and for transactions to give up their turns.
     pub async fn close(&self) {
+        self.finish_and_close().await
+    }
+
+    #[boxed]
+    async fn finish_and_close(&self) {
         if let Some(topology) = self.shards.latest() {
             let finished = join(topology.cross_shard().finish_commits(), self.shared.claims.idle());
             let _ = runtime::timeout(FINISH_TIMEOUT, finished).await;

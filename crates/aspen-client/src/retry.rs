@@ -1,4 +1,4 @@
-//! Whether and when a request is sent again: admission, deadlines, backoff and outages.
+//! Retries of requests: admission, deadlines, backoff and outages.
 
 pub(crate) mod admission;
 pub(crate) mod attempts;

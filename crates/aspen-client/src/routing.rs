@@ -1,4 +1,4 @@
-//! Where a request goes: the known nodes, leaders and shards.
+//! Routing of requests: the known nodes, leaders and shards.
 
 pub(crate) mod fixed_shards;
 pub(crate) mod group;

@@ -22,8 +22,8 @@
 //! # }
 //! ```
 //!
-//! Start with [`kv`], [`errors`] and the [`guide`]. The root re-exports those modules' names, and the
-//! ones in [`limits`], [`admin`] and [`replication`].
+//! Start with [`kv`], [`errors`] and the [`guide`]. The root re-exports those modules' names, and
+//! the ones in [`limits`], [`admin`] and [`replication`].
 //!
 //! * A *group* ([`GroupId`]) is one replicated state machine. Its [`Revision`] counts the changes
 //!   that it has applied. Revisions from different groups are not comparable.

@@ -1,4 +1,4 @@
-//! What nodes and clients exchange, for users of `aspen-raft`, `aspen-storage` and `aspen-net`.
+//! Commands and messages, for users of `aspen-raft`, `aspen-storage` and `aspen-net`.
 
 pub(crate) mod consistent_cut;
 pub(crate) mod participant;

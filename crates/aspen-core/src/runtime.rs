@@ -7,6 +7,7 @@
 
 use std::future::Future;
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
 pub use tokio::time::Instant;
@@ -55,8 +56,17 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    backend::spawn(future)
+    // The runtime's code for a task is then compiled once for each type of result.
+    backend::spawn(Box::pin(future) as Pin<Box<dyn Future<Output = F::Output> + Send>>)
 }
+
+/// Boxes the future of a private async function, so that only its own crate compiles it.
+///
+/// The body of an async function is otherwise compiled again in every crate that awaits it,
+/// together with all that it awaits. Use it at narrow seams with much code behind them, such as
+/// startup.
+#[doc(hidden)]
+pub use async_recursion::async_recursion as boxed;
 
 /// Waits for `duration`.
 pub async fn sleep(duration: Duration) {
@@ -119,7 +129,16 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    backend::spawn_blocking(work).await.map_err(|error| io::Error::other(error.to_string()))
+    let (done, mut result) = tokio::sync::oneshot::channel();
+    let task = start_blocking(Box::new(move || drop(done.send(work()))));
+    task.await.map_err(|error| io::Error::other(error.to_string()))?;
+    result.try_recv().map_err(io::Error::other)
+}
+
+/// Not generic, so that the runtime's code for a task is compiled once.
+#[inline(never)]
+fn start_blocking(work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {
+    backend::spawn_blocking(work)
 }
 
 /// Starts a worker that owns blocking state. `step` receives each batch of queued requests, in

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aspen_client::{Client, ClientOptions, PeerAddress, Ticket};
+use aspen_core::runtime::boxed;
 use aspen_core::{ErrorKind, runtime};
 use aspen_node::{DataDirError, Firewall, MemoryNode, Node, NodeBuilder, ReachSetting, StartError};
 use tokio::sync::oneshot;
@@ -40,12 +41,12 @@ impl Aspen {
     /// # Errors
     /// If the directory is in use, is damaged, or belongs to a cluster of several nodes.
     pub async fn open(dir: impl Into<PathBuf>) -> Result<Self> {
-        let dir: PathBuf = dir.into();
-        if is_memory(&dir).await? {
-            Box::pin(Self::memory()).await
-        } else {
-            Self::builder(dir).open().await
-        }
+        Self::open_path(dir.into()).await
+    }
+
+    #[boxed]
+    async fn open_path(dir: PathBuf) -> Result<Self> {
+        if is_memory(&dir).await? { Self::memory().await } else { Self::builder(dir).open().await }
     }
 
     /// Creates an empty database in memory. Its data is lost when it is dropped.
@@ -63,6 +64,11 @@ impl Aspen {
     /// # Errors
     /// If the number of shards is out of range.
     pub async fn memory_with_shards(shards: u16) -> Result<Self> {
+        Self::open_memory(shards).await
+    }
+
+    #[boxed]
+    async fn open_memory(shards: u16) -> Result<Self> {
         let node = MemoryNode::start(shards).await?;
         if node.wait_until_serving(SERVING_TIMEOUT).await.is_err() {
             node.shutdown().await;
@@ -213,6 +219,11 @@ impl Builder {
     /// If a setting is invalid, the directory cannot be used, the cluster refuses the node, or the
     /// node does not serve within 60 seconds.
     pub async fn open(self) -> Result<Aspen> {
+        self.open_in_task().await
+    }
+
+    #[boxed]
+    async fn open_in_task(self) -> Result<Aspen> {
         if self.joins && self.address.is_none() {
             return Err(Error::invalid("`Builder::join` needs `Builder::listen`"));
         }

@@ -1,5 +1,6 @@
 //! Deletion of ranges: its confinement to a namespace, and ranges too large for one write.
 
+use aspen_core::runtime::boxed;
 use aspen_core::{
     KeyRange, KeyValueStore, Projection, Rejection, SCAN_RESULTS_MAX, ScanPage, ScanRequest,
     WriteCommand, WriteFailure,
@@ -10,6 +11,7 @@ use crate::{Aspen, Error, Result};
 impl Aspen {
     /// Refuses to delete a prefix's range if it holds another namespace's tables or collections.
     /// Namespaces are not registered, so only the keys can tell.
+    #[boxed]
     pub(crate) async fn check_deletion(&self, mut range: KeyRange) -> Result<()> {
         let (namespace, prefix) = (&self.layers.namespace, range.start.clone());
         if namespace.contains(&prefix) {

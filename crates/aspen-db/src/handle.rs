@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aspen_client::{Client, ClientOptions, ConnectError, Ticket};
+use aspen_core::runtime::boxed;
 use aspen_core::{ControlRequest, ControlResponse, ErrorKind, KeyValueStore, Rights};
 use aspen_layers::Namespace;
 use aspen_layers::coordination::Coordinator;
@@ -73,6 +74,7 @@ impl Aspen {
         Self::connected(client).await
     }
 
+    #[boxed]
     async fn connected(client: Client) -> Result<Self> {
         if let Err(error) = client.learn_shards().await {
             client.close().await;
@@ -161,6 +163,11 @@ impl Aspen {
     /// This is optional: acknowledged writes are durable without it. It makes the next start
     /// faster, and frees dropped locks without waiting for their TTL.
     pub async fn close(self) {
+        self.stop().await
+    }
+
+    #[boxed]
+    async fn stop(self) {
         self.shared.is_closed.store(true, Ordering::Relaxed);
         #[cfg(feature = "node")]
         if let Some(node) = &self.shared.node {

@@ -64,7 +64,7 @@ impl Aspen {
                 let value = result.await?;
                 let deleted = std::mem::take(&mut *attempt.deleted());
                 for range in deleted {
-                    Box::pin(self.check_deletion(range)).await?;
+                    self.check_deletion(range).await?;
                 }
                 Ok(value)
             }

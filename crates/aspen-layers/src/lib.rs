@@ -78,7 +78,6 @@ struct IndexGuide;
 #[doc = concat!("```\n", include_str!("../examples/issue_tracker.rs"), "```")]
 struct Examples;
 
-mod boxed;
 pub mod coordination;
 pub mod directory;
 mod error_conversions;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::runtime::Elapsed;
+use aspen_core::runtime::boxed;
 use aspen_core::{
     ClusterId, ClusterStatus, ControlError, GroupId, KeyValueStore, NodeId, NodeRecord, Rights,
 };
@@ -37,6 +38,7 @@ impl Node {
         Self::start_with(config.into(), None).await
     }
 
+    #[boxed]
     pub(crate) async fn start_with(
         builder: NodeBuilder,
         probe: Option<Arc<dyn DiskProbe>>,
@@ -131,7 +133,12 @@ impl Node {
     /// Stops in order: new requests are refused, what is under way may finish within `drain_ms`,
     /// then the files are flushed and closed. Acknowledged writes are durable without
     /// it.
-    pub async fn shutdown(mut self) {
+    pub async fn shutdown(self) {
+        self.stop().await
+    }
+
+    #[boxed]
+    async fn stop(mut self) {
         tracing::info!(node = %self.id(), "node is stopping");
         let node = self.id();
         // The gateway writes through the node's client.

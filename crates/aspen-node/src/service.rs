@@ -3,7 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod cluster;
 pub(crate) mod cross_shard;
-mod data;
+pub(crate) mod data;
 mod refusal;
 mod requests;
 mod slow_requests;

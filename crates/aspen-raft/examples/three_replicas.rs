@@ -59,7 +59,7 @@ async fn main() -> Outcome<()> {
         let host = RaftHost::new(id, link, RaftOptions::default());
         // `RedbLogStore` and `SqliteStateMachine` would keep these in files.
         let log = MemoryLogStore::new().group(GROUP);
-        let state = MemoryStateMachine::new(GROUP, &dir.path().join(id.to_string()));
+        let state = MemoryStateMachine::new(GROUP, dir.path().join(id.to_string()));
         replicas.insert(id, host.open_group(GROUP, log, state).await?);
         network.lock().insert(id, host);
         // Only the transport uses the key and the addresses.

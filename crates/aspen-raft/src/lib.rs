@@ -2,9 +2,9 @@
 //!
 //! This is Aspen's consensus layer. Most applications should use the `aspen-db` crate instead.
 //!
-//! It replicates Aspen's key-value state, and is not a library for other state machines. The example
-//! also needs `aspen-core`, `aspen-storage`, `async-trait`, `bytes`, `parking_lot`, `tempfile` and
-//! `tokio`.
+//! It replicates Aspen's key-value state, and is not a library for other state machines. The
+//! example also needs `aspen-core`, `aspen-storage`, `async-trait`, `bytes`, `parking_lot`,
+//! `tempfile` and `tokio`.
 //!
 #![doc = concat!("```\n", include_str!("../examples/three_replicas.rs"), "```")]
 //!

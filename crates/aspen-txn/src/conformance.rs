@@ -1,20 +1,20 @@
-//! What transactions need from a store, and a test of it.
+//! The rules that transactions need a store to keep, and a test of them.
 //!
 //! [`Database`] runs on any [`KeyValueStore`] that keeps these rules:
 //!
 //! 1. **Revisions.** Each write that changes something gets the next revision, for all its changes.
 //!    A key's `mod_revision` is that of its last change, and its `version` counts its changes since
 //!    its `create_revision`. Every reply holds the revision that it has read, even without keys.
-//! 2. **History.** A read or scan at [`Consistency::AtRevision`] returns the state of that revision.
-//!    Keep a revision for as long as transactions and snapshots may use it, and then fail with
-//!    [`aspen_core::ReadError::Compacted`]. Any other read includes every acknowledged write.
+//! 2. **History.** A read or scan at [`Consistency::AtRevision`] returns the state of that
+//!    revision. Keep a revision for as long as transactions and snapshots may use it, and then fail
+//!    with [`aspen_core::ReadError::Compacted`]. Any other read includes every acknowledged write.
 //! 3. **Scans.** Pages follow the order of the keys' bytes, or its reverse, and obey the limit and
 //!    the projection. A page has a cursor if keys remain. Read [`ScanRequest::remaining_range`] at
 //!    [`ScanRequest::effective_consistency`], so that all pages have one revision.
-//! 4. **Conflicts.** A write is a [`Transaction`]; see [`WriteCommand::into_transaction`]. The store
-//!    checks its [`ReadConflict`]s and applies it in one atomic step. After a failed check it changes
-//!    nothing, and returns [`Rejection::Conflict`] as not applied. A range has changed even if a key
-//!    was created and deleted again, so deletions must leave a trace.
+//! 4. **Conflicts.** A write is a [`Transaction`]; see [`WriteCommand::into_transaction`]. The
+//!    store checks its [`ReadConflict`]s and applies it in one atomic step. After a failed check it
+//!    changes nothing, and returns [`Rejection::Conflict`] as not applied. A range has changed even
+//!    if a key was created and deleted again, so deletions must leave a trace.
 //! 5. **Operations.** The compares choose a branch, whose operations run in order and each give a
 //!    result. [`AtomicOperation::effect`] and [`StampPosition::fill`] compute the new values.
 //!
@@ -56,8 +56,8 @@ pub struct BrokenRule {
 
 /// Tests a store against the rules of this module. It cannot test durability.
 ///
-/// It writes a few keys under a new prefix that begins with `aspen-conformance`, and deletes them if
-/// the store passes. Run it on a multi-threaded runtime to have its concurrent commits race.
+/// It writes a few keys under a new prefix that begins with `aspen-conformance`, and deletes them
+/// if the store passes. Run it on a multi-threaded runtime to have its concurrent commits race.
 ///
 /// # Errors
 /// The first rule that the store breaks.

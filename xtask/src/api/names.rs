@@ -64,7 +64,7 @@ impl Crates {
                     bind(&item.vis, name, Some(path))
                 });
             } else if let Some((visibility, name)) = definition(item) {
-                bind(visibility, name.to_string(), None);
+                bind(visibility, name.to_string(), alias(item));
             }
             if let Some((owner, members)) = members(item) {
                 self.members.entry([module[0].clone(), owner]).or_default().extend(members);
@@ -139,22 +139,29 @@ impl Crates {
                 _ if place == 0 && self.modules.contains_key(&import[..1]) => {
                     found.0 = vec![name.clone()]
                 }
-                _ => found = self.find(&found.0, name, depth + 1)?,
+                _ => found = self.find(&found.0, name, place + 1 == import.len(), depth + 1)?,
             }
         }
         (depth < IMPORT_DEPTH_MAX).then_some(found)
     }
 
-    fn find(&self, module: &[String], name: &str, depth: usize) -> Option<(ItemPath, bool)> {
+    fn find(
+        &self,
+        module: &[String],
+        name: &str,
+        is_last: bool,
+        depth: usize,
+    ) -> Option<(ItemPath, bool)> {
         let bindings = self.modules.get(module)?;
-        // In `mod a; pub use a::a`, the module comes first.
-        let named =
-            bindings.iter().filter(|it| it.name == name).min_by_key(|it| it.import.is_some());
-        if let Some(binding) = named {
+        // After `mod a; pub use a::a`, the name is the module's only in the middle of a path.
+        let named = bindings.iter().filter(|it| it.name == name);
+        if let Some(binding) = named.max_by_key(|it| it.import.is_some() == is_last) {
             return self.target(module, binding, depth);
         }
         let mut globs = bindings.iter().filter(|it| it.name == "*" && it.is_public);
-        globs.find_map(|glob| self.find(&self.target(module, glob, depth)?.0, name, depth + 1))
+        globs.find_map(|glob| {
+            self.find(&self.target(module, glob, depth)?.0, name, is_last, depth + 1)
+        })
     }
 }
 
@@ -185,6 +192,14 @@ fn definition(item: &Item) -> Option<(&Visibility, &syn::Ident)> {
         Item::Type(item) => (&item.vis, &item.ident),
         _ => return None,
     })
+}
+
+/// Returns the type that an alias without arguments stands for, whose members it shares.
+fn alias(item: &Item) -> Option<ItemPath> {
+    let Item::Type(alias) = item else { return None };
+    let Type::Path(target) = &*alias.ty else { return None };
+    let name = |it: &syn::PathSegment| it.arguments.is_none().then(|| it.ident.to_string());
+    target.path.segments.iter().map(name).collect()
 }
 
 /// Returns a type or trait, and the public members that an item gives it.

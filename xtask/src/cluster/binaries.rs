@@ -11,7 +11,7 @@ use std::process::Command;
 /// The build profile of the programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// Half as long to build as `Release`, and slower: for trying Aspen out.
+    /// `Debug` with the features of the tests, which can then reuse the build.
     Trial,
     /// Optimized: what a user runs and what is worth measuring.
     Release,
@@ -52,12 +52,16 @@ impl Binaries {
         target: &Path,
     ) -> Outcome<Self> {
         let (name, directory) = match profile {
-            Profile::Trial => ("trial", "trial"),
             Profile::Release => ("release", "release"),
             Profile::Dist => ("dist", "dist"),
-            Profile::Debug => ("dev", "debug"),
+            Profile::Trial | Profile::Debug => ("dev", "debug"),
         };
-        let mut command = cargo(["build", "-p", "aspen-node", "-p", "aspen-cli", "--bins"]);
+        let mut command = cargo(["build", "--bin", "aspen", "--bin", "aspen-node"]);
+        match profile {
+            // A small example turns on the features of dev-dependencies.
+            Profile::Trial => command.args(["--workspace", "--example", "four_stores"]),
+            _ => command.args(["-p", "aspen-node", "-p", "aspen-cli"]),
+        };
         run(command.args(["--profile", name, "--target-dir"]).arg(target))?;
         Ok(Self::in_directory(&target.join(directory)))
     }
@@ -101,10 +105,9 @@ impl Binaries {
 /// The message before a build. Its duration is estimated later, from its progress.
 fn announcement(profile: Profile) -> &'static str {
     match profile {
-        Profile::Trial => {
-            "building Aspen for a trial; `--release` builds faster programs in twice the time"
+        Profile::Trial | Profile::Debug => {
+            "building Aspen with little optimization; `--release` builds much faster programs"
         }
-        Profile::Debug => "building Aspen without optimization",
         Profile::Release | Profile::Dist => "building optimized programs",
     }
 }

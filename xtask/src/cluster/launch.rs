@@ -31,10 +31,11 @@ pub(crate) struct LaunchArguments {
     /// Keep the directory when the cluster stops.
     #[arg(long)]
     keep: bool,
-    /// Build without optimization. This is the fastest build, but produces the slowest binaries.
+    /// Build like `cargo build`, and leave target/release alone. The default shares the tests'
+    /// build.
     #[arg(long, conflicts_with = "release")]
     debug: bool,
-    /// Build fully optimized binaries. This takes twice as long as the default build.
+    /// Build optimized binaries. This takes about twice as long as the default build.
     #[arg(long)]
     release: bool,
 }

@@ -16,7 +16,7 @@ use super::layout::branch::{BaseName, Branch};
 
 /// When this process first saw each base.
 #[derive(Debug, Default)]
-pub(super) struct BaseAges(BTreeMap<PathBuf, Instant>);
+pub(crate) struct BaseAges(BTreeMap<PathBuf, Instant>);
 
 impl BaseAges {
     /// Returns the bases that are at least `keep_ms` old, the newest first, each as the index of

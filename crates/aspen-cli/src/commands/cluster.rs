@@ -13,7 +13,6 @@ use aspen_core::{
 };
 use serde_json::json;
 
-use self::{replication, upgrade, verify, view as cluster_view};
 use crate::args::cluster::{ClusterCommand, NodeCommand};
 use crate::cluster_sample::ClusterSample;
 use crate::cluster_sample::without_stale_leaders;
@@ -30,7 +29,7 @@ pub(super) async fn run(
     match command {
         ClusterCommand::Status => {
             let sample = ClusterSample::take(client, probe).await?;
-            cluster_view::status(&sample, output)
+            view::status(&sample, output)
         }
         ClusterCommand::Replication { factor, detach } => {
             replication::run(client, factor, detach, output).await
@@ -81,8 +80,8 @@ pub(super) async fn run_node(
 ) -> Result<(), CliError> {
     let status = without_stale_leaders(client.status().await?);
     match command {
-        NodeCommand::List => cluster_view::nodes(&status, output),
-        NodeCommand::Show { id } => cluster_view::node(&status, id, output),
+        NodeCommand::List => view::nodes(&status, output),
+        NodeCommand::Show { id } => view::node(&status, id, output),
     }
 }
 

@@ -17,7 +17,6 @@ use aspen_layers::document::{
 };
 use serde_json::{Value as Json, json};
 
-use self::find as doc_find;
 use super::operations::with_progress;
 use crate::args::document::{CollectionArgs, DocCommand};
 use crate::exit::CliError;
@@ -41,7 +40,7 @@ pub(super) async fn run(
             insert(&open(&database, namespace, &collection).await?, id, &document, output).await
         }
         DocCommand::Get { collection, ids } => {
-            doc_find::get(&open(&database, namespace, &collection).await?, ids, output).await
+            find::get(&open(&database, namespace, &collection).await?, ids, output).await
         }
         DocCommand::Put { collection, id, document, replace } => {
             let (id, document) = (DocumentId::new(id)?, json_from(&document)?);
@@ -56,8 +55,8 @@ pub(super) async fn run(
         DocCommand::Delete { collection, ids } => {
             delete(&open(&database, namespace, &collection).await?, ids, output).await
         }
-        DocCommand::Find(args) => doc_find::find(&database, namespace, args, output).await,
-        DocCommand::Path(args) => doc_find::path(&database, namespace, args, output).await,
+        DocCommand::Find(args) => find::find(&database, namespace, args, output).await,
+        DocCommand::Path(args) => find::path(&database, namespace, args, output).await,
         DocCommand::List { below } => list(&database, namespace, &below, output).await,
         DocCommand::Schema { collection, schema, remove } => {
             let schema = schema.map(|text| json_from(&text)).transpose()?;

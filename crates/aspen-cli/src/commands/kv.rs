@@ -9,7 +9,6 @@ pub(crate) mod write;
 use aspen_core::KeyValueStore;
 
 use self::read::LeaseSource;
-use self::{read as kv_read, scan as kv_scan, write as kv_write};
 use super::txn;
 use crate::args::kv::KvCommand;
 use crate::exit::CliError;
@@ -22,19 +21,19 @@ pub(super) async fn run(
     output: &mut Output,
 ) -> Result<(), CliError> {
     match command {
-        KvCommand::Get(args) if args.prefix => kv_scan::get_prefixes(store, args, output).await,
-        KvCommand::Get(args) => kv_read::get(store, leases, args, output).await,
+        KvCommand::Get(args) if args.prefix => scan::get_prefixes(store, args, output).await,
+        KvCommand::Get(args) => read::get(store, leases, args, output).await,
         KvCommand::Ttl { key, encoding } => {
-            kv_read::ttl(store, leases, encoding.key(&key)?, output).await
+            read::ttl(store, leases, encoding.key(&key)?, output).await
         }
         KvCommand::Incr { key, by, encoding } => {
-            kv_write::incr(store, encoding.key(&key)?, by, output).await
+            write::incr(store, encoding.key(&key)?, by, output).await
         }
-        KvCommand::Set(args) => kv_write::set(store, args, output).await,
-        KvCommand::Expire(args) => kv_write::expire(leases, args, output).await,
-        KvCommand::Del(args) => kv_write::del(store, args, output).await,
-        KvCommand::Scan(args) => kv_scan::scan(store, args, output).await,
-        KvCommand::Cas(args) => kv_write::cas(store, args, output).await,
+        KvCommand::Set(args) => write::set(store, args, output).await,
+        KvCommand::Expire(args) => write::expire(leases, args, output).await,
+        KvCommand::Del(args) => write::del(store, args, output).await,
+        KvCommand::Scan(args) => scan::scan(store, args, output).await,
+        KvCommand::Cas(args) => write::cas(store, args, output).await,
         KvCommand::Txn { file } => txn::run(store, &file, output).await,
     }
 }

@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::cluster::view as cluster_view;
+use super::cluster::view;
 use super::{TIMEOUT_DEFAULT, client_options, doctor, interrupt, parse_ticket};
 use crate::args::GlobalArgs;
 use crate::args::serve::{ServeArgs, UiArgs};
@@ -124,7 +124,7 @@ impl Doctor {
 impl Diagnostics for Doctor {
     fn status<'a>(&'a self, client: &'a Client, ticket: &'a Ticket) -> Report<'a> {
         Box::pin(async {
-            Ok(cluster_view::sample_json(&ClusterSample::take(client, &self.probe(ticket)).await?))
+            Ok(view::sample_json(&ClusterSample::take(client, &self.probe(ticket)).await?))
         })
     }
 

@@ -6,9 +6,8 @@ pub(crate) mod resize;
 use aspen_client::Client;
 use aspen_core::{ControlRequest, ResizeRequest, ShardId};
 
-use self::resize;
 use super::cluster::change;
-use super::cluster::view as cluster_view;
+use super::cluster::view;
 use super::interrupt;
 use crate::args::shard::ShardCommand;
 use crate::cluster_sample::without_stale_leaders;
@@ -24,14 +23,10 @@ pub(super) async fn run(
         ShardCommand::List => {
             let (status, resize) =
                 (without_stale_leaders(client.status().await?), resize::last(client).await);
-            cluster_view::shards(&status, resize.as_ref(), output)
+            view::shards(&status, resize.as_ref(), output)
         }
         ShardCommand::Show { shard } => {
-            match cluster_view::shard(
-                &without_stale_leaders(client.status().await?),
-                shard,
-                output,
-            )? {
+            match view::shard(&without_stale_leaders(client.status().await?), shard, output)? {
                 true => Ok(()),
                 false => missing(shard),
             }

@@ -7,6 +7,7 @@ use aspen_core::request::growth::GetLatencies;
 use aspen_core::request::{
     BatchClass, EncodedRequest, EncodedResponse, Request, RequestError, decode_response,
 };
+use aspen_core::runtime::boxed;
 use aspen_core::{ErrorKind, GroupId, Rights};
 use aspen_net::{CallError, PeerAddress};
 
@@ -80,6 +81,7 @@ impl Shared {
         }
     }
 
+    #[boxed]
     async fn send_encoded(
         &self,
         retries: &mut Retries<'_>,

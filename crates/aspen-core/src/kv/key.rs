@@ -120,7 +120,7 @@ impl Serialize for Value {
 pub(crate) mod stored_value {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use crate::{Bytes, Value};
+    use super::{Bytes, Value};
 
     pub(crate) fn serialize<S: Serializer>(value: &Value, to: S) -> Result<S::Ok, S::Error> {
         value.0.serialize(to)

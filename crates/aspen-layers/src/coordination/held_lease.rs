@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{LeaseGuard, LeaseId, Leases, Rejection, WriteFailure, runtime};
 use tokio::sync::oneshot;
 
 use super::CoordinationError;
 use super::coordinator::milliseconds;
 use super::keyspace::Keyspace;
-use crate::boxed::boxed;
 
 /// The lease of one holder or waiter. Its keys are deleted with it: at once when it is revoked or
 /// dropped, within its TTL when the cluster cannot be reached or the process dies.

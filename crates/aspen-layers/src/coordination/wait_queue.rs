@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{
     Key, KeyRange, LeaseId, Operation, OperationResult, Projection, Revision, ScanOrder,
     ScanRequest, StampPosition, Value, Versionstamp,
@@ -11,7 +12,6 @@ use aspen_txn::{RangeQuery, TransactionBuilder};
 use super::CoordinationError;
 use super::held_lease::HeldLease;
 use super::keyspace::Keyspace;
-use crate::boxed::boxed;
 
 /// What a key of a primitive is for: the first byte of its suffix. In a wait queue, the
 /// versionstamp follows.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::runtime::boxed;
 use aspen_core::{ClientRequest, ClientResponse, EndpointKey, runtime};
 use iroh::Endpoint;
 use parking_lot::Mutex;
@@ -42,6 +43,11 @@ impl ClientNet {
     /// # Errors
     /// [`BindError`] when the options contradict each other or no socket can be opened.
     pub async fn bind(ticket: &Ticket, options: ClientNetOptions) -> Result<Arc<Self>, BindError> {
+        Self::open(ticket, options).await
+    }
+
+    #[boxed]
+    async fn open(ticket: &Ticket, options: ClientNetOptions) -> Result<Arc<Self>, BindError> {
         let secret = options.secret.clone().unwrap_or_else(SecretKey::generate);
         let ClientNetOptions { reach, timings, .. } = &options;
         let (paths, relay) = (Arc::<AdvertisedFirst>::default(), endpoint::relay_url(reach)?);

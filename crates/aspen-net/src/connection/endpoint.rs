@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{EndpointKey, runtime};
-use futures_util::future::BoxFuture;
 use iroh::endpoint::{
     BindOpts, Builder, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets,
 };
@@ -159,15 +159,10 @@ fn optional() -> BindOpts {
 }
 
 /// Binds the endpoint; an error names the address.
-pub(crate) fn bind(
-    builder: Builder,
-    listen: SocketAddr,
-) -> BoxFuture<'static, Result<Endpoint, BindError>> {
-    // Boxed, so that the code of iroh's tasks is compiled in this crate, not in every program.
-    Box::pin(async move {
-        let bound = builder.bind().await;
-        bound.map_err(|error| BindError::Socket { listen, detail: format!("{error:#}") })
-    })
+#[boxed]
+pub(crate) async fn bind(builder: Builder, listen: SocketAddr) -> Result<Endpoint, BindError> {
+    let bound = builder.bind().await;
+    bound.map_err(|error| BindError::Socket { listen, detail: format!("{error:#}") })
 }
 
 /// Binds the endpoint at an address that an earlier endpoint of this process may be about to

@@ -101,7 +101,9 @@ async fn stand_in(
     runtime::sleep(OUTAGE_MIN).await;
     loop {
         let Ok(builder) = builder() else { return };
-        let Ok(standby) = Box::pin(relay_only(builder, relay).bind()).await else { return };
+        // The address only appears in the error.
+        let bound = super::endpoint::bind(relay_only(builder, relay), ([0; 4], 0).into()).await;
+        let Ok(standby) = bound else { return };
         let mut status = standby.home_relay_status();
         current.send_replace(Some(standby.clone()));
         // iroh connects, and backs off, only once a probe has succeeded. This starts another probe.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use aspen_core::request::access::{CookieReport, TicketRecord};
 use aspen_core::request::{EncodedRequest, EncodedResponse};
+use aspen_core::runtime::boxed;
 use aspen_core::trace::LogLimit;
 use aspen_core::{
     ClientRequest, ClientResponse, ClusterId, EndpointKey, JoinOptions, JoinReply, JoinRequest,
@@ -78,7 +79,12 @@ impl NodeNet {
     ///
     /// # Errors
     /// [`BindError`] when the options contradict each other or the address is taken.
-    pub async fn bind(mut options: NodeNetOptions) -> Result<Arc<Self>, BindError> {
+    pub async fn bind(options: NodeNetOptions) -> Result<Arc<Self>, BindError> {
+        Self::open(options).await
+    }
+
+    #[boxed]
+    async fn open(mut options: NodeNetOptions) -> Result<Arc<Self>, BindError> {
         options.validate()?;
         let (members, connections) = (Arc::<Members>::default(), Arc::<Connections>::default());
         let (resolver, paths) = (Resolver::default(), Arc::<AdvertisedFirst>::default());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aspen_core::request::integrity::Quarantine;
-use aspen_core::{ClusterId, GroupId, NodeRecord, Transport, runtime};
+use aspen_core::{ClusterId, GroupId, NodeRecord, Transport};
 use aspen_raft::{Group, OpenError, RaftHost, RaftOptions};
 use aspen_sharding::placement::Zone;
 use aspen_storage::{LogError, RedbLogStore};

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use aspen_client::Client;
 use aspen_core::runtime::Elapsed;
+use aspen_core::runtime::boxed;
 use aspen_core::{ClusterId, EndpointKey, GroupId, NodeId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::{LogDisk, LogOptions, MemoryStateMachine, RedbLogStore};
@@ -35,6 +36,11 @@ impl MemoryNode {
     /// # Errors
     /// If the number of shards is out of range.
     pub async fn start(shards: u16) -> Result<Self, StartError> {
+        Self::found(shards).await
+    }
+
+    #[boxed]
+    async fn found(shards: u16) -> Result<Self, StartError> {
         let config =
             Config { shards: Some(shards), log_bytes_kept: LOG_BYTES_KEPT, ..Config::default() };
         let founding = config.founding()?;
@@ -72,6 +78,11 @@ impl MemoryNode {
 
     /// Stops the node and frees its memory.
     pub async fn shutdown(self) {
+        self.stop().await
+    }
+
+    #[boxed]
+    async fn stop(self) {
         self.node.stop().await;
         // Nothing is kept, so failures do not matter.
         let _ = self.groups.log.close().await;

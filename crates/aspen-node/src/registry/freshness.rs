@@ -44,7 +44,7 @@ impl Freshness {
 impl Core {
     /// Returns the registry, unless it may lack a change that is older than `age`.
     pub(crate) async fn trusted_registry(&self, age: Duration) -> Result<Arc<Registry>, ReadError> {
-        let freshness = &self.freshness;
+        let freshness = &self.registry.freshness;
         if !freshness.is_within(CONFIRM_AFTER) {
             freshness.wanted.notify_one();
             let trusted = runtime::wait_until(&freshness.advanced, || freshness.is_within(age));
@@ -63,7 +63,7 @@ impl Core {
         if self.meta.read().0.state().revision() <= registry.revision {
             return registry;
         }
-        let _loading = self.freshness.loading.lock().await;
+        let _loading = self.registry.freshness.loading.lock().await;
         Box::pin(self.current_registry()).await
     }
 
@@ -88,9 +88,9 @@ impl Core {
         if registry.revision < revision {
             return Err(ReadError::Unavailable("the registry cannot be read".to_owned()));
         }
-        let mut confirmed = self.freshness.confirmed.lock();
+        let mut confirmed = self.registry.freshness.confirmed.lock();
         *confirmed = (*confirmed).max(Some(began));
-        self.freshness.advanced.notify_waiters();
+        self.registry.freshness.advanced.notify_waiters();
         Ok(registry)
     }
 }

@@ -1,4 +1,4 @@
-//! Who may do what: rights, named tickets and their scopes.
+//! Access control: rights, named tickets and their scopes.
 
 pub(crate) mod credentials;
 pub(crate) mod named_ticket;

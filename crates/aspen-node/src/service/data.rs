@@ -26,8 +26,6 @@ use futures_util::future::{BoxFuture, join_all, join3};
 
 use self::closed_shard::RestoreGuard;
 use self::contended_writes::{propose_in_turn, refuse_for_reads};
-use self::damage;
-use self::{closed_shard, owners};
 use super::Service;
 use super::cluster::control;
 use super::cross_shard::client_clocks;

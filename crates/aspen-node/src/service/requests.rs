@@ -27,17 +27,19 @@ use aspen_core::request::upgrade::{
 };
 use aspen_core::request::watch::QueuePolls;
 use aspen_core::request::{EncodedRequest, EncodedResponse, Request, RequestError, RequestSpec};
+use aspen_core::runtime::boxed;
 use aspen_core::{Caller, ErrorKind, KeyRange, ReadError, Rights, codec, runtime};
 
 use super::access::named_ticket::NamedTicket;
 use super::access::scope::Touches;
 use super::access::{credentials, rights, tickets};
 use super::cluster::{replication, transfers};
+use super::cross_shard::all_shards_sql;
 use super::data::{backup, checks};
 use super::{Service, UNNAMED};
 use crate::core::Core;
 use crate::etcd::keyspace;
-use crate::{contention, counters as metrics, integrity, resize, upgrade, watches};
+use crate::{contention, counters, integrity, resize, upgrade, watches};
 
 /// Maps each type of request to an `async fn(&Core, Caller, R) -> Result<R::Response, _>`.
 macro_rules! handlers {
@@ -56,17 +58,17 @@ macro_rules! handlers {
             let core: &Core = &service.core;
             $(if request.id() == <$request>::SPEC.id {
                 let handle = |decoded| $handler(core, caller, decoded);
-                return Box::pin(serve::<$request, _>(core, ticket, caller, &request, handle)).await;
+                return serve::<$request, _>(core, ticket, caller, &request, handle).await;
             })+
             // The only request that is about the caller's ticket.
             if request.id() == GetReadableRanges::SPEC.id {
                 let handle = |GetReadableRanges| std::future::ready(Ok(readable_ranges(ticket)));
-                return Box::pin(serve(core, ticket, caller, &request, handle)).await;
+                return serve(core, ticket, caller, &request, handle).await;
             }
             // The only request that reads through the node's own client.
             if request.id() == SqlStatement::SPEC.id {
-                let handle = |statement| super::cross_shard::all_shards_sql::statement(service, statement);
-                return Box::pin(serve(core, ticket, caller, &request, handle)).await;
+                let handle = |statement| all_shards_sql::statement(service, statement);
+                return serve(core, ticket, caller, &request, handle).await;
             }
             Err(RequestError::unsupported())
         }
@@ -108,7 +110,7 @@ handlers! {
     GetContendedKeys => contention::contended_keys,
     GetLeader => super::cluster::status::leader,
     GetAilments => super::cluster::status::ailments,
-    GetLatencies => metrics::foreground::latencies,
+    GetLatencies => counters::foreground::latencies,
     GetSpace => resize::space::report,
     SetGrowth => resize::auto::set_policy,
     GetGrowth => resize::auto::status,
@@ -124,12 +126,13 @@ fn readable_ranges(ticket: Option<&NamedTicket>) -> Vec<KeyRange> {
     scope.map_or_else(|| vec![KeyRange::all()], |scope| scope.keys.ranges().to_vec())
 }
 
-async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>>>(
+#[boxed]
+async fn serve<R: Touches, F: Future<Output = Result<R::Response, RequestError>> + Send>(
     core: &Core,
     ticket: Option<&NamedTicket>,
     caller: Caller,
     request: &EncodedRequest,
-    handle: impl FnOnce(R) -> F,
+    handle: impl FnOnce(R) -> F + Send + 'async_recursion,
 ) -> EncodedResponse {
     let began = runtime::now();
     let responding = async {

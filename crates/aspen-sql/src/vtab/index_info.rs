@@ -1,4 +1,4 @@
-//! What SQLite asks a virtual table when it plans a query, and the answer.
+//! SQLite's question to a virtual table when it plans a query, and the answer.
 
 use std::ffi::{CStr, c_int};
 use std::marker::PhantomData;

@@ -11,9 +11,9 @@ use aspen_txn::{CrossShardStore, conformance};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Flaw {
-    NoVersions,
+    WrongVersions,
     NoHistory,
-    NoReverse,
+    OnlyForward,
     NoRangeChecks,
     NoRangeDeletes,
 }
@@ -27,14 +27,14 @@ impl KeyValueStore for Flawed {
             request.consistency = Consistency::Linearizable;
         }
         let mut reply = self.0.read(request).await?;
-        if self.1 == Flaw::NoVersions {
+        if self.1 == Flaw::WrongVersions {
             reply.values.iter_mut().flatten().for_each(|entry| entry.version = 1);
         }
         Ok(reply)
     }
 
     async fn scan(&self, mut request: ScanRequest) -> Result<ScanPage, ReadError> {
-        if self.1 == Flaw::NoReverse {
+        if self.1 == Flaw::OnlyForward {
             request.order = ScanOrder::Forward;
         }
         self.0.scan(request).await
@@ -69,9 +69,9 @@ async fn one_shard_and_several_pass_and_keep_no_keys() {
 #[tokio::test(start_paused = true)]
 async fn each_flaw_breaks_its_rule() {
     for (flaw, rule) in [
-        (Flaw::NoVersions, "revisions"),
+        (Flaw::WrongVersions, "revisions"),
         (Flaw::NoHistory, "history"),
-        (Flaw::NoReverse, "scans"),
+        (Flaw::OnlyForward, "scans"),
         (Flaw::NoRangeChecks, "conflicts"),
         (Flaw::NoRangeDeletes, "operations"),
     ] {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 fn the_guide_has_examples() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/transactions.md");
     let guide = std::fs::read_to_string(path).unwrap();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../aspen-db/src/guide/transactions.rs");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/guide/transactions.rs");
     let guide = guide + &std::fs::read_to_string(path).unwrap().replace("//! ", "");
     let fences: BTreeSet<_> = guide.lines().filter(|line| line.starts_with("```")).collect();
     assert_eq!(fences, BTreeSet::from(["```", "```rust", "```sh"]));

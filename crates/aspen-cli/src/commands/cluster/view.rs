@@ -15,7 +15,7 @@ use crate::cluster_sample::ClusterSample;
 use crate::exit::CliError;
 use crate::output::Output;
 
-pub(super) use shards::{shard, shards};
+pub(crate) use shards::{shard, shards};
 
 const NODE_COLUMNS: &[&str] = &["node", "state", "address", "version", "disk", "zone", "leads"];
 pub(crate) const GROUP_COLUMNS: &[&str] =

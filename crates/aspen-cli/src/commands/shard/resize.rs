@@ -50,7 +50,7 @@ pub(crate) async fn request(
 }
 
 /// Changes the number of shards, and waits for it.
-pub(crate) async fn run(
+pub(super) async fn run(
     client: &Client,
     start: ResizeRequest,
     mut interrupts: Interrupts,

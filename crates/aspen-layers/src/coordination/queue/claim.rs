@@ -1,5 +1,6 @@
 //! The delivery of messages: the choice of one, and its claim.
 
+use aspen_core::runtime::boxed;
 use aspen_core::runtime::{self, Backoff};
 use aspen_core::{Consistency, ReadError, ReadRequest, Rejection, Revision, Value, WriteFailure};
 use aspen_txn::TransactionBuilder;
@@ -10,7 +11,6 @@ use super::receipt::DeliveryReceipt;
 use super::search::{QueueScan, readable};
 use super::stored::StoredMessage;
 use super::{Queue, keys};
-use crate::boxed::boxed;
 use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 

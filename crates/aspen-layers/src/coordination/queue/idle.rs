@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use aspen_core::runtime::boxed;
 use aspen_core::runtime::{self, Instant};
 use aspen_core::{Key, WatchError, WatchEvent, WatchRequest, WatchUpdate};
 
 use super::claim::ClaimOutcome;
 use super::search::{LOOKAHEAD, QueueScan};
 use super::{Message, Queue, keys};
-use crate::boxed::boxed;
 use crate::coordination::CoordinationError;
 use crate::coordination::keyspace::Keyspace;
 use crate::coordination::waiting::{handle_watch_end, with_timeout};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Consistency, KeyRange, Projection, ReadError, Revision, ScanRequest, Value};
 use aspen_txn::RangeQuery;
 
 use super::stored::{StoredMessage, in_delivery_order};
 use super::{MessageId, Queue, keys};
-use crate::boxed::boxed;
 use crate::coordination::CoordinationError;
 
 /// The number of messages in a queue, by state. [`QueueCounts`] also has the delayed ones.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{
     AtomicOperation, Compare, CompareOperator, CompareTarget, Consistency, Key, Operation,
     ReadRequest, Revision, Value, validate_ttl,
@@ -11,7 +12,6 @@ use aspen_txn::{Transaction, TransactionBuilder};
 use super::receipt::DeliveryReceipt;
 use super::schedule::{self, ScheduleSlot};
 use super::{Queue, keys};
-use crate::boxed::boxed;
 use crate::coordination::CoordinationError;
 use crate::coordination::coordinator::milliseconds;
 use crate::coordination::keyspace::Keyspace;

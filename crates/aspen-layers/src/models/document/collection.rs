@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use aspen_core::runtime::boxed;
 use aspen_txn::{Database, Snapshot, Transaction};
 use parking_lot::Mutex;
 
 use super::metadata::Metadata;
 use super::opened::OpenedCollection;
 use super::{CollectionOptions, DocumentError, name_of};
-use crate::boxed::boxed;
 use crate::index::{Intent, Keys};
 use crate::models::removal_mark::set_removal_mark;
 use crate::subspace::Subspace;

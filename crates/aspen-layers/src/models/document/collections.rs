@@ -1,12 +1,12 @@
 //! Document collections in directories, by their paths.
 
 use aspen_core::KeyRange;
+use aspen_core::runtime::boxed;
 use aspen_txn::{Database, RangeQuery, Transaction};
 
 use super::field_recorder::FieldRecorder;
 use super::metadata::Metadata;
 use super::{Collection, CollectionOptions, DocumentError};
-use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 use crate::index::Intent;
 use crate::models::document_layout::LAYER;

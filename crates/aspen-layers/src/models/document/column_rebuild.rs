@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Key, Value};
 use aspen_txn::Transaction;
 use futures_util::TryStreamExt;
@@ -13,7 +14,6 @@ use super::field_recorder::add_document;
 use super::metadata::Metadata;
 use super::opened::DocumentWrite;
 use super::{Collection, Document, DocumentError};
-use crate::boxed::boxed;
 use crate::models::document_layout::header_key;
 use crate::models::field_list::FieldList;
 use crate::tuple;

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Key, Value};
 use aspen_txn::{Database, Transaction};
 use parking_lot::Mutex;
@@ -13,7 +14,6 @@ use serde_json::Value as Json;
 
 use super::DocumentError;
 use super::opened::DocumentWrite;
-use crate::boxed::boxed;
 use crate::models::field_list::{FieldList, integer_id};
 use crate::subspace::Subspace;
 

@@ -1,5 +1,6 @@
 //! A handle's view of a collection: one generation of its metadata.
 
+use aspen_core::runtime::boxed;
 use aspen_txn::{Database, Transaction};
 use serde_json::Value;
 
@@ -8,7 +9,6 @@ use super::field_recorder::FieldRecorder;
 use super::metadata::Metadata;
 use super::schema::Schema;
 use super::{DOCUMENT_BYTES_MAX, DocumentError, DocumentId, shape};
-use crate::boxed::boxed;
 use crate::index::{self, Change, IndexError, Intent, Opening};
 use crate::models::field_list::FieldList;
 use crate::subspace::Subspace;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{
     InvalidRequest, Key, KeyRange, KeyValueStore, MemoryStore, Operation,
     TRANSACTION_OPERATIONS_MAX, Value, WriteCommand,
@@ -10,7 +11,6 @@ use aspen_txn::{Database, RangeQuery, Transaction, TransactionError};
 
 use super::{Collections, DocumentError};
 use crate::Namespace;
-use crate::boxed::boxed;
 use crate::directory::{Directory, DirectoryError, DirectoryLayer};
 
 /// The directory of a collection, as a backup has it.

@@ -1,9 +1,8 @@
 //! Sources of consistent reads: transactions and snapshots.
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Key, Value};
 use aspen_txn::{RangeQuery, Snapshot, SnapshotReads, Transaction, TransactionError};
-
-use crate::boxed::boxed;
 
 /// The source of a collection's reads: a [`Transaction`], whose reads conflict with concurrent
 /// writes; its [`SnapshotReads`], which do not; or a [`Snapshot`].

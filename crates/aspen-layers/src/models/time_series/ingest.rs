@@ -8,6 +8,7 @@ mod windows;
 mod write;
 
 use aspen_core::InvalidRequest;
+use aspen_core::runtime::boxed;
 use aspen_txn::{RunOptions, TransactionError};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
@@ -15,7 +16,6 @@ use self::write::WriteFloor;
 use super::batch::SeriesPoints;
 use super::series::SeriesId;
 use super::{PointBatch, Series, TimeSeries, TimeSeriesError};
-use crate::boxed::boxed;
 
 pub(super) use grouping::WriteGroups;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, RunOptions, TRANSACTION_AGE_MS_MAX, Transaction};
 use bytes::Bytes;
@@ -13,7 +14,6 @@ use super::keys::{CatalogKeys, RegistryKeys, id_in};
 use super::registry::SeriesRegistry;
 use super::rollup::corrupt;
 use super::{TimeSeries, TimeSeriesError, TimeSeriesOptions};
-use crate::boxed::boxed;
 use crate::{Namespace, RemovalProgress};
 
 /// The longest name of a collection, in bytes.

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{InvalidRequest, KeyValue, Position};
 use aspen_txn::{RangeQuery, Snapshot};
 use bytes::Bytes;
@@ -16,7 +17,6 @@ use super::rollup::corrupt;
 use super::series::SeriesId;
 use super::state::SeriesState;
 use super::{Point, Selector, Series, TimeSeries, TimeSeriesError};
-use crate::boxed::boxed;
 
 /// Few, because a page usually ends within its first blocks.
 const BLOCKS_READ_AHEAD: u32 = 16;

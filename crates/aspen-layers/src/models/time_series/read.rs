@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use aspen_core::InvalidRequest;
+use aspen_core::runtime::boxed;
 use aspen_txn::Snapshot;
 
 use super::blocks::for_each_block;
@@ -10,7 +11,6 @@ use super::point::validate_time;
 use super::selection::Selection;
 use super::series::SeriesId;
 use super::{Point, Selector, Series, TimeSeries, TimeSeriesError};
-use crate::boxed::boxed;
 
 /// The maximum number of points that one call returns. Use several calls to read more.
 pub const READ_POINTS_MAX: usize = 1_000_000;

@@ -1,5 +1,6 @@
 //! The series of a collection: their ids by name and tags, and their names by id.
 
+use aspen_core::runtime::boxed;
 use aspen_core::{InvalidRequest, Key, Value, codec, runtime};
 use aspen_txn::{Database, RangeQuery, Transaction};
 
@@ -9,7 +10,6 @@ use super::rollup::corrupt;
 use super::series::SeriesId;
 use super::{Series, TimeSeriesError};
 use crate::RemovalProgress;
-use crate::boxed::boxed;
 use crate::models::removal_mark::set_removal_mark;
 use crate::tuple::{Element, Tuple};
 

@@ -1,5 +1,6 @@
 //! Retention of points and roll-ups, and the removal of series.
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Key, KeyRange, runtime};
 use aspen_txn::{RangeQuery, Transaction};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -13,7 +14,6 @@ use super::sketch::Sketch;
 use super::state::SeriesState;
 use super::summary::Summary;
 use super::{Selector, TIMESTAMP_NS_MAX, TimeSeries, TimeSeriesError, TimeSeriesOptions};
-use crate::boxed::boxed;
 use crate::models::removal_mark::set_removal_mark;
 
 /// How many keys one transaction deletes.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aspen_core::runtime::boxed;
 use aspen_core::{KeyRange, KeyValue, Position};
 use aspen_txn::{RangeQuery, Snapshot};
 use futures_util::TryStreamExt;
@@ -12,7 +13,6 @@ use super::rollup::corrupt;
 use super::series::SeriesId;
 use super::state::SeriesState;
 use super::{Matcher, Selector, Series, TimeSeriesError};
-use crate::boxed::boxed;
 
 /// A snapshot for up to this many series covers only them, so it does not delay writes to others.
 const NARROW_SNAPSHOT_SERIES_MAX: usize = 16;

@@ -22,9 +22,9 @@ use aspen_core::{
 use crate::registry::Registry;
 use crate::service::Service;
 use crate::service::refusal::Refusal;
-pub(super) use quotas::{Quotas, Reservation};
+pub(in crate::service) use quotas::{Quotas, Reservation};
 pub(super) use redact::Afterwards;
-pub(super) use targets::Touches;
+pub(in crate::service) use targets::Touches;
 pub(super) use writes::commit_wait;
 
 /// How much of a key, and how many prefixes, a denial shows.
@@ -67,7 +67,7 @@ impl Scope {
     }
 
     /// Refuses a request, or rewrites it to stay within the scope. Returns what its response needs.
-    pub(crate) fn confine(
+    pub(in crate::service) fn confine(
         &self,
         service: &Service,
         registry: &Registry,

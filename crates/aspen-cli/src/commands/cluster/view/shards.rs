@@ -12,7 +12,7 @@ use crate::output::Output;
 const SHARD_COLUMNS: &[&str] = &["shard", "leader", "voters", "placed on", "revision", "state"];
 
 /// All shards, and the last change of their number.
-pub(in crate::commands) fn shards(
+pub(crate) fn shards(
     status: &ClusterStatus,
     resize: Option<&ResizeStatus>,
     output: &mut Output,
@@ -26,7 +26,7 @@ pub(in crate::commands) fn shards(
 }
 
 /// One shard; returns whether it exists.
-pub(in crate::commands) fn shard(
+pub(crate) fn shard(
     status: &ClusterStatus,
     shard: ShardId,
     output: &mut Output,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{Key, WriteError, WriteFailure, runtime};
 use aspen_txn::TransactionError;
 use parking_lot::Mutex;
@@ -9,7 +10,6 @@ use tokio::sync::oneshot;
 
 use super::write::WriteFloor;
 use super::{IngestFailure, Ingested, POINTS_AT_ONCE};
-use crate::boxed::boxed;
 use crate::time_series::batch::SeriesPoints;
 use crate::time_series::series::SeriesId;
 use crate::time_series::{Series, TimeSeries, TimeSeriesError};

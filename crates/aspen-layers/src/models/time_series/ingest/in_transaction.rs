@@ -1,11 +1,11 @@
 //! Stores points as part of the caller's transaction.
 
 use aspen_core::InvalidRequest;
+use aspen_core::runtime::boxed;
 use aspen_txn::Transaction;
 use tokio::sync::Mutex;
 
 use super::{DROPPED_ATTEMPTS_MAX, IngestFailure, Ingested, dropped_repeatedly, write};
-use crate::boxed::boxed;
 use crate::time_series::batch::SeriesPoints;
 use crate::time_series::registry::id_of;
 use crate::time_series::series::SeriesId;

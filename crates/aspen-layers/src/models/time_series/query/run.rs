@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aspen_core::runtime::boxed;
 use aspen_core::{InvalidRequest, KeyValue};
 use aspen_txn::{RangeQuery, Snapshot};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -9,7 +10,6 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use super::calendar::window_start;
 use super::plan::{TimeSegment, plan};
 use super::{Group, Grouping, QUERY_WINDOWS_MAX, Query, Window};
-use crate::boxed::boxed;
 use crate::time_series::aggregate::{GroupWindow, SeriesWindow};
 use crate::time_series::blocks::for_each_block;
 use crate::time_series::keys::{ChunkKind, SeriesKeys, time_in};

@@ -12,8 +12,8 @@ use rusqlite::types::ValueRef;
 use super::generator::Generator;
 use super::shards::Shards;
 use super::{Queried, ask, line, lines, memory};
+use crate::state::ShardedSql;
 use crate::state::StateMachine;
-use crate::state::sqlite::ShardedSql;
 
 /// Keys that collations and affinities confuse, with values that name other keys.
 const DATA: [(&[u8], &str); 22] = [

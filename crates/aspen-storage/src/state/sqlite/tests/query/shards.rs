@@ -16,7 +16,7 @@ use tokio::sync::RwLock;
 use super::Queried;
 use crate::state::StateMachine;
 use crate::state::sqlite::tests::support::{entry, open, transaction};
-use crate::state::sqlite::{QueriedShards, ShardedSql, SqliteStateMachine};
+use crate::state::{QueriedShards, ShardedSql, SqliteStateMachine};
 
 /// A store whose keys belong to shards by their last byte.
 pub(super) struct Shards {
