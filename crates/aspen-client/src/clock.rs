@@ -5,7 +5,6 @@
 //! so that one node's wrong clock does not spread.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
 use aspen_core::GroupId;
@@ -29,14 +28,41 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct ClusterClock {
-    offset_ms: AtomicI64,
+    last: parking_lot::Mutex<Option<ClockComparison>>,
     /// When the last check began. Locked while one runs.
     checked: Mutex<Option<Instant>>,
 }
 
+/// The result of a check.
+#[derive(Clone, Copy)]
+struct ClockComparison {
+    at: Instant,
+    wall_ms: u64,
+    offset_ms: i64,
+}
+
+impl ClockComparison {
+    /// Returns what the wall clock would show without its jump, if it has jumped since.
+    fn without_jump(&self, wall_ms: u64) -> Option<u64> {
+        let elapsed_ms = u64::try_from(runtime::elapsed(self.at).as_millis()).ok()?;
+        Some(self.wall_ms.saturating_add(elapsed_ms))
+            .filter(|it| it.abs_diff(wall_ms) > TOLERANCE_MS)
+    }
+
+    fn correct(&self, wall_ms: u64) -> u64 {
+        self.without_jump(wall_ms).unwrap_or(wall_ms).saturating_add_signed(self.offset_ms)
+    }
+}
+
 impl ClusterClock {
     pub(crate) fn now_ms(&self) -> u64 {
-        runtime::unix_time_ms().saturating_add_signed(self.offset_ms.load(Relaxed))
+        let wall_ms = runtime::unix_time_ms();
+        self.last.lock().map_or(wall_ms, |last| last.correct(wall_ms))
+    }
+
+    /// Returns whether the wall clock was set, or the machine suspended, since the last check.
+    pub(crate) fn has_jumped(&self) -> bool {
+        self.last.lock().is_some_and(|last| last.without_jump(runtime::unix_time_ms()).is_some())
     }
 }
 
@@ -44,12 +70,16 @@ impl Shared {
     /// Compares the clock with that of a peer that has just answered, unless it was done recently.
     pub(crate) async fn check_clock(&self, peer: &PeerAddress) {
         let mut checked = self.clock.checked.lock().await;
-        if checked.is_some_and(|checked| runtime::elapsed(checked) < CHECK_INTERVAL) {
+        let is_recent = checked.is_some_and(|checked| runtime::elapsed(checked) < CHECK_INTERVAL);
+        if is_recent && !self.clock.has_jumped() {
             return;
         }
         *checked = Some(runtime::now());
+        // Taken first, so that a jump during the check is noticed afterwards.
+        let (at, wall_ms) = (runtime::now(), runtime::unix_time_ms());
         let Some(offset_ms) = self.smallest_offset_ms(peer).await else { return };
-        if self.clock.offset_ms.swap(offset_ms, Relaxed) == 0 && offset_ms != 0 {
+        let previous = self.clock.last.lock().replace(ClockComparison { at, wall_ms, offset_ms });
+        if offset_ms != 0 && previous.is_none_or(|previous| previous.offset_ms == 0) {
             tracing::warn!(offset_ms, "this machine's clock is wrong; using that of the nodes");
         }
     }
@@ -77,5 +107,19 @@ impl Shared {
         let nearest_ms = peer_ms.max(sent_ms).min(runtime::unix_time_ms());
         let offset_ms = peer_ms.checked_signed_diff(nearest_ms)?;
         Some(if offset_ms.unsigned_abs() <= TOLERANCE_MS { 0 } else { offset_ms })
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_jump_of_the_wall_clock_does_not_move_the_corrected_time() {
+        let slow = ClockComparison { at: runtime::now(), wall_ms: 400_000, offset_ms: 600_000 };
+        runtime::sleep(Duration::from_secs(5)).await;
+        for wall_ms in [405_000, 1_005_000, 9_000_000, 0] {
+            assert_eq!(slow.correct(wall_ms), 1_005_000);
+        }
     }
 }

@@ -44,7 +44,7 @@ async fn refresh_periodically(shared: Weak<Shared>) {
     loop {
         runtime::sleep(REFRESH_WITH_FEW_PEERS).await;
         let Some(shared) = shared.upgrade().filter(|shared| !shared.is_closed()) else { return };
-        match shared.routes.peer_count() < PEERS_ENOUGH {
+        match shared.routes.peer_count() < PEERS_ENOUGH || shared.clock.has_jumped() {
             true => shared.refresh_when(REFRESH_WITH_FEW_PEERS / 2),
             false => shared.refresh_if_old(),
         }

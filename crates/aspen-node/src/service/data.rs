@@ -28,8 +28,8 @@ use self::closed_shard::RestoreGuard;
 use self::contended_writes::{propose_in_turn, refuse_for_reads};
 use super::Service;
 use super::cluster::control;
-use super::cross_shard::client_clocks;
 use super::cross_shard::waiting_snapshots::SnapshotLock;
+use super::cross_shard::{client_clocks, extended_commits};
 use crate::contention::led_shard;
 use crate::core::Core;
 use crate::counters::foreground::Served;
@@ -68,7 +68,9 @@ impl Batch {
         command: Command,
         core: &Core,
     ) {
-        let admitted = client_clocks::admit(core, group, &command).map_err(WriteError::from);
+        let admitted = client_clocks::admit(core, group, &command)
+            .and_then(|()| extended_commits::admit(core, &command))
+            .map_err(WriteError::from);
         if let Err(refusal) = admitted.and_then(|()| core.guard.admit(&command)) {
             return self.answer(position, ClientResponse::Propose(Err(refusal)));
         }
@@ -149,8 +151,7 @@ pub(super) async fn propose(
             let moved = group.state().resize_number().and_then(|_| core.registry().moved(id));
             let locks = proposals.iter().map(|it| SnapshotLock::of(&it.command)).enumerate();
             let locks: Vec<_> = locks.filter_map(|(at, lock)| Some((at, lock?))).collect();
-            let answers =
-                super::cross_shard::extended_commits::propose(core, &group, proposals).await;
+            let answers = extended_commits::propose(core, &group, proposals).await;
             for (at, lock) in locks {
                 let reply = answers.get(at).and_then(|answer| answer.as_ref().ok());
                 core.cross_shard.waiting_snapshots.record(id, lock, reply);

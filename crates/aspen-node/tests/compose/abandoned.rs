@@ -150,6 +150,8 @@ async fn a_fast_clock_cannot_fill_the_table_of_outcomes() {
     let future = (0..3_000).map(|number| commit(now_ms + 600_000 + number));
     let error = stream::iter(future).buffered(100).try_collect::<()>().await.unwrap_err();
     assert!(error.to_string().contains("FUTURE_OUTCOMES_MAX"), "{error}");
+    let error = commit(now_ms + 300_000).await.unwrap_err();
+    assert!(error.to_string().contains("FUTURE_OUTCOMES_MAX"), "a less wrong clock: {error}");
     commit(now_ms).await.unwrap();
     stop(running).await;
 }

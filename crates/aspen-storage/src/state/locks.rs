@@ -133,10 +133,9 @@ impl LockTable {
         self.outcomes.insert(id);
     }
 
-    /// Counts the kept outcomes of transactions that began after `after_ms`, and before `id`.
-    pub(super) fn outcomes_between(&self, after_ms: u64, id: TransactionId) -> usize {
-        let earlier = self.outcomes.range(..id).rev();
-        earlier.take_while(|outcome| outcome.begun_ms > after_ms).count()
+    /// Counts the kept outcomes of transactions that began after `after_ms`.
+    pub(super) fn outcomes_after(&self, after_ms: u64) -> usize {
+        self.outcomes.iter().rev().take_while(|outcome| outcome.begun_ms > after_ms).count()
     }
 
     /// The transactions with a commit record, oldest first.

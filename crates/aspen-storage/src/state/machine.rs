@@ -166,8 +166,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// be finished everywhere, from memory; oldest first.
     fn held_transactions(&self) -> Vec<LockHeld>;
 
-    /// Counts the kept outcomes of transactions that began before `id`, but after both `after_ms`
-    /// and the group's clock. The default reports none.
+    /// Counts the kept outcomes of transactions that began after both `after_ms` and the group's
+    /// clock. It returns zero if `id` is only as late as that clock or the floor makes it.
     #[doc(hidden)]
     fn future_outcomes(&self, _after_ms: u64, _id: aspen_core::TransactionId) -> usize {
         0

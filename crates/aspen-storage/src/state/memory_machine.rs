@@ -168,7 +168,9 @@ impl StateMachine for MemoryStateMachine {
     fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
         let state = self.handle.peek();
         let group = state.tables.group();
-        group.transactions.locks().outcomes_between(after_ms.max(group.clock_ms), id)
+        let (clock_ms, table) = (group.clock_ms, &group.transactions);
+        let is_ahead = id.begun_ms > clock_ms.max(table.floor_ms().saturating_add(1));
+        if is_ahead { table.locks().outcomes_after(after_ms.max(clock_ms)) } else { 0 }
     }
 
     async fn validate(

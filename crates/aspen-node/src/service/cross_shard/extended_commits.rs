@@ -1,7 +1,9 @@
 //! Commit steps that are logged as extended commands, because older replicas would reject them.
 
 use aspen_core::capability::{Capabilities, Capability};
-use aspen_core::{Command, CommitStep, Proposal, Reply, WriteError};
+use aspen_core::{
+    Command, CommitStep, InvalidRequest, Proposal, RANGE_LOCKS_MAX, Reply, WriteError,
+};
 use aspen_raft::Group;
 use aspen_storage::state::apply::{ExtendedCommand, ExtendedProposal};
 use futures_util::future::{join, join_all};
@@ -34,6 +36,18 @@ pub(crate) async fn propose(
     let (mut ordinary, mut extended) = (ordinary.into_iter(), extended.into_iter());
     let next = |is_extended| if is_extended { extended.next() } else { ordinary.next() };
     is_extended.into_iter().filter_map(next).collect()
+}
+
+/// Refuses a prepare that has too many ranges for now, with advice that the shard's own rejection
+/// cannot give: replicas of all versions must agree on that one.
+pub(crate) fn admit(core: &Core, command: &Command) -> Result<(), InvalidRequest> {
+    let Command::Commit(CommitStep::Prepare { transaction, .. }) = command else { return Ok(()) };
+    let (ranges, needed) = (transaction.range_count(), Capability::RANGE_LOCKS);
+    if ranges <= RANGE_LOCKS_MAX || core.registry().enabled.contains(needed) {
+        return Ok(());
+    }
+    let limit = InvalidRequest::limit("RANGE_LOCKS_MAX", RANGE_LOCKS_MAX, ranges);
+    Err(InvalidRequest::new(format!("{limit}; more ranges need `{needed}`, so finish the upgrade")))
 }
 
 fn extended_form(command: &Command, enabled: &Capabilities) -> Option<ExtendedCommand> {

@@ -167,7 +167,9 @@ impl StateMachine for SqliteStateMachine {
 
     fn future_outcomes(&self, after_ms: u64, id: aspen_core::TransactionId) -> usize {
         let head = self.core.head.read();
-        head.locks.outcomes_between(after_ms.max(head.registers.clock_ms), id)
+        let (clock_ms, floor_ms) = (head.registers.clock_ms, head.registers.abort_floor_ms);
+        let is_ahead = id.begun_ms > clock_ms.max(floor_ms.saturating_add(1));
+        if is_ahead { head.locks.outcomes_after(after_ms.max(clock_ms)) } else { 0 }
     }
 
     async fn validate(
