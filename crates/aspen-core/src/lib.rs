@@ -73,14 +73,48 @@ mod command;
 mod duration_histogram;
 mod error;
 mod id;
-mod plumbing;
 mod range_index;
 
 #[doc(no_inline)]
 pub use {admin::*, errors::*, kv::*, limits::*, replication::*};
 
+// Only Aspen's other crates need these.
 #[doc(hidden)]
-pub use plumbing::*;
+pub use admin::cluster::{NODE_ADDRESSES_MAX, PLACEMENT_LINES_MAX};
+#[doc(hidden)]
+pub use admin::peer_text::{InvalidPeer, is_host_and_port};
+#[doc(hidden)]
+pub use command::{
+    ABORT_RECORDS_MAX, Access, BEGUN_AHEAD_MS_MAX, COMMIT_RECORDS_MAX, ExpiringLease,
+    FINISHED_RECORDS_MAX, LoadId, LoadStep, LockMode, PARTICIPANTS_MAX, Span,
+};
+#[doc(hidden)]
+pub use duration_histogram::{DurationCounts, DurationHistogram};
+#[doc(hidden)]
+pub use error::wording;
+#[doc(hidden)]
+pub use kv::lease::{EXPIRE_LEASES_MAX, validate_ttl};
+#[doc(hidden)]
+pub use kv::read::ReadBytes;
+#[doc(hidden)]
+pub use kv::sql::SqlRows;
+#[doc(hidden)]
+pub use kv::watch::{
+    SharedSliceIter, Told, WATCH_SESSION_ADDS_MAX, WATCH_WAIT_MS_MAX, WatchAdd, WatchId, WatchPoll,
+    WatchPollError, WatchPosition, WatchProgress, WatchReply, WatchSet, WatchedEvent,
+};
+#[doc(hidden)]
+pub use range_index::RangeIndex;
+#[doc(hidden)]
+pub use replication::consistent_cut::ConsistentCut;
+#[doc(hidden)]
+pub use replication::participant::{CommitHints, ReadAt};
+#[doc(hidden)]
+pub use replication::session::{SESSION_IDLE_MS_MIN, SESSION_RESULTS_MAX};
+#[doc(hidden)]
+pub use replication::transaction_part::{
+    PARTS_LISTED_MAX, PartState, PartsReply, PartsRequest, TransactionPart,
+};
 
 /// Runs the examples of the page that a registry shows.
 #[cfg(doctest)]

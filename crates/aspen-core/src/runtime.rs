@@ -32,6 +32,7 @@ use real as backend;
 use sim::backend;
 
 #[cfg(all(feature = "replay", not(madsim)))]
+#[doc(hidden)]
 pub use real::replay::{replay, skew_replay_clock};
 
 /// A channel that holds the latest value. Under simulation, waiters wake in arrival order; with
@@ -236,6 +237,7 @@ pub fn beside<T>(every: Duration, chore: impl Fn() + Sync, work: impl FnOnce() -
 /// outside a simulation.
 #[cfg(not(madsim))]
 #[inline(always)]
+#[doc(hidden)]
 pub const fn buggify(_point: &'static str) -> bool {
     false
 }
@@ -246,6 +248,7 @@ pub use sim::buggify;
 /// false outside a simulation.
 #[cfg(not(madsim))]
 #[inline(always)]
+#[doc(hidden)]
 pub const fn planted(_bug: &'static str) -> bool {
     false
 }

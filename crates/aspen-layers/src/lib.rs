@@ -55,7 +55,8 @@
 //!   blocks, with roll-ups and queries.
 //!
 //! All layers behave the same on every store: [`aspen_core::MemoryStore`], an embedded node or a
-//! remote cluster.
+//! remote cluster. On [a store of your own](aspen_txn::conformance), coordination also needs
+//! [`aspen_core::Watch`] and [`aspen_core::Leases`], and feeds need the former.
 //!
 //! Architecture invariant: apart from its derive macro, this crate depends only on `aspen-core` and
 //! `aspen-txn`. It accesses keys through their traits, and has no network, disk or consensus code.

@@ -34,7 +34,7 @@ impl PeerAddress {
     }
 
     /// The same peer, reached through this relay server too (`https://relay.example.org`). A URL
-    /// longer than [`RELAY_URL_BYTES_MAX`](crate::RELAY_URL_BYTES_MAX) is left out.
+    /// longer than `RELAY_URL_BYTES_MAX` is left out.
     #[must_use]
     pub fn with_relay(self, url: &str) -> Self {
         let relay = relay_address::to_addresses(url);
@@ -50,7 +50,7 @@ impl PeerAddress {
     }
 
     /// Replaces the peer's host names. Those that are not `host:port`, or that exceed
-    /// [`HOST_NAMES_BYTES_MAX`](crate::HOST_NAMES_BYTES_MAX), are left out.
+    /// `HOST_NAMES_BYTES_MAX`, are left out.
     #[must_use]
     pub fn with_names(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.addresses.retain(|address| !host_names::is_name_piece(address));

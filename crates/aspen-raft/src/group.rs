@@ -69,7 +69,8 @@ impl Group {
     /// one log entry. Only the leader proposes; other replicas answer with the leader.
     ///
     /// A write is answered once it is durable on a majority and applied here. Dropping the future
-    /// does not cancel the write.
+    /// does not cancel the write. A command that the state refuses, such as after a conflict, gives
+    /// `Ok(Reply::Rejected(_))`.
     ///
     /// # Errors
     /// Each result says by [`aspen_core::Applied`] whether its write may have happened. The bound
@@ -219,6 +220,7 @@ impl Group {
 
     /// Asks a follower about its disk and its links, and returns whether it would lead no worse
     /// than this replica does.
+    #[doc(hidden)]
     pub fn would_lead_as_well(&self, node: NodeId) -> BoxFuture<'_, bool> {
         Box::pin(watchdog::would_lead_as_well(&self.replica, node))
     }
@@ -253,6 +255,7 @@ impl Group {
 
     /// Keeps renewing leases until it is dropped, if this replica leads. Unlike the answer to a
     /// keep-alive, this promises nothing.
+    #[doc(hidden)]
     pub fn hold_leases<'a>(&'a self, leases: &'a [LeaseId]) -> BoxFuture<'a, ()> {
         Box::pin(self.leases.hold(leases))
     }
@@ -264,6 +267,7 @@ impl Group {
 
     /// Returns the cross-shard transactions whose locks keep expired leases from ending. Empty if
     /// this replica does not lead.
+    #[doc(hidden)]
     pub fn transactions_blocking_expiry(&self) -> BoxFuture<'_, BTreeSet<TransactionId>> {
         Box::pin(crate::leases::expiry::blocking_transactions(&self.leases))
     }
@@ -276,12 +280,14 @@ impl Group {
     /// Registers watch interest in this replica's changes. Until the [`Listener`] is dropped, and a
     /// few seconds longer, this replica hears of commits at once and not with the next entry or
     /// heartbeat.
+    #[doc(hidden)]
     pub fn listen(&self) -> Listener {
         self.replica.watch_interest.listen()
     }
 
     /// Holds back the compaction of history by its age while this replica leads, or lets it go on.
     /// Somebody who reads a past revision for long needs it; a replica that is opened compacts.
+    #[doc(hidden)]
     pub fn keep_history(&self, keep: bool) {
         self.replica.keeps_history.store(keep, Ordering::Relaxed);
     }
@@ -327,6 +333,7 @@ impl Group {
     }
 
     /// The records of the members that `wanted` selects, by id.
+    #[doc(hidden)]
     pub fn members_where(&self, wanted: impl Fn(NodeId) -> bool) -> Vec<NodeRecord> {
         self.replica.members(wanted)
     }
@@ -375,6 +382,7 @@ impl Group {
     }
 
     /// The last committed entry that the leader has reported; this replica may lack it.
+    #[doc(hidden)]
     pub fn committed_by_leader(&self) -> Option<LogIndex> {
         let count = self.replica.leader_commit_end.load(Ordering::Relaxed);
         count.checked_sub(1).map(LogIndex::new)
@@ -382,6 +390,7 @@ impl Group {
 
     /// The members whose log contradicts this replica's, each with the problem. Such a replica does
     /// not recover automatically: remove its node, and let it join again.
+    #[doc(hidden)]
     pub fn log_conflicts(&self) -> Vec<(NodeId, String)> {
         self.replica.log_conflicts.all()
     }
@@ -400,6 +409,7 @@ impl Group {
     }
 
     /// Returns when this replica was opened or last computed a digest, in Unix milliseconds.
+    #[doc(hidden)]
     pub fn verified_ms(&self) -> u64 {
         self.replica.digests.digested_ms()
     }

@@ -146,12 +146,14 @@ impl RaftHost {
     }
 
     /// Makes snapshot transfers yield to a store's clients. Only the first call has an effect.
+    #[doc(hidden)]
     pub fn yield_to(&self, store: Weak<dyn KeyValueStore>) {
         let _ = self.pacing.0.set(store);
     }
 
     /// Says where leases end whose keys are in several groups. Without it, each group ends its own;
     /// once `homes` is dropped, none ends any. Further calls change nothing.
+    #[doc(hidden)]
     pub fn set_lease_homes(&self, homes: Weak<dyn LeaseHomes>) {
         let _ = self.lease_homes.set(homes);
     }
@@ -178,11 +180,13 @@ impl RaftHost {
 
     /// Records that a replica is damaged, or updates the record. It lasts until the group is opened
     /// again. The caller closes the group.
+    #[doc(hidden)]
     pub fn quarantine(&self, quarantine: Quarantine) {
         self.quarantined.write().insert(quarantine.group, quarantine);
     }
 
     /// Forgets the quarantine of a replica that is not needed any more.
+    #[doc(hidden)]
     pub fn end_quarantine(&self, group: GroupId) {
         self.quarantined.write().remove(&group);
     }

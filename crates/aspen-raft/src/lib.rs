@@ -11,6 +11,9 @@
 //! * A [`RaftHost`] holds this node's replica ([`Group`]) of every group that the node belongs to.
 //!   It handles requests from peers ([`aspen_core::PeerHandler`]) and from operators
 //!   ([`aspen_core::ClusterController`]).
+//! * **To restart** a replica, call [`RaftHost::shutdown`], close its state and log, and open them
+//!   again without `init`. **To add one**, open an empty group on the new node, and call
+//!   `add_learner` and then `change_membership` on the leader's host.
 //! * **Writes** ([`Group::propose`]) that are queued together are batched into one log entry. The
 //!   leader encodes the entry once, and the same bytes are stored, replicated and applied.
 //! * **Reads** ([`Group::read`], [`Group::scan`]) wait until this replica has applied everything

@@ -1,7 +1,7 @@
-//! Read-only SQL over the keys of one or more shards. Start with [`ShardedSql`].
+//! Read-only SQL over the keys of one or more shards.
 //!
-//! An authorizer refuses everything but `SELECT` over the public tables (`allowed`), and a progress
-//! handler ends a query that takes too long or whose caller is gone (`stop`).
+//! [`ShardedSql`] runs a query on anything that implements [`QueriedShards`]; the README has an
+//! example. Only `SELECT` is allowed, and a query ends when its time is up or its caller is gone.
 
 mod allowed;
 mod errors;

@@ -10,7 +10,7 @@ use aspen_core::{
     WriteCommand, codec, runtime,
 };
 use aspen_storage::{
-    Entry, EntryPayload, GroupLog, LogOptions, LogRecord, Position, RedbLogStore,
+    Entry, EntryPayload, GroupLog, LogOptions, LogRecord, LogState, Position, RedbLogStore,
     SqliteStateMachine, StateMachine, StateOptions,
 };
 use bytes::Bytes;
@@ -55,7 +55,9 @@ async fn append(log: &dyn GroupLog, key: &str, value: &str) -> Outcome<()> {
     let proposal =
         Proposal { session: None, command: Command::Transaction(write.into_transaction()?) };
     let batch = ProposalBatch { time_ms: runtime::unix_time_ms(), proposals: vec![proposal] };
-    let index = LogIndex::new(log.state().last.map_or(1, |last| last.get() + 1));
+    let LogState { last, purged, .. } = log.state();
+    let last = last.or(purged.map(|(index, _)| index));
+    let index = LogIndex::new(last.map_or(1, |last| last.get() + 1));
     Ok(log.append(vec![LogRecord { index, payload: codec::encode(&batch)? }]).await?)
 }
 

@@ -14,7 +14,8 @@
 //!   the SQLite tables implement.
 //! * [`SqliteStateMachine`] keeps recent changes in a bounded memtable (the *head* in the code) on
 //!   top of the on-disk state in SQLite (the *body*). The log covers changes that have not been
-//!   flushed yet.
+//!   flushed yet. To shrink the log, call [`StateMachine::flush`], and then [`GroupLog::purge`] up
+//!   to the position that it returns.
 //!
 //! Architecture invariant: this crate knows nothing about consensus libraries or networking.
 
@@ -29,6 +30,8 @@ pub mod own_files;
 pub mod state;
 mod sync_mark;
 
+#[doc(no_inline)]
+pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use early_writeback::start_writeback;
 pub use log::{
     GroupLog, LogCheck, LogDisk, LogError, LogMetrics, LogOptions, LogRecord, LogState,
@@ -37,8 +40,8 @@ pub use log::{
 pub use state::{
     AppliedState, Change, Changes, ChangesRequest, Entry, EntryPayload, Lease, LeaseChange,
     LeaseFeed, LeaseNews, LeaseTable, LeaseTerms, LeasedKeys, MemoryDisk, MemorySql,
-    MemoryStateMachine, MemoryTables, NamedTable, Position, QueriedShards, ReadSnapshot,
-    ShardedSql, SnapshotFile, SqliteStateMachine, StateError, StateMachine, StateOptions, Tables,
+    MemoryStateMachine, MemoryTables, Position, SnapshotFile, SqliteStateMachine, StateError,
+    StateMachine, StateOptions, Tables,
 };
 
 /// Runs the examples of the page that a registry shows.

@@ -22,12 +22,15 @@ mod tables;
 mod transactions;
 mod write_delays;
 
+#[doc(no_inline)]
 pub use aspen_sql::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
 pub use changes::{Change, Changes, ChangesRequest};
 pub use error::StateError;
+#[doc(hidden)]
 pub use group_state::GroupState;
 pub use lease_feed::{LeaseFeed, LeaseNews};
 pub use leases::{Lease, LeaseChange, LeaseTable, LeaseTerms};
+#[doc(hidden)]
 pub use locks::{LockTable, Prepared};
 pub use machine::{
     AppliedState, CopyId, Entry, EntryPayload, LeasedKeys, Position, SnapshotFile, StateMachine,
@@ -35,9 +38,13 @@ pub use machine::{
 };
 pub use memory_machine::{MemoryDisk, MemoryStateMachine};
 pub use memory_tables::MemoryTables;
+#[doc(hidden)]
 pub use page::PageBuilder;
+#[doc(hidden)]
 pub use parts::PartTable;
+#[doc(hidden)]
 pub use pins::PinTable;
+#[doc(hidden)]
 pub use sessions::{Session, Sessions};
 pub use snapshot::{
     SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_FORMAT, SNAPSHOT_HEADER_BYTES_MAX, SNAPSHOT_ROW_BYTES_MAX,
@@ -49,5 +56,6 @@ pub use sqlite::{
     StoredPosition, check_dir, check_state, is_disputed, stored_position, stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
+#[doc(hidden)]
 pub use transactions::{CommitRecord, TransactionChange, TransactionState, TransactionTable};
 pub use write_delays::WriteDelays;

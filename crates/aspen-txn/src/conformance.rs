@@ -2,25 +2,31 @@
 //!
 //! [`Database`] runs on any [`KeyValueStore`] that keeps these rules:
 //!
-//! 1. **Revisions.** Each write that changes something gets the next revision, for all its changes.
-//!    A key's `mod_revision` is that of its last change, and its `version` counts its changes since
-//!    its `create_revision`. Every reply holds the revision that it has read, even without keys.
+//! 1. **Revisions.** Each write that puts or deletes a key gets the next revision, for all its
+//!    changes. A put of the same value counts. A key's `mod_revision` is that of its last change,
+//!    and its `version` counts the puts since its `create_revision`. Every reply holds the revision
+//!    that it has read, even if it is empty. A read returns values in the order of its keys.
 //! 2. **History.** A read or scan at [`Consistency::AtRevision`] returns the state of that
-//!    revision. Keep a revision for as long as transactions and snapshots may use it, and then fail
-//!    with [`aspen_core::ReadError::Compacted`]. Any other read includes every acknowledged write.
-//! 3. **Scans.** Pages follow the order of the keys' bytes, or its reverse, and obey the limit and
-//!    the projection. A page has a cursor if keys remain. Read [`ScanRequest::remaining_range`] at
+//!    revision, and fails for one that is not reached yet. Keep a revision for as long as
+//!    transactions and snapshots may use it, and then fail with
+//!    [`aspen_core::ReadError::Compacted`]. Any other read includes every acknowledged write.
+//! 3. **Scans.** Pages follow the order of the keys' unsigned bytes, or its reverse, and obey the
+//!    projection. A page ends only at `limit`, `bytes_max` or the end of the range, and has a
+//!    cursor if keys remain. Read [`ScanRequest::remaining_range`] at
 //!    [`ScanRequest::effective_consistency`], so that all pages have one revision.
 //! 4. **Conflicts.** A write is a [`Transaction`]; see [`WriteCommand::into_transaction`]. The
-//!    store checks its [`ReadConflict`]s and applies it in one atomic step. After a failed check it
-//!    changes nothing, and returns [`Rejection::Conflict`] as not applied. A range has changed even
-//!    if a key was created and deleted again, so deletions must leave a trace.
-//! 5. **Operations.** The compares choose a branch, whose operations run in order and each give a
-//!    result. [`AtomicOperation::effect`] and [`StampPosition::fill`] compute the new values.
+//!    store checks all its [`ReadConflict`]s and applies it in one atomic step. After a failed
+//!    check it changes nothing, and returns [`Rejection::Conflict`] with the changed key, as not
+//!    applied. The checks are exact. A range has changed even if a key was created and deleted
+//!    again, so deletions must leave a trace.
+//! 5. **Operations.** The success branch runs if all compares hold. Its operations run in order,
+//!    and each gives a result. [`AtomicOperation::effect`] and [`StampPosition::fill`] compute the
+//!    new values; an unchanged key's result is that of deleting nothing.
 //!
 //! A store of one shard returns shard 0 from [`KeyValueStore::sole_shard`], and needs none of the
-//! optional methods. It may reject leases and TTLs, which transactions use only on request.
-//! `examples/own_store.rs` in `aspen-layers` implements all this on a redb file.
+//! optional methods. It may reject leases and TTLs, which transactions use only on request. The
+//! tuples, indexes, documents and time series of `aspen-layers` need no more than this, and its
+//! `examples/own_store.rs` implements it on a redb file.
 //!
 //! # Wrapping a store
 //!
@@ -68,9 +74,12 @@ pub async fn check(store: Arc<dyn KeyValueStore>) -> Result<(), BrokenRule> {
     keys("a").revisions().await.map_err(broken("revisions"))?;
     keys("b").history().await.map_err(broken("history"))?;
     keys("c").scans().await.map_err(broken("scans"))?;
-    keys("d").conflicts().await.map_err(broken("conflicts"))?;
-    keys("e").concurrent_commits().await.map_err(broken("conflicts"))?;
-    keys("f").operations().await.map_err(broken("operations"))?;
+    keys("d").page_limits().await.map_err(broken("scans"))?;
+    keys("e").conflicts().await.map_err(broken("conflicts"))?;
+    keys("f").many_conflicts().await.map_err(broken("conflicts"))?;
+    keys("g").concurrent_commits().await.map_err(broken("conflicts"))?;
+    keys("h").operations().await.map_err(broken("operations"))?;
+    keys("i").bounds_and_results().await.map_err(broken("operations"))?;
     let deleted = store.write(WriteCommand::DeleteRange { range: KeyRange::prefix(prefix) }).await;
     deleted.map(drop).map_err(|error| broken("operations")(error.into()))
 }

@@ -85,7 +85,8 @@ impl Database {
 
     /// Takes a snapshot of a range. If the store has multiple shards, only those that may hold keys
     /// in the range must be available, and only writes to the range delay the snapshot. It is then
-    /// consistent only for that range, and refuses to read other keys.
+    /// consistent only for that range, and refuses to read other keys. With one shard, a snapshot
+    /// covers all keys, but a program that relies on that fails once the store has grown.
     ///
     /// A cross-shard snapshot takes two requests per shard if the range is not being written. If
     /// writes keep interfering, it locks the range against writes for a few more requests.

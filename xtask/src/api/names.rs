@@ -1,7 +1,7 @@
 //! The paths by which a program can name the crates' items, following re-exports between crates.
 //!
-//! This reads the source, so it needs no build. It sees an item that a macro defines only where a
-//! `pub use` names it, and without its members.
+//! This reads the source, so it needs no build. It sees the methods that a macro adds to an `impl`
+//! block, but a type that a macro defines only where a `pub use` names it, and without its members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,12 +108,21 @@ impl Crates {
             // A whole crate is listed under its own name.
             let Some((target, _)) = target.filter(|(target, _)| target.len() > 1) else { continue };
             self.list(&target, &path, is_shown, names);
-            let owner = [target[0].clone(), target[target.len() - 1].clone()];
-            for (member, is_member_shown) in self.members.get(&owner).into_iter().flatten() {
+            for (member, is_member_shown) in self.members_of(&target[0], &target[target.len() - 1])
+            {
                 *names.entry(format!("{path}::{member}")).or_default() |=
                     is_shown && *is_member_shown;
             }
         }
+    }
+
+    /// Returns an item's members, with each macro call replaced by the methods that it defines.
+    fn members_of(&self, crate_name: &str, owner: &str) -> Vec<(&String, &bool)> {
+        let direct = |owner: &str| {
+            self.members.get(&[crate_name.to_owned(), owner.to_owned()]).into_iter().flatten()
+        };
+        let (calls, named): (Vec<_>, Vec<_>) = direct(owner).partition(|it| it.0.ends_with('!'));
+        calls.into_iter().flat_map(|call| direct(call.0)).chain(named).collect()
     }
 
     /// Returns where a binding's item is defined, and whether it is shown there. An item of another
@@ -202,7 +211,8 @@ fn alias(item: &Item) -> Option<ItemPath> {
     target.path.segments.iter().map(name).collect()
 }
 
-/// Returns a type or trait, and the public members that an item gives it.
+/// Returns a type, trait or macro, and the public members that an item gives it. The name of a
+/// macro ends with `!`, and a call of it counts as a member.
 fn members(item: &Item) -> Option<(String, Vec<(String, bool)>)> {
     let member = |name: &syn::Ident, attributes: &[Attribute]| {
         (!is_left_out(attributes)).then(|| (name.to_string(), is_shown(attributes)))
@@ -216,6 +226,7 @@ fn members(item: &Item) -> Option<(String, Vec<(String, bool)>)> {
     let of_impl = |item: &ImplItem| match item {
         ImplItem::Fn(it) if is_public(&it.vis) => member(&it.sig.ident, &it.attrs),
         ImplItem::Const(it) if is_public(&it.vis) => member(&it.ident, &it.attrs),
+        ImplItem::Macro(it) => Some((format!("{}!", it.mac.path.segments.last()?.ident), true)),
         _ => None,
     };
     let of_field =
@@ -232,9 +243,23 @@ fn members(item: &Item) -> Option<(String, Vec<(String, bool)>)> {
             let Type::Path(owner) = &*it.self_ty else { return None };
             (&owner.path.segments.last()?.ident, it.items.iter().filter_map(of_impl).collect())
         }
+        Item::Macro(it) => {
+            return Some((
+                format!("{}!", it.ident.as_ref()?),
+                methods_in(&it.mac.tokens.to_string()),
+            ));
+        }
         _ => return None,
     };
     Some((owner.to_string(), members))
+}
+
+/// Returns the public methods in the text of a macro.
+fn methods_in(text: &str) -> Vec<(String, bool)> {
+    let words = text.split(|it: char| !it.is_alphanumeric() && !"_$".contains(it));
+    let words: Vec<_> = words.filter(|it| !["", "async", "const"].contains(it)).collect();
+    let methods = words.windows(3).filter(|it| it[..2] == ["pub", "fn"] && !it[2].starts_with('$'));
+    methods.map(|it| (it[2].to_owned(), true)).collect()
 }
 
 fn is_public(visibility: &Visibility) -> bool {
@@ -272,6 +297,8 @@ mod tests {
                 "crates/low/src/inner.rs",
                 "pub struct A { pub field: u8, private: u8 }
                  impl A { pub fn shown() {} #[doc(hidden)] pub fn hidden() {} fn private() {} }
+                 macro_rules! more { () => { pub async fn added(&self) {} fn not_added() {} } }
+                 impl A { more!(); }
                  pub(crate) struct Private;",
             ),
             (
@@ -283,8 +310,8 @@ mod tests {
         let names = names.iter().filter(|(name, _)| name.starts_with("up::"));
         let (shown, hidden): (Vec<_>, Vec<_>) = names.partition(|(_, is_shown)| **is_shown);
         let shown: Vec<_> = shown.into_iter().map(|(name, _)| name).collect();
-        assert_eq!(shown, ["up::B", "up::B::field", "up::B::shown"]);
+        assert_eq!(shown, ["up::B", "up::B::added", "up::B::field", "up::B::shown"]);
         assert!(hidden.iter().any(|(name, _)| *name == "up::old::A::hidden"), "{hidden:?}");
-        assert_eq!(hidden.len(), 6, "{hidden:?}");
+        assert_eq!(hidden.len(), 7, "{hidden:?}");
     }
 }

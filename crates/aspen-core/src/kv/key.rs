@@ -149,7 +149,7 @@ impl Value {
         }
     }
 
-    /// Wraps bytes that any group may store: up to [`ETCD_VALUE_BYTES_MAX`].
+    /// Wraps bytes that any group may store: up to 2 MiB, for the etcd keyspace.
     pub fn stored(bytes: impl Into<Bytes>) -> Result<Self, InvalidRequest> {
         let bytes = bytes.into();
         InvalidRequest::check_limit("ETCD_VALUE_BYTES_MAX", ETCD_VALUE_BYTES_MAX, bytes.len())?;

@@ -60,17 +60,18 @@ impl ConsistentCut {
     /// # Errors
     /// If the cut does not cover the range or the shard.
     pub fn revision(&self, shard: ShardId, range: &KeyRange) -> Result<Revision, InvalidRequest> {
-        let revision = self.revisions.get(&shard).ok_or_else(|| {
-            InvalidRequest::new(format!("the snapshot's range does not include shard {shard}"))
-        })?;
         if !self.covers(range) {
+            let what =
+                if range.single_key().is_some() { "the key" } else { "the whole range from" };
             return Err(InvalidRequest::new(format!(
-                "the snapshot's range does not include the keys from \"{}\" that are read; take a \
-                 snapshot that covers them",
+                "the snapshot's range does not include {what} \"{}\"; take a snapshot of all keys \
+                 that you read",
                 range.start.escape_ascii()
             )));
         }
-        Ok(*revision)
+        self.revisions.get(&shard).copied().ok_or_else(|| {
+            InvalidRequest::new(format!("the snapshot's range does not include shard {shard}"))
+        })
     }
 
     /// Makes a scan of one shard read this cut.

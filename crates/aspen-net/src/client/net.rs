@@ -82,7 +82,7 @@ impl ClientNet {
     }
 
     /// Sends a request to a node and waits for its answer, at most `timeout`. Within a
-    /// [`Progress::scope`](aspen_core::progress::Progress::scope), that counts from the last
+    /// `Progress::scope`, that counts from the last
     /// progress.
     ///
     /// # Errors

@@ -124,7 +124,8 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
-    /// Reads a page at the current revision, or at the past revision that the caller resolved.
+    /// Reads a page at the current revision, or at `at`. The request's consistency and the revision
+    /// of its cursor are ignored, so pass the latter as `at` for later pages.
     async fn scan(
         &self,
         request: ScanRequest,

@@ -16,6 +16,16 @@ impl Subject {
         self.write(vec![self.delete("a")?]).await?;
         let last = self.write(vec![self.put("a", "3")?]).await?;
         self.expect_counters("a", (1, last, last)).await?;
+        let (keys, consistency) = (vec![self.key("b")?, self.key("a")?], Consistency::Linearizable);
+        let reply = self.store.read(ReadRequest { keys, consistency }).await?;
+        expect(
+            "the order of a read's values",
+            self.text(reply.values.iter().flatten()),
+            "b=1 a=3",
+        )?;
+        let nothing = ScanRequest::new(KeyRange::single(&self.key("absent")?));
+        let is_newest = self.store.scan(nothing).await?.revision >= last;
+        expect("an empty page has the newest revision", is_newest, true)?;
         let mut keys = vec![self.key("absent")?];
         // Among several shards, only a key selects one.
         keys.retain(|_| self.store.sole_shard(&KeyRange::all()).is_none());
@@ -47,7 +57,20 @@ impl Subject {
             expect("a scan of the past", self.text(&page.entries), expected)?;
             expect("the revisions of those replies", (reply.revision, page.revision), (at, at))?;
         }
-        Ok(())
+        let consistency = Consistency::AtRevision(Revision::new(second.get() + (1 << 40)));
+        let read = self.store.read(ReadRequest { keys: vec![self.key("b")?], consistency }).await;
+        expect("a read of a future revision", read.ok(), None)
+    }
+
+    pub(super) async fn page_limits(&self) -> Checked {
+        self.write(vec![self.put("é", "1")?, self.put("z", "1")?]).await?;
+        let all = ScanRequest::new(self.range());
+        let page = self.store.scan(all.clone()).await?;
+        expect("the order of bytes", self.text(&page.entries), "z=1 \\xc3\\xa9=1")?;
+        expect("the count of a page", page.count, 2)?;
+        let page = self.store.scan(ScanRequest { bytes_max: 1, ..all }).await?;
+        expect("a page of one byte has one entry", self.text(&page.entries), "z=1")?;
+        expect("that page has a cursor", page.cursor.is_some(), true)
     }
 
     pub(super) async fn scans(&self) -> Checked {

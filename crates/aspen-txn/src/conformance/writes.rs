@@ -44,6 +44,61 @@ impl Subject {
         Ok(())
     }
 
+    /// Makes each of a write's reads the only outdated one in turn. The write has no operations.
+    pub(super) async fn many_conflicts(&self) -> Checked {
+        let names = ["a", "b", "c", "d", "e", "f"];
+        for changed in names {
+            let puts = names.iter().map(|name| self.put(name, "1"));
+            let at = self.write(puts.collect::<Checked<_>>()?).await?;
+            self.write(vec![self.put(changed, "2")?]).await?;
+            let mut transaction = Transaction::default();
+            for (place, name) in names.iter().enumerate() {
+                let key = self.key(name)?;
+                transaction.read_conflicts.push(match place % 2 {
+                    0 => ReadConflict::Key { key, expected: at },
+                    _ => ReadConflict::Range {
+                        range: KeyRange::prefix(key.into_bytes()),
+                        read_revision: at,
+                    },
+                });
+            }
+            let written = self.store.write(WriteCommand::Transaction(transaction)).await;
+            let found = match written.map_err(|error| error.failure) {
+                Err(WriteFailure::Rejected(Rejection::Conflict(conflict))) => Some(conflict.key),
+                Err(failure) => return Err(failure.into()),
+                Ok(_) => None,
+            };
+            expect("the conflict among several reads", found, Some(self.key(changed)?))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn bounds_and_results(&self) -> Checked {
+        let puts = ["a", "b", "c", "d"].map(|name| self.put(name, "1"));
+        self.write(puts.into_iter().collect::<Checked<_>>()?).await?;
+        let clear = AtomicOperation::CompareAndClear(Value::try_from("1")?);
+        let range = KeyRange::half_open(self.key("a")?.into_bytes(), self.key("b")?.into_bytes());
+        let failure = vec![
+            Operation::DeleteRange { range },
+            Operation::Atomic { key: self.key("d")?, operation: clear },
+            Operation::Scan { range: self.range(), limit: 1 },
+        ];
+        let compares = vec![Compare::absent(self.key("x")?), Compare::absent(self.key("a")?)];
+        let transaction = Transaction { compares, failure, ..Transaction::default() };
+        let outcome = self.store.write(WriteCommand::Transaction(transaction)).await?;
+        expect("the result of a true and a false compare", outcome.succeeded, false)?;
+        let Some(OperationResult::Scan { entries, more }) = outcome.results.last() else {
+            return Err(format!("expected the result of a scan: {:?}", outcome.results).into());
+        };
+        expect(
+            "a write's scan, and whether it has more",
+            (&*self.text(entries), *more),
+            ("b=1", true),
+        )?;
+        let page = self.store.scan(ScanRequest::new(self.range())).await?;
+        expect("the keys after a range delete and a clear", self.text(&page.entries), "b=1 c=1")
+    }
+
     /// Writes under a read conflict, and checks that the write takes effect unless it is rejected.
     async fn is_conflict(&self, read: ReadConflict) -> Checked<bool> {
         self.write(vec![self.delete("written")?]).await?;

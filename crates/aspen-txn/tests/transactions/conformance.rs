@@ -15,6 +15,7 @@ enum Flaw {
     NoHistory,
     OnlyForward,
     NoRangeChecks,
+    OneCheck,
     NoRangeDeletes,
 }
 
@@ -45,6 +46,9 @@ impl KeyValueStore for Flawed {
         if self.1 == Flaw::NoRangeChecks {
             write.read_conflicts.retain(|read| matches!(read, ReadConflict::Key { .. }));
         }
+        if self.1 == Flaw::OneCheck {
+            write.read_conflicts.truncate(1);
+        }
         if self.1 == Flaw::NoRangeDeletes {
             write.failure.retain(|operation| !matches!(operation, Operation::DeleteRange { .. }));
         }
@@ -73,6 +77,7 @@ async fn each_flaw_breaks_its_rule() {
         (Flaw::NoHistory, "history"),
         (Flaw::OnlyForward, "scans"),
         (Flaw::NoRangeChecks, "conflicts"),
+        (Flaw::OneCheck, "conflicts"),
         (Flaw::NoRangeDeletes, "operations"),
     ] {
         let broken =

@@ -140,7 +140,7 @@ fn check_ranges(registry: &Registry, step: &CommitStep) -> Verdict {
         {
             let (name, ranges) = ("a ticket's quota of RANGE_LOCKS_MAX", transaction.range_count());
             InvalidRequest::check_limit(name, quota(RANGE_LOCKS_MAX), ranges)
-                .map_err(|error| error.to_string())
+                .map_err(|error| format!("{error}; more ranges need the finished upgrade to 0.1.5"))
         }
         _ => Ok(()),
     }

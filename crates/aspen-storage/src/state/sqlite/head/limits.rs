@@ -60,6 +60,7 @@ impl StateCore {
 impl SqliteStateMachine {
     /// Replaces the limits of the [`StateOptions`], and blocks while the caches shrink. A memtable
     /// that is now too large shrinks with its next flush.
+    #[doc(hidden)]
     pub fn set_memory_limits(&self, limits: MemoryLimits) {
         let mut head = self.core.head.write();
         while head.blocks.bytes() > limits.shared_bytes.saturating_add(EVICTION_STEP_BYTES) {
