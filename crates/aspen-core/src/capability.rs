@@ -44,6 +44,8 @@ capabilities! {
     TTL_CLOCK = "ttl-clock";
     /// Cross-shard transactions that lock any number of ranges.
     RANGE_LOCKS = "range-locks";
+    /// State files that hold their keys in sorted runs.
+    SORTED_RUNS = "sorted-runs";
 }
 
 impl fmt::Display for Capability {

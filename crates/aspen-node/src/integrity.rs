@@ -1,6 +1,6 @@
-//! Damaged replicas: finding them, rebuilding them, and adding checksums to older files.
+//! Damaged replicas: finding them, rebuilding them, and migrating older files.
 
-mod checksums;
+mod migration;
 mod repair;
 mod verification;
 
@@ -13,10 +13,12 @@ use aspen_core::request::RequestError;
 use aspen_core::request::integrity::{GetIntegrity, NodeIntegrity, Verdict};
 use aspen_core::{Caller, NodeId};
 use aspen_raft::Group;
-use aspen_storage::state::Checksums;
+use aspen_storage::state::StateFormat;
 use parking_lot::Mutex;
 
-pub(crate) use self::checksums::{enable_for_new_states, migrate};
+pub(crate) use self::migration::{
+    enable_for_new_states, format_for, migrate, outdated, replicas_without_runs,
+};
 #[cfg(not(madsim))]
 pub(crate) use self::repair::NO_OTHER_REPLICA;
 pub use self::repair::rebuild_state;
@@ -26,7 +28,6 @@ pub(crate) use self::verification::{
 };
 use crate::core::Core;
 use crate::peers::remote;
-use crate::registry::Registry;
 
 /// How often each group's replicas are compared, by default.
 pub(crate) const VERIFY_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
@@ -77,12 +78,7 @@ pub(crate) fn own_status(core: &Core) -> NodeIntegrity {
     NodeIntegrity {
         node: core.node,
         quarantined: core.host.quarantined(),
-        without_checksums: ids(&|group| needs_checksums(&registry, group)),
+        without_checksums: outdated(core, StateFormat::Checksummed),
         disputed: ids(&|group| group.is_disputed() && !registry.is_retired(group.id())),
     }
-}
-
-/// A retired shard is soon deleted, so it is not migrated.
-fn needs_checksums(registry: &Registry, group: &Group) -> bool {
-    group.state().checksums() == Some(Checksums::Off) && !registry.is_retired(group.id())
 }

@@ -15,7 +15,7 @@ def test_sqlite_is_refused_after_the_host_has_copied_its_files(tmp_path):
 
     def select():
         with closing(sqlite3.connect(state, timeout=0)) as connection:
-            return connection.execute("SELECT count(*) FROM current").fetchone()
+            return connection.execute("SELECT count(*) FROM undo").fetchone()
 
     with aspen_db.open(tmp_path / "data") as db:
         db.put("k", "v")

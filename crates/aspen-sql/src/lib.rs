@@ -12,6 +12,7 @@ mod run;
 mod sharded;
 mod stop;
 mod views;
+#[doc(hidden)]
 mod vtab;
 
 pub use sharded::{NamedTable, QueriedShards, ReadSnapshot, ShardedSql};
@@ -25,6 +26,11 @@ pub mod local {
     pub use crate::sharded::ShardState;
     pub use crate::stop::StopSignal;
     pub use crate::views::Views;
+
+    /// Virtual tables.
+    pub mod vtab {
+        pub use crate::vtab::*;
+    }
 }
 
 /// Runs the examples of the page that a registry shows.

@@ -15,21 +15,21 @@ use std::sync::Arc;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, Result, ffi};
 
-pub(crate) use self::index_info::{ConstraintOperator, IndexInfo};
-pub(crate) use self::values::SearchArguments;
+pub use self::index_info::{ConstraintOperator, IndexConstraint, IndexInfo};
+pub use self::values::SearchArguments;
 
 /// A read-only table without row ids.
-pub(crate) trait VirtualTable: Send + Sync {
+pub trait VirtualTable: Send + Sync {
     /// Returns its `CREATE TABLE` statement.
     fn definition(&self) -> Result<CString>;
 
     /// Chooses how to search the table.
     fn plan(&self, info: &mut IndexInfo<'_>) -> Result<()>;
 
-    fn open(&self) -> Box<dyn TableCursor>;
+    fn open(&self) -> Result<Box<dyn TableCursor>>;
 }
 
-pub(crate) trait TableCursor {
+pub trait TableCursor {
     /// Moves to the first row of a search. `number` and `text` are those of its plan.
     fn search(&mut self, number: c_int, text: &str, arguments: &SearchArguments<'_>) -> Result<()>;
 
@@ -73,7 +73,7 @@ static MODULE: ffi::sqlite3_module = ffi::sqlite3_module {
 };
 
 /// Adds a table to a connection.
-pub(crate) fn register(connection: &Connection, name: &CStr, table: SharedTable) -> Result<()> {
+pub fn register(connection: &Connection, name: &CStr, table: SharedTable) -> Result<()> {
     let table = Box::into_raw(Box::new(table)).cast();
     // SAFETY: the connection is open. SQLite copies the name, and passes the box to `release` once,
     // also if this call fails.
@@ -167,7 +167,7 @@ unsafe extern "C" fn open(
 ) -> c_int {
     unsafe {
         with_table(raw, |table| {
-            let cursor = RawCursor { base: Default::default(), cursor: table.open() };
+            let cursor = RawCursor { base: Default::default(), cursor: table.open()? };
             *opened = Box::into_raw(Box::new(cursor)).cast();
             Ok(())
         })

@@ -9,6 +9,7 @@ use aspen_core::{
     Command, GroupId, Key, LogIndex, Proposal, ProposalBatch, Revision, ShardId, Value,
     WriteCommand, codec, runtime,
 };
+use aspen_storage::state::StateFormat;
 use aspen_storage::{
     Entry, EntryPayload, GroupLog, LogOptions, LogRecord, LogState, Position, RedbLogStore,
     SqliteStateMachine, StateMachine, StateOptions,
@@ -46,7 +47,8 @@ async fn main() -> Outcome<()> {
 
 fn open(dir: &Path) -> Outcome<(Arc<RedbLogStore>, Arc<SqliteStateMachine>)> {
     let logs = RedbLogStore::open(&dir.join("log.redb"), LogOptions::default())?;
-    Ok((logs, SqliteStateMachine::open(&dir.join("state"), GROUP, StateOptions::default())?))
+    let (options, format) = (StateOptions::default(), StateFormat::SortedRuns);
+    Ok((logs, SqliteStateMachine::open_in_format(&dir.join("state"), GROUP, options, format)?))
 }
 
 /// Returns once the entry is durable.

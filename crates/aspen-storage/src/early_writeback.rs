@@ -4,6 +4,31 @@
 use std::fs::File;
 use std::ops::Range;
 
+/// How many bytes are added to a file before its pages are sent to the disk.
+const GROWTH_BYTES: usize = 512 * 1024;
+
+/// Starts the writeback of a file that a database is loaded into.
+pub(crate) struct GrowingFile<'a> {
+    file: &'a File,
+    started: u64,
+    added: usize,
+}
+
+impl<'a> GrowingFile<'a> {
+    pub(crate) fn new(file: &'a File) -> Self {
+        Self { file, started: 0, added: 0 }
+    }
+
+    pub(crate) fn note_written(&mut self, bytes: usize) {
+        self.added += bytes;
+        if self.added >= GROWTH_BYTES {
+            let len = self.file.metadata().map_or(self.started, |file| file.len());
+            start_writeback(self.file, self.started..len);
+            (self.started, self.added) = (len, 0);
+        }
+    }
+}
+
 /// Starts writing a part of a file to the disk. It does not wait, and makes nothing durable.
 #[doc(hidden)]
 pub fn start_writeback(file: &File, bytes: Range<u64>) {

@@ -52,8 +52,9 @@ pub use snapshot::{
 };
 pub use sqlite::{
     Checksums, DigestScan, HEAD_BYTES_DEFAULT, HEAD_BYTES_MIN, MemoryLimits, MemorySql,
-    READERS_MAX, STATE_FORMAT, SqliteStateMachine, StateDigest, StateOptions, StateRebuild,
-    StoredPosition, check_dir, check_state, is_disputed, stored_position, stored_revision,
+    READERS_MAX, STATE_FORMAT, SqliteStateMachine, StateDigest, StateFormat, StateOptions,
+    StateRebuild, StoredPosition, check_dir, check_state, is_disputed, stored_position,
+    stored_revision,
 };
 pub use tables::{Live, Summary, Tables, Version};
 #[doc(hidden)]

@@ -9,7 +9,7 @@ use aspen_core::{
     Access, Key, LeaseId, LockHeld, PartsReply, PartsRequest, ReadConflict, ReadReply, Reply,
     Revision, ScanPage, ScanRequest, Validation, codec, runtime,
 };
-use aspen_storage::state::{Checksums, CopyId, DigestScan, StateSize, WriteDelays};
+use aspen_storage::state::{Checksums, CopyId, DigestScan, StateFormat, StateSize, WriteDelays};
 use aspen_storage::{
     AppliedState, Changes, ChangesRequest, Entry, EntryPayload, LeaseFeed, LeaseTerms, LeasedKeys,
     SnapshotFile, StateError, StateMachine,
@@ -283,6 +283,14 @@ impl StateMachine for ObservedState {
 
     fn checksums(&self) -> Option<Checksums> {
         self.inner.checksums()
+    }
+
+    fn format(&self) -> Option<StateFormat> {
+        self.inner.format()
+    }
+
+    async fn migrate(&self, format: StateFormat) -> Result<(), StateError> {
+        self.inner.migrate(format).await
     }
 
     async fn add_checksums(&self) -> Result<(), StateError> {

@@ -14,7 +14,7 @@ use aspen_node::compose::{
 };
 use aspen_raft::OpenError;
 use aspen_sharding::ShardCount;
-use aspen_storage::state::Checksums;
+use aspen_storage::state::StateFormat;
 use aspen_storage::{GroupLog, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use madsim::runtime::Handle;
@@ -199,12 +199,13 @@ impl GroupSource for Source {
         Some((log.ok()?, directory))
     }
 
-    fn enable_checksums(&self) {
-        self.machine.states.lock().checksums = Checksums::On;
+    fn enable_format(&self, format: StateFormat) {
+        let mut states = self.machine.states.lock();
+        states.format = format.max(states.format);
     }
 
-    fn checksums(&self) -> Checksums {
-        self.machine.states.lock().checksums
+    fn format(&self) -> StateFormat {
+        self.machine.states.lock().format
     }
 }
 

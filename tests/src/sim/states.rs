@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::{GroupId, NodeId};
-use aspen_storage::state::Checksums;
+use aspen_storage::state::StateFormat;
 use aspen_storage::{MemoryDisk, MemoryStateMachine, SqliteStateMachine, StateError, StateMachine};
 
 use super::cluster::Crash;
@@ -19,8 +19,8 @@ pub(crate) struct States {
     memory: BTreeMap<GroupId, MemoryDisk>,
     /// Which copy of the directory is the node's disk.
     copy: u64,
-    /// Whether new states get checksums.
-    pub(crate) checksums: Checksums,
+    /// The format of new states.
+    pub(crate) format: StateFormat,
 }
 
 impl States {
@@ -28,7 +28,7 @@ impl States {
     pub(crate) fn new(kind: StateKind, node: NodeId, root: &Path) -> Self {
         let root = root.join(format!("node-{node}"));
         let states =
-            Self { kind, root, memory: BTreeMap::new(), copy: 0, checksums: Checksums::Off };
+            Self { kind, root, memory: BTreeMap::new(), copy: 0, format: StateFormat::Plain };
         files::watch(&states.directory());
         states
     }
@@ -43,11 +43,11 @@ impl States {
             }
             StateKind::Sqlite(options) => {
                 let directory = self.directory().join(group.to_string());
-                Ok(SqliteStateMachine::open_with(
+                Ok(SqliteStateMachine::open_in_format(
                     &directory,
                     group,
                     options.clone(),
-                    self.checksums,
+                    self.format,
                 )?)
             }
         }

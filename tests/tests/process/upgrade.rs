@@ -94,6 +94,17 @@ async fn process_a_release_with_fewer_capabilities_is_upgraded_and_downgraded_un
     upgrade_and_downgrade("92c0b773", "0.1.3").await;
 }
 
+/// Waits until a node has rewritten the states of its shard and of the meta group.
+fn wait_until_migrated(cluster: &ProcessCluster, id: u64) {
+    let log = cluster.node_directory(id).join("log");
+    eventually(|| {
+        let log = read(&log)?;
+        let migrated =
+            log.lines().filter(|it| it.contains("migrated a") && it.contains("SortedRuns"));
+        (migrated.count() == 2).then_some(()).ok_or(log.clone())
+    });
+}
+
 /// Finishing the upgrade enables the capabilities that were added since the version `old`. If there
 /// are none, the upgrade counts as finished throughout, and a downgrade remains possible.
 async fn upgrade_and_downgrade(commit: &str, old: &str) {
@@ -128,8 +139,12 @@ async fn upgrade_and_downgrade(commit: &str, old: &str) {
     eventually(|| run(&cluster, "cluster upgrade finish"));
     let all = json!(Capabilities::supported());
     wait_for_status(&cluster, |it| it["finished"] == true && it["enabled"] == all);
-    load.more_writes(50, &cluster).await;
+    for id in cluster.ids() {
+        wait_until_migrated(&cluster, id);
+        load.more_writes(50, &cluster).await;
+    }
     load.finish(&cluster).await;
+    eventually(|| run(&cluster, "cluster verify"));
     released_client_works(&cluster, commit, &program);
 
     cluster.downgrade(3).await;

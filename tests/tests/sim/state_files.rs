@@ -59,7 +59,12 @@ impl Replica {
             flush_interval_ms: 200,
             ..StateOptions::default()
         };
-        let state = SqliteStateMachine::open(directory, GROUP, options);
+        let state = SqliteStateMachine::open_in_format(
+            directory,
+            GROUP,
+            options,
+            aspen_storage::state::StateFormat::SortedRuns,
+        );
         let state = state.map_err(|error| error.to_string())?;
         Ok(Self { state, reader: None, durable: 0 })
     }

@@ -118,6 +118,26 @@ impl Request for GetIntegrity {
     }
 }
 
+/// Asks one node which of its replicas are still to be migrated to sorted runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct GetReplicasWithoutRuns;
+
+impl Request for GetReplicasWithoutRuns {
+    type Response = Vec<GroupId>;
+    const SPEC: RequestSpec = RequestSpec {
+        id: RequestId(50),
+        label: "replicas_without_runs",
+        rights: Rights::Read,
+        batch: BatchClass::Alone,
+        capability: None,
+    };
+
+    fn leader_of(&self) -> Option<GroupId> {
+        None
+    }
+}
+
 /// One node's response to [`GetIntegrity`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIntegrity {

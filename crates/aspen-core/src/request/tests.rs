@@ -103,6 +103,7 @@ fn integrity_requests_are_pinned() {
     let quarantined = vec![Quarantine { group, reason: "r".to_owned(), blocked_by: None }];
     let status =
         NodeIntegrity { node, quarantined, without_checksums: vec![group], disputed: Vec::new() };
+    pin(&integrity::GetReplicasWithoutRuns, &[50, 0], &vec![GroupId::META], b"\x01\x00");
     pin(&GetIntegrity, &[11, 0], &vec![status], b"\x01\x02\x01\x01\x01r\x00\x01\x01\x00");
 }
 

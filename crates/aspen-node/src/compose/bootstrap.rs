@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use aspen_core::capability::{Capabilities, Capability};
+use aspen_core::capability::Capabilities;
 use aspen_core::{ClusterController, ControlError, ErrorKind, GroupId, runtime};
 use aspen_sharding::Topology;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -31,9 +31,7 @@ pub(crate) async fn bootstrap(core: &Core, founding: &Founding) -> Result<(), Co
     let topology = topology.map_err(late)??;
     let groups: Vec<GroupId> = topology.shards().iter().map(|it| it.group).collect();
     let shards = groups.len();
-    if core.current_registry().await.enabled.contains(Capability::INTEGRITY) {
-        core.source.enable_checksums();
-    }
+    core.source.enable_format(crate::integrity::format_for(&core.current_registry().await.enabled));
     let created = stream::iter(groups).map(|group| init_group(core, group, shards));
     created.buffer_unordered(GROUPS_AT_A_TIME).try_collect::<()>().await
 }

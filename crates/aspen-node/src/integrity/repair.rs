@@ -144,8 +144,8 @@ async fn rebuild_on(
             Err(error) => failures.push(format!("from node {node}: {error}")),
             Ok(false) => is_disputed = true,
             Ok(true) => {
-                let checksums = source.checksums();
-                runtime::spawn_background(move || rebuild.install(checksums)).await??;
+                let format = source.format();
+                runtime::spawn_background(move || rebuild.install_in_format(format)).await??;
                 tracing::info!(%group, from = %node, "a damaged replica is rebuilt");
                 return Ok(());
             }

@@ -17,7 +17,7 @@ use aspen_core::request::etcd::{
 };
 use aspen_core::request::growth::{GetGrowth, GetLatencies, GetSpace, SetGrowth};
 use aspen_core::request::health::{GetAilments, GetLeader, GetTime};
-use aspen_core::request::integrity::{GetIntegrity, VerifyGroup};
+use aspen_core::request::integrity::{GetIntegrity, GetReplicasWithoutRuns, VerifyGroup};
 use aspen_core::request::replication::{GetReplication, SetReplication};
 use aspen_core::request::snapshot::{GetReadableRanges, TakeSnapshot};
 use aspen_core::request::sql::SqlStatement;
@@ -93,6 +93,7 @@ handlers! {
     RestoreCredentials => credentials::restore,
     VerifyGroup => integrity::verify_group,
     GetIntegrity => integrity::status,
+    GetReplicasWithoutRuns => integrity::replicas_without_runs,
     QueuePolls => watches::queue_polls,
     HasEtcdKeyspace => keyspace::exists,
     CreateEtcdKeyspace => keyspace::create,

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use aspen_core::GroupId;
-use aspen_storage::state::{Checksums, MemoryLimits, SqliteStateMachine};
+use aspen_storage::state::{MemoryLimits, SqliteStateMachine, StateFormat};
 use aspen_storage::{StateError, StateOptions};
 use parking_lot::Mutex;
 
@@ -48,11 +48,11 @@ impl NodeMemory {
         dir: &Path,
         group: GroupId,
         shards: usize,
-        checksums: Checksums,
+        format: StateFormat,
     ) -> Result<Arc<SqliteStateMachine>, StateError> {
         let options = self.options(group, shards);
         let page_cache_bytes = page_cache_bytes(&options);
-        let state = SqliteStateMachine::open_with(dir, group, options, checksums)?;
+        let state = SqliteStateMachine::open_in_format(dir, group, options, format)?;
         if group != GroupId::META {
             let sized = SizedState { state: Arc::downgrade(&state), page_cache_bytes };
             self.groups.lock().insert(group, sized);

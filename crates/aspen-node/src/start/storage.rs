@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use aspen_core::capability::Capability;
 use aspen_core::{GroupId, runtime};
 use aspen_raft::OpenError;
 use aspen_storage::error_text::{has_advice, without_advice};
 use aspen_storage::own_files::OpenedPath;
-use aspen_storage::state::Checksums;
+use aspen_storage::state::StateFormat;
 use aspen_storage::{GroupLog, LogError, LogOptions, RedbLogStore, StateError, StateMachine};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -34,7 +33,7 @@ pub(crate) struct Storage {
     states: Mutex<BTreeMap<GroupId, Arc<dyn StateMachine>>>,
     /// Why the states that failed to open are damaged.
     damaged: Mutex<BTreeMap<GroupId, String>>,
-    checksums: Mutex<Checksums>,
+    format: Mutex<StateFormat>,
 }
 
 impl Storage {
@@ -50,14 +49,10 @@ impl Storage {
         };
         let (log, log_file) = runtime::spawn_blocking(open).await?.map_err(with_advice)?;
         let (path, removed) = (dir.path().to_owned(), dir.removed_groups());
-        let (states, damaged, checksums) =
-            (Mutex::default(), Mutex::default(), Mutex::new(Checksums::Off));
+        let (states, damaged) = Default::default();
+        let format = Mutex::new(crate::integrity::format_for(&dir.identity().capabilities));
         let (opened, closing) = ([dir.opened.clone(), log_file], Default::default());
-        let storage =
-            Self { opened, closing, path, removed, memory, log, states, damaged, checksums };
-        if dir.identity().capabilities.contains(Capability::INTEGRITY) {
-            storage.enable_checksums();
-        }
+        let storage = Self { opened, closing, path, removed, memory, log, states, damaged, format };
         match storage.open_held(dir, allows_damage).await {
             Ok(()) => Ok(storage),
             Err(error) => {
@@ -154,9 +149,9 @@ impl Storage {
         shards: usize,
     ) -> std::io::Result<Result<Arc<dyn StateMachine>, StateError>> {
         self.check_directory().await?;
-        let (memory, checksums) = (self.memory.clone(), self.checksums());
+        let (memory, format) = (self.memory.clone(), self.format());
         let dir = self.path.join(group.to_string());
-        let open = move || memory.open(&dir, group, shards, checksums);
+        let open = move || memory.open(&dir, group, shards, format);
         let opened = match runtime::spawn_blocking(open).await? {
             Ok(state) => self.require_log_after(group, state).await,
             Err(error) => Err(error),
@@ -239,12 +234,13 @@ impl GroupSource for Storage {
         Some((self.log.group(group), self.path.join(group.to_string())))
     }
 
-    fn enable_checksums(&self) {
-        *self.checksums.lock() = Checksums::On;
+    fn enable_format(&self, format: StateFormat) {
+        let mut own = self.format.lock();
+        *own = format.max(*own);
     }
 
-    fn checksums(&self) -> Checksums {
-        *self.checksums.lock()
+    fn format(&self) -> StateFormat {
+        *self.format.lock()
     }
 }
 

@@ -46,7 +46,7 @@ impl VirtualTable for ShardTable {
         plan::choose(self.table, info, self.session.pushdown, uses_columns)
     }
 
-    fn open(&self) -> Box<dyn TableCursor> {
-        Box::new(ShardCursor::new(self.table, self.session.clone()))
+    fn open(&self) -> rusqlite::Result<Box<dyn TableCursor>> {
+        Ok(Box::new(ShardCursor::new(self.table, self.session.clone())))
     }
 }

@@ -11,7 +11,7 @@ use super::{check, items, to_sqlite, values};
 
 /// The operators that Aspen's tables can use.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConstraintOperator {
+pub enum ConstraintOperator {
     Equal,
     Above,
     From,
@@ -22,19 +22,19 @@ pub(crate) enum ConstraintOperator {
 }
 
 /// A usable condition on a column, which compares byte by byte.
-pub(crate) struct IndexConstraint<'a> {
+pub struct IndexConstraint<'a> {
     /// Its number among all constraints.
-    pub(crate) place: usize,
-    pub(crate) column: c_int,
-    pub(crate) operator: ConstraintOperator,
+    pub place: usize,
+    pub column: c_int,
+    pub operator: ConstraintOperator,
     /// The right-hand side, if it is known before the query runs.
-    pub(crate) constant: Option<ValueRef<'a>>,
+    pub constant: Option<ValueRef<'a>>,
     /// Whether it is an `IN` whose values can be passed as one list.
-    pub(crate) is_list: bool,
+    pub is_list: bool,
 }
 
 // SAFETY of the methods: the pointer is valid by `new`, and places are within `nConstraint`.
-pub(crate) struct IndexInfo<'a>(*mut ffi::sqlite3_index_info, PhantomData<&'a mut ()>);
+pub struct IndexInfo<'a>(*mut ffi::sqlite3_index_info, PhantomData<&'a mut ()>);
 
 impl IndexInfo<'_> {
     /// # Safety
@@ -43,7 +43,7 @@ impl IndexInfo<'_> {
         Self(info, PhantomData)
     }
 
-    pub(crate) fn constraints(&self) -> impl Iterator<Item = IndexConstraint<'_>> {
+    pub fn constraints(&self) -> impl Iterator<Item = IndexConstraint<'_>> {
         let all = unsafe { items((*self.0).aConstraint, (*self.0).nConstraint) };
         let usable = all.iter().enumerate().filter(|(_, constraint)| constraint.usable != 0);
         usable.filter_map(|(place, constraint)| unsafe {
@@ -64,18 +64,18 @@ impl IndexInfo<'_> {
     }
 
     /// Returns the column by which the query orders first.
-    pub(crate) fn first_order(&self) -> Option<(c_int, ScanOrder)> {
+    pub fn first_order(&self) -> Option<(c_int, ScanOrder)> {
         let first = unsafe { items((*self.0).aOrderBy, (*self.0).nOrderBy) }.first()?;
         Some((first.iColumn, if first.desc == 0 { ScanOrder::Forward } else { ScanOrder::Reverse }))
     }
 
     /// Returns whether the query may read one of the first 63 columns.
-    pub(crate) fn uses_column(&self, column: c_int) -> bool {
+    pub fn uses_column(&self, column: c_int) -> bool {
         unsafe { (*self.0).colUsed & (1 << column) != 0 }
     }
 
     /// Has a constraint's value passed to the search as an argument, counted from 1.
-    pub(crate) fn pass(&mut self, place: usize, argument: c_int, as_list: bool) {
+    pub fn pass(&mut self, place: usize, argument: c_int, as_list: bool) {
         let count = unsafe { (*self.0).nConstraint };
         let Some(number) = c_int::try_from(place).ok().filter(|it| *it < count) else { return };
         unsafe {
@@ -85,7 +85,7 @@ impl IndexInfo<'_> {
     }
 
     /// Sets the number and the text that the search receives.
-    pub(crate) fn set_plan(&mut self, number: c_int, text: &str) -> Result<()> {
+    pub fn set_plan(&mut self, number: c_int, text: &str) -> Result<()> {
         let info = unsafe { &mut *self.0 };
         debug_assert!(info.idxStr.is_null(), "a plan is set once");
         (info.idxNum, info.idxStr, info.needToFreeIdxStr) = (number, to_sqlite(text), 1);
@@ -93,16 +93,16 @@ impl IndexInfo<'_> {
     }
 
     /// Promises that the rows come in the query's order.
-    pub(crate) fn set_ordered(&mut self) {
+    pub fn set_ordered(&mut self) {
         unsafe { (*self.0).orderByConsumed = 1 };
     }
 
     /// Promises that a search finds at most one row.
-    pub(crate) fn set_unique(&mut self) {
+    pub fn set_unique(&mut self) {
         unsafe { (*self.0).idxFlags = ffi::SQLITE_INDEX_SCAN_UNIQUE };
     }
 
-    pub(crate) fn set_estimate(&mut self, rows: i64, cost: f64) {
+    pub fn set_estimate(&mut self, rows: i64, cost: f64) {
         unsafe { ((*self.0).estimatedRows, (*self.0).estimatedCost) = (rows, cost) };
     }
 }

@@ -10,7 +10,7 @@ use super::{check, items};
 use crate::run;
 
 /// The values of the constraints that a plan has asked for.
-pub(crate) struct SearchArguments<'a>(&'a [*mut ffi::sqlite3_value]);
+pub struct SearchArguments<'a>(&'a [*mut ffi::sqlite3_value]);
 
 impl SearchArguments<'_> {
     /// # Safety
@@ -20,13 +20,13 @@ impl SearchArguments<'_> {
         Self(unsafe { items(values, count) })
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = ValueRef<'_>> {
+    pub fn iter(&self) -> impl Iterator<Item = ValueRef<'_>> {
         // SAFETY: nothing converts or frees the arguments during the call.
         self.0.iter().map(|value| unsafe { borrow(*value) })
     }
 
     /// Returns the values of an `IN` list that the plan has asked for as a whole.
-    pub(crate) fn list(&self, place: usize) -> impl Iterator<Item = Result<SqlValue>> {
+    pub fn list(&self, place: usize) -> impl Iterator<Item = Result<SqlValue>> {
         let (list, mut is_first) = (self.0.get(place).copied(), true);
         std::iter::from_fn(move || {
             let mut value = std::ptr::null_mut();

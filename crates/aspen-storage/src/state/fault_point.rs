@@ -21,6 +21,10 @@ pub(super) enum FaultPoint {
     CompactWritten,
     /// The removal is committed, and not synced.
     CompactCommitted,
+    /// Sorted runs are merged, and the merge is not committed.
+    MergeWritten,
+    /// The merge is committed, and perhaps not synced.
+    MergeCommitted,
     /// The write-ahead log is about to be copied into the database.
     CheckpointBegun,
     /// The log was copied, as far as readers allowed.

@@ -4,9 +4,8 @@
 //!   durable. Reads merge both (`scan`, `pool`).
 //! * When the head is full, or has waited long enough, it is frozen, and the flush thread
 //!   (`flusher`, `write`) moves it into the body in one large key-sorted transaction, together with
-//!   the applied position, while a new head fills. A change costs the body far less there than in a
-//!   transaction of its own: neighbouring keys share a page, and a key that changed often is
-//!   written once. Writers that are faster than flushes are slowed (`throttle`).
+//!   the applied position, while a new head fills. The keys are appended as sorted runs, which the
+//!   same thread merges later (`runs`). Writers that are faster than that are slowed (`throttle`).
 //! * After a crash the body is at the position of its last flush, and the log is replayed from
 //!   there. The log may be purged up to [`super::StateMachine::flushed`], never further: a flush is
 //!   on stable storage when it is counted.
@@ -41,6 +40,7 @@ mod query;
 mod read;
 mod rebuild;
 mod rewrite;
+mod runs;
 mod snapshot;
 
 use std::path::Path;
@@ -51,8 +51,8 @@ use aspen_core::{GroupId, Key, KeyValue, ReadReply, Revision, runtime};
 use aspen_sql::local::QueryPermits;
 use tokio::sync::{mpsc, oneshot};
 
+pub use body::format::{Checksums, STATE_FORMAT, StateFormat};
 pub use body::integrity::{check_dir, check_state, is_disputed};
-pub use body::schema::{Checksums, STATE_FORMAT};
 pub use body::stored_position::{StoredPosition, stored_position, stored_revision};
 pub use digest::{DigestScan, StateDigest};
 pub use head::limits::MemoryLimits;
@@ -86,6 +86,8 @@ impl SqliteStateMachine {
     /// Opens the state of `group` in a directory, creating it when there is none, and removes what
     /// interrupted steps left behind. Must run within the async runtime; blocks while it opens.
     ///
+    /// A new state gets the oldest format. Prefer [`SqliteStateMachine::open_in_format`].
+    ///
     /// # Errors
     /// `Incompatible` when the directory is in use, belongs to another group or was written by a
     /// newer program; `Corrupt` when the database is damaged.
@@ -108,7 +110,21 @@ impl SqliteStateMachine {
         options: StateOptions,
         checksums: Checksums,
     ) -> Result<Arc<Self>, StateError> {
-        open::open(dir, group, options, checksums)
+        Self::open_in_format(dir, group, options, checksums.into())
+    }
+
+    /// Like [`SqliteStateMachine::open`], but a new state gets `format`. An existing one keeps its
+    /// own until it is [migrated](super::StateMachine::migrate).
+    ///
+    /// # Errors
+    /// As [`SqliteStateMachine::open`].
+    pub fn open_in_format(
+        dir: &Path,
+        group: GroupId,
+        options: StateOptions,
+        format: StateFormat,
+    ) -> Result<Arc<Self>, StateError> {
+        open::open(dir, group, options, format)
     }
 
     fn new(

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aspen_core::GroupId;
-use aspen_storage::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
+use aspen_storage::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateFormat, StateOptions};
 use aspen_storage::{MemoryDisk, MemoryStateMachine, StateMachine};
 
 /// A state machine that can be killed and started again.
@@ -40,20 +40,22 @@ impl Subject for Memory {
 }
 
 /// SQLite with the smallest head, so that reads find their keys on both sides of a flush.
-pub(crate) struct Sqlite {
+pub(crate) struct Sqlite<const HAS_RUNS: bool = true> {
     dir: PathBuf,
     machine: Arc<SqliteStateMachine>,
 }
 
-impl Sqlite {
+impl<const HAS_RUNS: bool> Sqlite<HAS_RUNS> {
     fn open(dir: PathBuf) -> Self {
         let options = StateOptions { head_bytes_max: HEAD_BYTES_MIN, ..StateOptions::default() };
-        let machine = SqliteStateMachine::open(&dir, GroupId::META, options).unwrap();
+        let format = if HAS_RUNS { StateFormat::SortedRuns } else { StateFormat::Checksummed };
+        let machine =
+            SqliteStateMachine::open_in_format(&dir, GroupId::META, options, format).unwrap();
         Self { dir, machine }
     }
 }
 
-impl Subject for Sqlite {
+impl<const HAS_RUNS: bool> Subject for Sqlite<HAS_RUNS> {
     fn create(dir: &Path) -> Self {
         Self::open(dir.to_owned())
     }

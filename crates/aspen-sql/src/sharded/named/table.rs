@@ -55,7 +55,7 @@ impl VirtualTable for NamedVTab {
         plan::choose(&self.0, info)
     }
 
-    fn open(&self) -> Box<dyn TableCursor> {
-        Box::new(NamedCursor::new(self.0.clone()))
+    fn open(&self) -> rusqlite::Result<Box<dyn TableCursor>> {
+        Ok(Box::new(NamedCursor::new(self.0.clone())))
     }
 }

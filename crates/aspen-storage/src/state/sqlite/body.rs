@@ -1,8 +1,10 @@
 //! The body: the SQLite file below the head, its tables and their rows.
 
 pub(crate) mod ended_leases;
+pub(crate) mod format;
 pub(crate) mod integrity;
 pub(crate) mod key_state;
+pub(crate) mod keys;
 pub(crate) mod lease_rows;
 pub(crate) mod part_rows;
 pub(crate) mod pin_rows;

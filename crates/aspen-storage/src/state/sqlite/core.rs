@@ -8,12 +8,15 @@ use std::sync::{Arc, OnceLock};
 use aspen_core::runtime::watch;
 use aspen_core::{GroupId, Revision};
 use parking_lot::{Mutex, RwLock};
+use tokio::sync::mpsc;
 
 use super::apply::applier::Applier;
-use super::body::schema::Checksums;
+use super::body::format::StateFormat;
+use super::body::keys::KeyLayout;
 use super::close::OpenConnections;
 use super::digest::PendingDigest;
 use super::files::Files;
+use super::flush::flusher::FlushJob;
 use super::flush::throttle::Throttle;
 use super::head::layers::{FrozenLayer, Head};
 use super::head::limits::MemoryLimits;
@@ -57,8 +60,9 @@ pub(super) struct StateCore {
     pub(super) disk_waits: DiskWaits,
     /// Held while this state machine owns the directory. Dropped after the applier.
     pub(super) lock: Mutex<Option<File>>,
-    /// Whether the body has checksums. The next generation inherits them.
-    pub(super) checksums: Mutex<Checksums>,
+    /// The body's format, which the next generation inherits.
+    pub(super) format: Mutex<StateFormat>,
+    pub(super) flush_queue: OnceLock<mpsc::WeakSender<FlushJob>>,
     /// Whether the body comes from a snapshot, and no comparison has confirmed it.
     pub(super) is_copy: AtomicBool,
     pub(super) is_disputed: AtomicBool,
@@ -79,11 +83,29 @@ pub(super) struct FlushProgress {
     pub(super) flushes: u64,
 }
 
+/// One generation of the body.
+pub(super) struct BodyFile {
+    pub(super) generation: u64,
+    pub(super) path: PathBuf,
+    pub(super) keys: KeyLayout,
+}
+
 impl StateCore {
-    /// The current generation of the body, and its file.
-    pub(super) fn body(&self) -> (u64, PathBuf) {
-        let generation = self.head.read().generation;
-        (generation, self.files.database(generation))
+    pub(super) fn body(&self) -> BodyFile {
+        let head = self.head.read();
+        let (generation, keys) = (head.generation, head.keys.clone());
+        drop(head);
+        BodyFile { generation, path: self.files.database(generation), keys }
+    }
+
+    pub(super) fn generation(&self) -> u64 {
+        self.head.read().generation
+    }
+
+    /// Returns whether anybody waits for the flush thread.
+    pub(super) fn has_flush_jobs(&self) -> bool {
+        let queue = self.flush_queue.get().and_then(mpsc::WeakSender::upgrade);
+        queue.is_none_or(|queue| queue.capacity() < queue.max_capacity())
     }
 
     pub(super) fn frozen(&self) -> Option<Arc<FrozenLayer>> {
@@ -105,12 +127,8 @@ impl StateCore {
         running.err().unwrap_or_else(|| StateError::Stopped("closed".to_owned()))
     }
 
-    pub(super) fn checksums(&self) -> Checksums {
-        *self.checksums.lock()
-    }
-
-    pub(super) fn set_checksums(&self, checksums: Checksums) {
-        *self.checksums.lock() = checksums;
+    pub(super) fn format(&self) -> StateFormat {
+        *self.format.lock()
     }
 
     pub(super) fn check_sound(&self) -> Result<(), StateError> {

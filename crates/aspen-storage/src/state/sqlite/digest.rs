@@ -12,6 +12,7 @@ use rusqlite::{Connection, Row, params_from_iter};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use super::body::keys::KeyLayout;
 use super::body::registers::load_sessions;
 use super::body::sql::from_sql;
 use super::close::ConnectionPermit;
@@ -95,7 +96,7 @@ const SECTIONS: &[Section] = &[
 ];
 
 impl Section {
-    fn query(&self, horizon: i64, resumes: bool) -> String {
+    fn query(&self, horizon: i64, value: &str, resumes: bool) -> String {
         let Self { table, columns, filter, .. } = self;
         let (key, places) = (self.key.join(", "), vec!["?"; self.key.len()].join(", "));
         let after = if resumes { format!("({key}) > ({places})") } else { "1".to_owned() };
@@ -104,7 +105,10 @@ impl Section {
             "SELECT {key}, {columns} FROM {table} t WHERE ({filter}) AND {after} ORDER BY {key}"
         )
         .replace("$horizon", &horizon.to_string())
-        .replace("$value", "coalesce(value, (SELECT value FROM large_value WHERE id = large))")
+        .replace(
+            "$value",
+            &format!("coalesce({value}, (SELECT value FROM large_value WHERE id = large))"),
+        )
     }
 }
 
@@ -113,6 +117,8 @@ pub(super) struct Scanner {
     connection: Connection,
     _permit: ConnectionPermit,
     horizon: i64,
+    /// The SQL for the column `value`.
+    value: String,
     sections: &'static [Section],
     /// The key of the last row that was hashed in the first section.
     after: Vec<Value>,
@@ -123,11 +129,23 @@ impl Scanner {
     /// Fixes the state that the body has now.
     fn begin(core: &StateCore) -> Result<Self, StateError> {
         let _permit = core.connections.permit()?;
-        let connection = core.open_reader(&core.body().1)?;
+        let connection = core.open_reader(&core.body().path)?;
         connection.execute_batch("BEGIN").map_err(from_sql)?;
         let horizon = connection.query_row("SELECT horizon FROM register", [], |row| row.get(0));
         let horizon = horizon.map_err(from_sql)?;
-        Ok(Self { connection, _permit, horizon, sections: SECTIONS, after: Vec::new(), sum: 0 })
+        // The state's cache would hide damage of the file.
+        let keys = KeyLayout::new(core.format());
+        keys.expose(&connection).map_err(from_sql)?;
+        let value = keys.undo_value_sql();
+        Ok(Self {
+            connection,
+            _permit,
+            horizon,
+            value,
+            sections: SECTIONS,
+            after: Vec::new(),
+            sum: 0,
+        })
     }
 
     fn step(&mut self) -> Result<Option<StateDigest>, StateError> {
@@ -149,7 +167,7 @@ impl Scanner {
 
     /// Returns whether the section is finished.
     fn scan(&mut self, section: &Section, bytes: &mut usize) -> rusqlite::Result<bool> {
-        let query = section.query(self.horizon, !self.after.is_empty());
+        let query = section.query(self.horizon, &self.value, !self.after.is_empty());
         let mut select = self.connection.prepare_cached(&query)?;
         let columns = section.key.len()..select.column_count();
         let mut rows = select.query(params_from_iter(&self.after))?;

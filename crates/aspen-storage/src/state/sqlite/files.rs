@@ -84,6 +84,12 @@ impl Files {
         }
     }
 
+    /// Returns the free space of the disk, or the maximum if that is unknown.
+    pub(super) fn free_bytes(&self) -> u64 {
+        let disk = rustix::fs::statvfs(&self.dir).ok().filter(|disk| disk.f_blocks > 0);
+        disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+    }
+
     /// The marker of failed syncs of these files.
     pub(super) fn sync_mark(&self) -> SyncMark {
         SyncMark::at(&self.dir.join("state"))

@@ -3,6 +3,7 @@
 pub(crate) mod checkpoint;
 pub(crate) mod flusher;
 mod maintenance;
+mod merges;
 mod sizing;
 pub(crate) mod throttle;
 pub(crate) mod timer;

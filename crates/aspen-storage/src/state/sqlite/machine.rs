@@ -18,7 +18,8 @@ use super::flush::flusher::FlushJob;
 use super::flush::throttle;
 use super::read::pool::ReadJob;
 use super::{
-    Checksums, DigestScan, SqliteStateMachine, apply, body, broken_task, snapshot, stopped,
+    Checksums, DigestScan, SqliteStateMachine, StateFormat, apply, body, broken_task, snapshot,
+    stopped,
 };
 use crate::state::{
     AppliedState, Changes, ChangesRequest, CopyId, Entry, LeaseFeed, LeaseTerms, LeasedKeys,
@@ -155,7 +156,7 @@ impl StateMachine for SqliteStateMachine {
         let core = self.core.clone();
         let count = move || {
             let _permit = core.connections.permit()?;
-            let connection = core.open_reader(&core.body().1)?;
+            let connection = core.open_reader(&core.body().path)?;
             count_ttls(&connection, &keys).map_err(|error| core.note_error(error))
         };
         Ok(own + runtime::spawn_blocking(count).await.unwrap_or_else(broken_task)?)
@@ -302,12 +303,20 @@ impl StateMachine for SqliteStateMachine {
     }
 
     fn checksums(&self) -> Option<Checksums> {
-        Some(self.core.checksums())
+        Some(self.core.format().checksums())
     }
 
     async fn add_checksums(&self) -> Result<(), StateError> {
+        self.migrate(StateFormat::Checksummed).await
+    }
+
+    fn format(&self) -> Option<StateFormat> {
+        Some(self.core.format())
+    }
+
+    async fn migrate(&self, format: StateFormat) -> Result<(), StateError> {
         let _one = self.snapshots.lock().await;
-        self.ask_flush(FlushJob::AddChecksums).await
+        self.ask_flush(|reply| FlushJob::Migrate(format, reply)).await
     }
 
     async fn begin_digest(&self) -> Result<DigestScan, StateError> {
@@ -334,7 +343,7 @@ impl StateMachine for SqliteStateMachine {
         let check = move || {
             let _permit = core.connections.permit()?;
             let mut faults =
-                core.files.held.checked(|| body::integrity::check_database(&core.body().1))?;
+                core.files.held.checked(|| body::integrity::check_database(&core.body().path))?;
             faults.extend(leases);
             let verified = snapshot.map(|file| SnapshotReader::verify(&file.path));
             faults.extend(verified.and_then(Result::err).map(|error| error.to_string()));

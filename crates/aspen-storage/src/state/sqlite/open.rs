@@ -12,8 +12,9 @@ use tokio::sync::mpsc;
 
 use super::apply::applier::{self, Applier};
 use super::body::ended_leases;
+use super::body::format::StateFormat;
 use super::body::registers::Registers;
-use super::body::schema::{self, Checksums, Role, foreign};
+use super::body::schema::{self, Role, foreign};
 use super::body::upgrade::upgrade;
 use super::close::OpenConnections;
 use super::compaction::vacuum::size_of_body;
@@ -49,20 +50,20 @@ pub(super) fn open(
     dir: &Path,
     group: GroupId,
     options: StateOptions,
-    checksums: Checksums,
+    format: StateFormat,
 ) -> Result<Arc<SqliteStateMachine>, StateError> {
     options.validate()?;
     let files = Files::new(dir);
     files.create()?;
     let lock = files.lock(LOCK_TRIES)?;
     files.check_damage()?;
-    let generation = existing_or_new(&files, group, checksums)?;
+    let generation = existing_or_new(&files, group, format)?;
     files.clean(generation)?;
     files.ensure_synced(generation)?;
     let snapshot = files.newest_snapshot()?;
     let path = files.database(generation);
     let database_lock = DatabaseLock::acquire(&path)?;
-    let (writer, registers) = open_database(&path, group, &options)?;
+    let (writer, registers, format) = open_database(&path, group, &options)?;
     let reader = schema::open(&path, Role::Reader, &options)?;
     files.held.hold_database(&path, database_lock)?;
     let group_state = group_state(&writer, &registers)?;
@@ -73,7 +74,7 @@ pub(super) fn open(
     let applier = Applier::new(group_state, registers.applied.clone(), reader);
     let revisions = watch::Sender::new(registers.revision);
     let prepared = AtomicUsize::new(locks.len());
-    let head = Head::new(registers, locks, generation, (&options).into());
+    let head = Head::new(registers, locks, generation, format, (&options).into());
     let core = Arc::new(StateCore {
         group,
         limits: Mutex::new((&options).into()),
@@ -100,13 +101,14 @@ pub(super) fn open(
         pool_connections: 0.into(),
         disk_waits: DiskWaits::default(),
         lock: Mutex::new(Some(lock)),
-        checksums: Mutex::new(Checksums::of(&writer)),
+        format: Mutex::new(format),
+        flush_queue: OnceLock::new(),
         damage: OnceLock::new(),
     });
     start(core, writer)
 }
 
-fn existing_or_new(files: &Files, group: GroupId, checksums: Checksums) -> Result<u64, StateError> {
+fn existing_or_new(files: &Files, group: GroupId, format: StateFormat) -> Result<u64, StateError> {
     if let Some(generation) = files.generation()? {
         return Ok(generation);
     }
@@ -114,7 +116,7 @@ fn existing_or_new(files: &Files, group: GroupId, checksums: Checksums) -> Resul
     super::files::remove(&building)?;
     // A write-ahead log whose database was moved away would be replayed into the new one.
     files.remove_database(GENERATION_FIRST)?;
-    finish(schema::create(&building, group, checksums)?, &building)?;
+    finish(schema::create(&building, group, format)?, &building)?;
     FaultPoint::CreateSynced.reach();
     let path = files.database(GENERATION_FIRST);
     std::fs::rename(&building, &path).map_err(|error| from_io(&path, &error))?;
@@ -127,7 +129,7 @@ fn open_database(
     path: &Path,
     group: GroupId,
     options: &StateOptions,
-) -> Result<(Connection, Registers), StateError> {
+) -> Result<(Connection, Registers, StateFormat), StateError> {
     let explain = |error| match error {
         StateError::Corrupt(what) => foreign(path, &what),
         other => other,
@@ -140,7 +142,7 @@ fn open_database(
     upgrade(&writer, format)?;
     ended_leases::ensure_table(&writer).map_err(explain)?;
     let registers = Registers::load(&writer).map_err(explain)?;
-    Ok((writer, registers))
+    Ok((writer, registers, StateFormat::of_number(format)))
 }
 
 fn start(core: Arc<StateCore>, writer: Connection) -> Result<Arc<SqliteStateMachine>, StateError> {
@@ -150,6 +152,7 @@ fn start(core: Arc<StateCore>, writer: Connection) -> Result<Arc<SqliteStateMach
         flusher.step(jobs);
     })
     .map_err(thread)?;
+    core.flush_queue.get_or_init(|| flush.downgrade());
     let (shared, to_flush) = (core.clone(), flush.clone());
     let apply: mpsc::Sender<_> =
         runtime::spawn_worker("state-apply", APPLY_QUEUE_MAX, APPLY_BATCH_MAX, move |jobs| {

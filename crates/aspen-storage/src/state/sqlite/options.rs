@@ -24,7 +24,8 @@ pub struct StateOptions {
     #[doc(alias = "memtable")]
     pub head_bytes_max: usize,
     /// The longest that a change waits for a flush, in milliseconds. Longer gathers larger flushes
-    /// on a quiet group; shorter leaves less log to replay after a crash.
+    /// on a quiet group; shorter leaves less log to replay after a crash. A large state in sorted
+    /// runs waits up to five times as long for a memtable that is filling up.
     pub flush_interval_ms: u64,
     /// Read connections, each with a thread, `1..=READERS_MAX`. More serve more reads of cold keys
     /// and scans at once; fewer save memory and leave the cores to writers. A large state whose

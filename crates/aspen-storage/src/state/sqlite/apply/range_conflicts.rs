@@ -1,6 +1,6 @@
 //! Range conflicts: the search for a change in a range after a revision.
 
-use aspen_core::{Key, KeyRange, Revision};
+use aspen_core::{Key, KeyRange, Revision, ScanOrder};
 use rusqlite::params;
 
 use crate::state::StateError;
@@ -44,24 +44,17 @@ fn through_range(
     revision: Revision,
     rows_max: usize,
 ) -> Result<SearchResult, StateError> {
-    let end = if range.end.is_some() { " AND key < ?" } else { "" };
-    let sql = format!("SELECT key, mod_revision FROM current WHERE key >= ?{end} ORDER BY key");
-    let mut select = view.connection().prepare_cached(&sql).map_err(from_sql)?;
-    let rows = match &range.end {
-        Some(end) => select.query([&range.start[..], &end[..]]),
-        None => select.query([&range.start[..]]),
-    };
-    let mut rows = rows.map_err(from_sql)?;
-    for _ in 0..rows_max {
-        let Some(row) = rows.next().map_err(from_sql)? else {
-            return Ok(SearchResult::Known(None));
-        };
-        let changed = revision_out(row.get(1).map_err(from_sql)?);
-        if changed > revision {
-            return Ok(SearchResult::Known(Some((key_of(row, 0)?, changed))));
+    let (mut result, mut rows) = (SearchResult::Known(None), 0);
+    view.keys.scan(range, ScanOrder::Forward, false, &mut |key, state| {
+        rows += 1;
+        if state.mod_revision > revision {
+            result = SearchResult::Known(Some((stored_key(key)?, state.mod_revision)));
+        } else if rows == rows_max {
+            result = SearchResult::OutOfBudget;
         }
-    }
-    Ok(SearchResult::OutOfBudget)
+        Ok(matches!(result, SearchResult::Known(None)))
+    })?;
+    Ok(result)
 }
 
 fn through_changes(
@@ -88,8 +81,4 @@ fn through_changes(
         }
     }
     Ok(SearchResult::OutOfBudget)
-}
-
-fn key_of(row: &rusqlite::Row<'_>, column: usize) -> Result<Key, StateError> {
-    stored_key(blob_of(row, column)?)
 }

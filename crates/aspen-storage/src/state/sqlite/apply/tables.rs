@@ -37,7 +37,8 @@ impl<'a> HeadTables<'a> {
         connection: &'a Connection,
     ) -> Self {
         let StateCore { head, disk_waits, .. } = core;
-        Self { group, head, disk_waits, view: RefCell::new(LazyView::new(connection)) }
+        let view = LazyView::new(connection, head.read().keys.clone());
+        Self { group, head, disk_waits, view: RefCell::new(view) }
     }
 
     /// A deletion that the horizon has passed is removed some time later, at another time on every

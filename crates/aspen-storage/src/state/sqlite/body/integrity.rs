@@ -5,12 +5,14 @@ use std::path::Path;
 use aspen_core::Revision;
 use rusqlite::{Connection, OpenFlags};
 
+use super::format::StateFormat;
+use super::keys::KeyLayout;
 use super::part_rows::load_parts;
 use super::registers::{Registers, load_sessions};
-use super::schema::{FORMAT_WITHOUT_CHECKSUMS, check_identity, check_log, keep_log_on_close};
+use super::schema::{check_identity, check_log, keep_log_on_close};
 use super::sql::{from_sql, revision_in};
 use super::transaction_rows::load_transactions;
-use super::upgrade::upgrade_in_transaction;
+use super::upgrade::{FORMAT_WITHOUT_CHECKSUMS, upgrade_in_transaction};
 use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::Files;
 use crate::state::{SnapshotReader, StateError};
@@ -79,9 +81,16 @@ pub(crate) fn check_database(path: &Path) -> Result<Vec<String>, StateError> {
     if let Err(error) = load_parts(&connection) {
         faults.push(error.to_string());
     }
+    let keys = KeyLayout::new(StateFormat::of_number(format));
+    if let Some(runs) = keys.runs() {
+        let verified = runs.snapshot(&connection).and_then(|it| it.reader(&connection).verify());
+        faults.extend(verified.map_err(from_sql)?);
+    }
+    keys.expose(&connection).map_err(from_sql)?;
     let registers = Registers::load(&connection)?;
     for (sql, what) in INVARIANTS {
-        let found = find(&connection, sql, registers.revision, registers.horizon)?;
+        let sql = sql.replace("$value", &keys.undo_value_sql());
+        let found = find(&connection, &sql, registers.revision, registers.horizon)?;
         faults.extend(found.into_iter().map(|key| format!("{what}: {key}")));
     }
     Ok(faults)
@@ -106,6 +115,10 @@ const INVARIANTS: &[(&str, &str)] = &[
         "SELECT key FROM undo WHERE large IS NOT NULL AND large NOT IN \
          (SELECT id FROM large_value) LIMIT ?3",
         "a past version's large value is missing",
+    ),
+    (
+        "SELECT key FROM undo WHERE value IS NOT NULL AND typeof($value) != 'blob' LIMIT ?3",
+        "a past version's value is missing",
     ),
     (
         "SELECT c.key FROM current c WHERE c.mod_revision > ?2 AND NOT EXISTS \

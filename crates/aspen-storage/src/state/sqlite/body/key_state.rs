@@ -7,7 +7,8 @@ use rusqlite::{CachedStatement, Connection, Row, params};
 
 use super::schema::INLINE_BYTES_MAX;
 use super::sql::{from_sql, lease_in, lease_out, revision_in, revision_out};
-use crate::state::{Live, StateError, Version};
+use crate::state::sqlite::runs::ValuePlace;
+use crate::state::{Live, StateError, Summary, Version};
 
 /// One version in a row: `version` 0 is a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,20 +29,36 @@ pub(crate) enum Content {
     Inline(Bytes),
     /// In `large_value`, under this id.
     Large(i64),
+    /// In a sorted run.
+    InRun(ValuePlace),
+}
+
+impl Content {
+    /// Returns what the column `value` holds.
+    pub(crate) fn column(&self) -> ValueRef<'_> {
+        match self {
+            Self::Nothing | Self::Large(_) => ValueRef::Null,
+            Self::Inline(value) => ValueRef::Blob(value),
+            Self::InRun(place) => ValueRef::Integer(place.0),
+        }
+    }
 }
 
 /// The columns of a state, in the order that [`StoredVersion::from_row`] expects.
 pub(crate) const COLUMNS: &str = "mod_revision, create_revision, version, lease, large, value";
 
-/// The same without the value.
-pub(crate) const COLUMNS_BARE: &str = "mod_revision, create_revision, version, lease, NULL, NULL";
-
 impl StoredVersion {
+    pub(crate) fn deletion(mod_revision: Revision) -> Self {
+        let (create_revision, content) = (Revision::ZERO, Content::Nothing);
+        Self { mod_revision, create_revision, version: 0, lease: None, content }
+    }
+
     /// The state from [`COLUMNS`] that begin at column `first`.
     pub(crate) fn from_row(row: &Row<'_>, first: usize) -> rusqlite::Result<Self> {
         let content = match (row.get::<_, Option<i64>>(first + 4)?, row.get_ref(first + 5)?) {
             (Some(large), _) => Content::Large(large),
             (None, ValueRef::Blob(value)) => Content::Inline(Bytes::copy_from_slice(value)),
+            (None, ValueRef::Integer(place)) => Content::InRun(ValuePlace(place)),
             (None, _) => Content::Nothing,
         };
         Ok(Self {
@@ -70,6 +87,11 @@ impl StoredVersion {
         self.version == 0
     }
 
+    pub(crate) fn summary(&self) -> Summary {
+        let live = (!self.is_deletion()).then_some((self.version, self.create_revision));
+        Summary { mod_revision: self.mod_revision, live, lease: self.lease }
+    }
+
     /// The id of a value that has a row of its own.
     pub(crate) fn large(&self) -> Option<i64> {
         match self.content {
@@ -94,11 +116,9 @@ impl StoredVersion {
     }
 }
 
-/// Writes versions into `current`, `undo` and `pinned`, and long values into `large_value`, with
-/// prepared statements.
+/// Writes versions into `undo` and `pinned`, and long values into `large_value`.
 pub(crate) struct RowWriter<'c> {
     connection: &'c Connection,
-    current: CachedStatement<'c>,
     undo: CachedStatement<'c>,
     pinned: CachedStatement<'c>,
     large: CachedStatement<'c>,
@@ -112,7 +132,6 @@ impl<'c> RowWriter<'c> {
         let prepare = |sql| connection.prepare_cached(sql).map_err(from_sql);
         Ok(Self {
             connection,
-            current: prepare("REPLACE INTO current VALUES (?, ?, ?, ?, ?, ?, ?)")?,
             undo: prepare("REPLACE INTO undo VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)")?,
             pinned: prepare("REPLACE INTO pinned VALUES (?, ?, ?, ?, ?, ?, ?, ?)")?,
             large: prepare("INSERT INTO large_value (value) VALUES (?)")?,
@@ -129,15 +148,7 @@ impl<'c> RowWriter<'c> {
         version: &Version,
     ) -> Result<StoredVersion, StateError> {
         let mod_revision = version.mod_revision;
-        let Some(live) = &version.live else {
-            return Ok(StoredVersion {
-                mod_revision,
-                create_revision: Revision::ZERO,
-                version: 0,
-                lease: None,
-                content: Content::Nothing,
-            });
-        };
+        let Some(live) = &version.live else { return Ok(StoredVersion::deletion(mod_revision)) };
         let content = match key.len() + live.value.len() <= INLINE_BYTES_MAX {
             true => Content::Inline(live.value.clone().into_bytes()),
             false => {
@@ -152,22 +163,6 @@ impl<'c> RowWriter<'c> {
             lease: live.lease,
             content,
         })
-    }
-
-    /// Makes a state the key's newest.
-    pub(crate) fn current(&mut self, key: &[u8], state: &StoredVersion) -> Result<(), StateError> {
-        self.current
-            .execute(params![
-                key,
-                revision_in(state.mod_revision),
-                revision_in(state.create_revision),
-                state.version.cast_signed(),
-                lease_in(state.lease),
-                state.large(),
-                inline(state),
-            ])
-            .map_err(from_sql)?;
-        Ok(())
     }
 
     /// Moves a key from the lease of its row to that of its new one.
@@ -207,7 +202,7 @@ impl<'c> RowWriter<'c> {
                 before.map_or(0, |state| state.version.cast_signed()),
                 before.and_then(|state| lease_in(state.lease)),
                 before.and_then(StoredVersion::large),
-                before.and_then(inline),
+                before.map_or(ValueRef::Null, |state| state.content.column()),
             ])
             .map_err(from_sql)?;
         Ok(())
@@ -229,7 +224,7 @@ impl<'c> RowWriter<'c> {
                 state.version.cast_signed(),
                 lease_in(state.lease),
                 state.large(),
-                inline(state),
+                state.content.column(),
             ])
             .map_err(from_sql)?;
         Ok(())
@@ -239,12 +234,5 @@ impl<'c> RowWriter<'c> {
     pub(crate) fn remove_large(&mut self, id: i64) -> Result<(), StateError> {
         self.large_delete.execute([id]).map_err(from_sql)?;
         Ok(())
-    }
-}
-
-fn inline(state: &StoredVersion) -> Option<&[u8]> {
-    match &state.content {
-        Content::Inline(value) => Some(value),
-        _ => None,
     }
 }

@@ -8,7 +8,7 @@
 //! | `lease` | id → which grant made it, and its TTL |
 //! | `leased` | (lease, key) of every key that is attached to a lease |
 //! | `ended_lease` | id → TTL of a lease that has ended, and a revision at which it had |
-//! | `current` | key → its newest version, a deletion (`version` 0) included |
+//! | `current` | key → its newest version, a deletion (`version` 0) included; see `keys` |
 //! | `undo` | (revision, key) → what the key was before that revision changed it |
 //! | `pin` | (revision, lease) of every pin |
 //! | `pinned` | (key, revision) → what the key was before that revision changed it, for pins |
@@ -16,12 +16,11 @@
 //! | `part` | (revision, id) → the part of such a transaction that was applied here, encoded |
 //! | `large_value` | id → a value too long to live in a row |
 //!
-//! `leased` stands beside `current` instead of being an index on it: SQLite overwrites a row of a
-//! table without indexes in one step, so that keys without leases cost nothing extra.
+//! In format 7, `current` is no table, but is made of the sorted runs in `block`. An undo row may
+//! then hold the place of its value in a run, as an integer, instead of the value.
 //!
-//! `current` is clustered by key, so that a range is neighbouring pages. Rows beyond a quarter page
-//! would spill in such a tree, so long values have a table of their own, and rows refer to them by
-//! id; the id moves to `undo` with the row when the key changes, so a long value is written once.
+//! Long values have a table of their own, and rows refer to them by id. The id moves to `undo` with
+//! the row when the key changes, so a long value is written once.
 //!
 //! A key at revision `r`: take its `current` row; while the row's `mod_revision` is above `r`,
 //! replace it by the `undo` row of (`mod_revision`, key). `mod_revision` 0 in `undo` means that
@@ -35,34 +34,14 @@ use aspen_core::GroupId;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ErrorCode, OpenFlags, OptionalExtension};
 
+use super::format::{Checksums, STATE_FORMAT, StateFormat};
+use super::keys::KeyLayout;
 use super::registers::{Registers, has_row};
 use super::sql::from_sql;
 use crate::error_text::with_advice;
 use crate::state::StateError;
 use crate::state::sqlite::checksums::{vfs, wal};
 use crate::state::sqlite::options::StateOptions;
-
-/// The newest format that this program reads and writes: that of a database with checksums.
-pub const STATE_FORMAT: u32 = 6;
-
-/// The format of a database without checksums, which has the same tables. Older formats are
-/// upgraded to it in place when they are opened.
-pub(crate) const FORMAT_WITHOUT_CHECKSUMS: u32 = 5;
-
-/// Whether a database has page checksums. Versions before 0.1.2 cannot open one that has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Checksums {
-    /// Format 5.
-    Off,
-    /// Format 6.
-    On,
-}
-
-impl Checksums {
-    pub(crate) fn of(connection: &Connection) -> Self {
-        if vfs::database_id(connection).is_some() { Self::On } else { Self::Off }
-    }
-}
 
 /// The program's version as stored beside the format, to name the program that wrote a newer one.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -71,7 +50,7 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 const APPLICATION_ID: i32 = 0x4153_504e;
 
 /// How many prepared statements a connection keeps: all that Aspen uses.
-const STATEMENTS_MAX: usize = 64;
+const STATEMENTS_MAX: usize = 80;
 
 /// A row with key and value up to this many bytes keeps its value inline. SQLite lets a clustered
 /// row of a 4 KiB page have 1,000 bytes before it spills; the counters take up to 60.
@@ -105,9 +84,6 @@ const SCHEMA: &str = "
         lease INTEGER PRIMARY KEY, grant_number INTEGER NOT NULL, ttl_ms INTEGER NOT NULL);
     CREATE TABLE leased (
         lease INTEGER NOT NULL, key BLOB NOT NULL, PRIMARY KEY (lease, key)) WITHOUT ROWID;
-    CREATE TABLE current (
-        key BLOB PRIMARY KEY, mod_revision INTEGER NOT NULL, create_revision INTEGER NOT NULL,
-        version INTEGER NOT NULL, lease INTEGER, large INTEGER, value BLOB) WITHOUT ROWID;
     CREATE TABLE undo (
         revision INTEGER NOT NULL, key BLOB NOT NULL, deletes INTEGER NOT NULL,
         mod_revision INTEGER NOT NULL, create_revision INTEGER NOT NULL, version INTEGER NOT NULL,
@@ -131,15 +107,14 @@ const SCHEMA: &str = "
 pub(crate) fn create(
     path: &Path,
     group: GroupId,
-    checksums: Checksums,
+    format: StateFormat,
 ) -> Result<Connection, StateError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
     let connection = vfs::connect(path, flags)?;
     connection.pragma_update(None, "page_size", 4096).map_err(from_sql)?;
-    let format = match checksums {
-        Checksums::On => vfs::enable_checksums(&connection).map(|()| STATE_FORMAT)?,
-        Checksums::Off => FORMAT_WITHOUT_CHECKSUMS,
-    };
+    if format.checksums() == Checksums::On {
+        vfs::enable_checksums(&connection)?;
+    }
     // Without `secure_delete`, a page that is freed is never written, and has no checksum.
     connection
         .execute_batch(
@@ -150,11 +125,12 @@ pub(crate) fn create(
         .map_err(from_sql)?;
     connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
     connection.execute_batch(&format!("BEGIN; {SCHEMA}")).map_err(from_sql)?;
+    KeyLayout::new(format).create_tables(&connection).map_err(from_sql)?;
     super::ended_leases::ensure_table(&connection)?;
     connection.pragma_update(None, "application_id", APPLICATION_ID).map_err(from_sql)?;
     let meta = "INSERT INTO meta VALUES (?, ?)";
     connection.execute(meta, ("aspen_version", VERSION)).map_err(from_sql)?;
-    connection.execute(meta, ("format", format)).map_err(from_sql)?;
+    connection.execute(meta, ("format", format.number())).map_err(from_sql)?;
     connection.execute(meta, ("group", group.get())).map_err(from_sql)?;
     Registers::default().store(&connection)?;
     Ok(connection)
@@ -234,7 +210,7 @@ pub(crate) fn check_identity(
             path.display()
         )));
     }
-    if (format == STATE_FORMAT) != (Checksums::of(connection) == Checksums::On) {
+    if StateFormat::of_number(format).checksums() != Checksums::of(connection) {
         return Err(foreign(path, "its format and its checksums contradict each other"));
     }
     let owner: u32 = meta(connection, path, "group")?;

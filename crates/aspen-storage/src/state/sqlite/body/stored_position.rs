@@ -6,9 +6,9 @@ use aspen_core::{GroupId, Revision};
 use rusqlite::OpenFlags;
 
 use super::registers::Registers;
-use super::schema::{FORMAT_WITHOUT_CHECKSUMS, check_identity, check_log, keep_log_on_close};
+use super::schema::{check_identity, check_log, keep_log_on_close};
 use super::sql::from_sql;
-use super::upgrade::upgrade_in_transaction;
+use super::upgrade::{FORMAT_WITHOUT_CHECKSUMS, upgrade_in_transaction};
 use crate::state::sqlite::checksums::vfs;
 use crate::state::sqlite::files::Files;
 use crate::state::{AppliedState, StateError};

@@ -2,10 +2,14 @@
 
 use rusqlite::Connection;
 
-use super::schema::{FORMAT_WITHOUT_CHECKSUMS, VERSION};
+use super::format::StateFormat;
+use super::schema::VERSION;
 use super::sql::from_sql;
 use crate::state::StateError;
 use crate::state::sqlite::flush::write::in_transaction;
+
+/// The oldest format that has all tables.
+pub(crate) const FORMAT_WITHOUT_CHECKSUMS: u32 = StateFormat::Plain.number();
 
 /// What format 2 adds to format 1: leases. In format 1 no lease could be granted, so a lease that a
 /// key names does not exist.

@@ -4,6 +4,7 @@ use aspen_core::Revision;
 use rusqlite::{Connection, params};
 
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::sql::{from_sql, revision_in, revision_out};
 use crate::state::sqlite::flush::write::{in_transaction, without_sync};
 use crate::state::{PinTable, StateError};
@@ -28,14 +29,27 @@ struct Expired {
 /// Removes the next chunk; returns whether there may be more.
 pub(crate) fn compact_chunk(
     connection: &Connection,
+    keys: &KeyLayout,
     horizon: Revision,
     pins: &PinTable,
 ) -> Result<bool, StateError> {
     let expired = expired(connection, horizon, pins)?;
     let Some(last) = expired.last() else { return Ok(false) };
-    unsynced(connection, || remove(connection, &expired, last))?;
+    unsynced(connection, || remove(connection, keys, &expired, last))?;
     let bytes: usize = expired.iter().map(|row| row.large_bytes).sum();
     Ok(expired.len() == CHUNK_ROWS as usize || bytes >= CHUNK_BYTES)
+}
+
+/// Returns the revision up to which history is removed. It lags behind the horizon, and until then
+/// pins read that history.
+pub(crate) fn compacted_through(
+    connection: &Connection,
+    horizon: Revision,
+) -> Result<Revision, StateError> {
+    let select = connection.prepare_cached("SELECT max(min(revision) - 1, 0) FROM undo");
+    let before_oldest =
+        select.and_then(|mut it| it.query_row([], |row| row.get::<_, Option<i64>>(0)));
+    Ok(before_oldest.map_err(from_sql)?.map_or(horizon, revision_out).min(horizon))
 }
 
 /// Runs work in a transaction that is not synced: losing it in a crash loses nothing.
@@ -85,20 +99,22 @@ fn expired(
     Ok(chunk)
 }
 
-fn remove(connection: &Connection, expired: &[Expired], last: &Expired) -> Result<(), StateError> {
+fn remove(
+    connection: &Connection,
+    keys: &KeyLayout,
+    expired: &[Expired],
+    last: &Expired,
+) -> Result<(), StateError> {
     let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
-    // The key may have been created again since; then its row is no deletion, or a later one, whose
-    // own undo row follows.
-    let mut tombstone =
-        prepare("DELETE FROM current WHERE key = ? AND version = 0 AND mod_revision = ?")?;
     let mut large = prepare("DELETE FROM large_value WHERE id = ?")?;
-    let mut keep = prepare(
+    let mut keep = prepare(&format!(
         "REPLACE INTO pinned SELECT key, revision, mod_revision, create_revision, version, lease, \
-         large, value FROM undo WHERE revision = ? AND key = ?",
-    )?;
+         large, {} FROM undo WHERE revision = ? AND key = ?",
+        keys.undo_value_sql()
+    ))?;
     for row in expired {
         if row.deletes {
-            tombstone.execute(params![row.key, row.revision]).map_err(from_sql)?;
+            keys.compact_deletion(connection, &row.key, revision_out(row.revision))?;
         }
         match row.large {
             _ if row.is_pinned => {

@@ -15,6 +15,7 @@ use super::throttle::Activity;
 use super::write::write_frozen;
 use super::writeback::Writeback;
 use crate::state::fault_point::FaultPoint;
+use crate::state::sqlite::body::format::StateFormat;
 use crate::state::sqlite::body::schema::keep_log_on_close;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
 use crate::state::sqlite::compaction::vacuum::size_of_body;
@@ -38,8 +39,8 @@ pub(crate) enum FlushJob {
     Install(PathBuf, oneshot::Sender<Result<AppliedState, StateError>>),
     /// Start the pending digest, unless a flush has already done so.
     Digest,
-    /// Rewrite the body with checksums.
-    AddChecksums(oneshot::Sender<Result<(), StateError>>),
+    /// Rewrite the body in a newer format.
+    Migrate(StateFormat, oneshot::Sender<Result<(), StateError>>),
     /// Flush and stop.
     Close(oneshot::Sender<Result<(), StateError>>),
 }
@@ -64,7 +65,7 @@ pub(crate) struct Flusher {
 
 impl Flusher {
     pub(crate) fn new(core: &Arc<StateCore>, writer: Connection) -> Self {
-        let (writer, writeback) = (Some(writer), Writeback::open(&core.body().1).ok());
+        let (writer, writeback) = (Some(writer), Writeback::open(&core.body().path).ok());
         Self {
             core: Arc::downgrade(core),
             writer,
@@ -106,6 +107,11 @@ impl Flusher {
         // The caller may have gone, so results of sending do not matter.
         match job {
             FlushJob::Frozen => self.report(core, |it| it.flush_frozen(core)),
+            FlushJob::Due if core.is_filling() => {
+                // The group is busy, although nothing was flushed.
+                self.recent_pages += QUIET_FLUSH_PAGES;
+                core.announce(false);
+            }
             FlushJob::Due => self.report(core, |it| it.flush_all(core)),
             FlushJob::Barrier(reply) => {
                 let mut result = Ok(AppliedState::default());
@@ -126,16 +132,16 @@ impl Flusher {
                 let result = install::install(core, &mut self.writer, &path);
                 self.pin_cleanup = PinCleanup::new();
                 if result.is_ok() {
-                    self.writeback = Writeback::open(&core.body().1).ok();
+                    self.writeback = Writeback::open(&core.body().path).ok();
                 }
                 self.report(core, |_| Ok(()));
                 let _ = reply.send(result);
             }
             FlushJob::Digest => self.start_digest(core),
-            FlushJob::AddChecksums(reply) => {
-                let result = rewrite::add_checksums(core, &mut self.writer);
+            FlushJob::Migrate(format, reply) => {
+                let result = rewrite::migrate(core, &mut self.writer, format);
                 if result.is_ok() {
-                    self.writeback = Writeback::open(&core.body().1).ok();
+                    self.writeback = Writeback::open(&core.body().path).ok();
                 }
                 let _ = reply.send(result.map_err(|error| core.note_error(error)));
             }
@@ -236,7 +242,7 @@ impl Flusher {
         let (writer, before) = (maintenance.writer, wal_pages(maintenance.writer)?);
         // Warm versions are those of the body until the layer has reached it.
         let known = |key: &Key| core.head.read().warm.get(key).cloned();
-        let write = || write_frozen(writer, frozen, &known);
+        let write = || write_frozen(writer, &maintenance.keys, frozen, &known);
         match &self.writeback {
             Some(writeback) => writeback.commit(writer, frozen.layer.bytes(), write)?,
             None => write()?,
@@ -252,13 +258,13 @@ impl Flusher {
     fn maintenance<'a>(&'a self, core: &'a StateCore) -> Result<Maintenance<'a>, StateError> {
         core.check_sound()?;
         let writer = self.writer.as_ref().ok_or_else(|| core.why_stopped())?;
-        Ok(Maintenance { core, writer, writeback: self.writeback.as_ref() })
+        Ok(Maintenance::new(core, writer, self.writeback.as_ref()))
     }
 
     /// Returns whether there may be more to do.
     fn maintain(&mut self, core: &StateCore, is_quiet: bool) -> Result<bool, StateError> {
         let (Some(writer), None) = (&self.writer, core.damage.get()) else { return Ok(false) };
-        let maintenance = Maintenance { core, writer, writeback: self.writeback.as_ref() };
+        let maintenance = Maintenance::new(core, writer, self.writeback.as_ref());
         maintenance.run(&mut self.pin_cleanup, std::mem::take(&mut self.chunks_owed), is_quiet)
     }
 

@@ -1,4 +1,4 @@
-//! The flush thread's work between flushes: compaction, the vacuum and checkpoints.
+//! The flush thread's work between flushes: compaction, merges, the vacuum and checkpoints.
 
 use rusqlite::Connection;
 
@@ -9,6 +9,7 @@ use super::throttle::Activity;
 use super::writeback::Writeback;
 use crate::state::StateError;
 use crate::state::sqlite::body::ended_leases;
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::checksums::wal::FRAME_BYTES;
 use crate::state::sqlite::compaction::ended_pins::PinCleanup;
@@ -30,9 +31,18 @@ pub(super) struct Maintenance<'a> {
     pub(super) core: &'a StateCore,
     pub(super) writer: &'a Connection,
     pub(super) writeback: Option<&'a Writeback>,
+    pub(super) keys: KeyLayout,
 }
 
-impl Maintenance<'_> {
+impl<'a> Maintenance<'a> {
+    pub(super) fn new(
+        core: &'a StateCore,
+        writer: &'a Connection,
+        writeback: Option<&'a Writeback>,
+    ) -> Self {
+        Self { core, writer, writeback, keys: core.head.read().keys.clone() }
+    }
+
     /// Removes what the horizon has passed and frees its space. Returns whether there may be more
     /// to do.
     pub(super) fn run(
@@ -46,13 +56,15 @@ impl Maintenance<'_> {
             return Ok(true);
         }
         let Registers { horizon, pins, .. } = Registers::load(writer)?;
-        let has_more = self.in_chunks(owed, || compact_chunk(writer, horizon, &pins))?
+        let has_more = self
+            .in_chunks(owed, || compact_chunk(writer, &self.keys, horizon, &pins))?
             | self.in_chunks(owed, || ended_leases::compact_chunk(writer, horizon, &pins))?
             | self.in_chunks(owed, || pin_cleanup.chunk(writer, &pins))?
+            | self.maintain_runs(horizon, owed, is_quiet)?
             | self.in_chunks(0, || Ok(vacuum_chunk(writer)? > 0))?;
         let size = size_of_body(writer)?;
         *core.size.lock() = size;
-        let database = core.body().1;
+        let database = core.body().path;
         // The file keeps its length until a checkpoint.
         let is_oversized = database.metadata().is_ok_and(|file| file.len() > size.total_bytes);
         let is_long = is_wal_long(&database);
@@ -64,7 +76,7 @@ impl Maintenance<'_> {
     }
 
     /// The second half of a log that a reader holds is left to writers.
-    fn has_room(&self) -> Result<bool, StateError> {
+    pub(super) fn has_room(&self) -> Result<bool, StateError> {
         self.keep_wal_short()?;
         Ok(self.core.throttle.lock().held_wal < 0.5)
     }
@@ -101,7 +113,7 @@ impl Maintenance<'_> {
     fn note_wal(&self, pages: usize, is_held: bool) {
         let bytes = pages as u64 * FRAME_BYTES as u64;
         // Unlike the state's size, the file does not grow while the log is held.
-        let file = is_held.then(|| self.core.body().1.metadata().map_or(0, |file| file.len()));
+        let file = is_held.then(|| self.core.body().path.metadata().map_or(0, |file| file.len()));
         let mut throttle = self.core.throttle.lock();
         throttle.delays.wal_bytes = bytes;
         throttle.held_wal =
@@ -109,7 +121,7 @@ impl Maintenance<'_> {
     }
 
     /// Does `owed` chunks of work, and more while no flush waits. Returns whether any may be left.
-    fn in_chunks(
+    pub(super) fn in_chunks(
         &self,
         owed: usize,
         mut chunk: impl FnMut() -> Result<bool, StateError>,

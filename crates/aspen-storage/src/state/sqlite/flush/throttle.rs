@@ -101,6 +101,10 @@ impl Throttle {
         fill >= 1.0 || (fill >= FILL_MIN && self.delayed_at > Some(self.frozen_at))
     }
 
+    pub(super) fn layer_age(&self) -> Duration {
+        runtime::now().duration_since(self.frozen_at)
+    }
+
     pub(super) fn is_urgent(&self) -> bool {
         self.delayed_at.is_some_and(|at| runtime::now().duration_since(at) < URGENT_FOR)
     }

@@ -5,11 +5,12 @@ use rusqlite::Connection;
 
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::ended_leases;
-use crate::state::sqlite::body::key_state::{COLUMNS, RowWriter, StoredVersion};
+use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::body::keys::{KeyLayout, KeyWriter};
 use crate::state::sqlite::body::lease_rows::store_leases;
 use crate::state::sqlite::body::part_rows::store_parts;
 use crate::state::sqlite::body::registers::{Registers, store_sessions};
-use crate::state::sqlite::body::sql::{blob_of, from_sql};
+use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::body::transaction_rows::store_transactions;
 use crate::state::sqlite::head::layers::{Chain, FrozenLayer};
 use crate::state::{StateError, Version};
@@ -26,6 +27,7 @@ pub(crate) type Known<'a> = dyn Fn(&Key) -> Option<Version> + 'a;
 /// to itself.
 pub(crate) fn write_frozen(
     connection: &Connection,
+    keys: &KeyLayout,
     frozen: &FrozenLayer,
     known: &Known<'_>,
 ) -> Result<(), StateError> {
@@ -33,7 +35,7 @@ pub(crate) fn write_frozen(
         if Registers::load(connection)?.applied == frozen.registers.applied {
             return Ok(());
         }
-        write_layer(connection, frozen, known)?;
+        write_layer(connection, keys, frozen, known)?;
         store_sessions(connection, &frozen.sessions)?;
         store_leases(connection, &frozen.leases)?;
         ended_leases::store(connection, &frozen.ended, frozen.registers.revision)?;
@@ -73,19 +75,24 @@ pub(crate) fn without_sync(
 
 fn write_layer(
     connection: &Connection,
+    keys: &KeyLayout,
     frozen: &FrozenLayer,
     known: &Known<'_>,
 ) -> Result<(), StateError> {
-    let Registers { horizon, pins, .. } = &frozen.registers;
-    let mut writer = LayerWriter::new(connection, pins.floor(*horizon), known)?;
+    let Registers { revision, horizon, pins, .. } = &frozen.registers;
+    let (rows, keys) =
+        (RowWriter::new(connection)?, keys.writer(connection, frozen.layer.keys.len())?);
+    let mut writer =
+        LayerWriter { rows, keys, known, floor: pins.floor(*horizon), undo: Vec::new() };
     for (key, chain) in &frozen.layer.keys {
-        debug_assert!(chain.newest.mod_revision <= frozen.registers.revision);
+        debug_assert!(chain.newest.mod_revision <= *revision);
         writer.key(key, chain)?;
         if writer.undo.len() >= UNDO_ROWS_MAX {
             writer.undo()?;
         }
     }
-    writer.undo()
+    writer.undo()?;
+    writer.keys.finish(*revision)
 }
 
 /// What a key was before a change, waiting to be written in the order of revisions.
@@ -98,59 +105,20 @@ struct Undo<'a> {
 
 struct LayerWriter<'a> {
     rows: RowWriter<'a>,
-    select: rusqlite::CachedStatement<'a>,
-    delete: rusqlite::CachedStatement<'a>,
+    keys: Box<dyn KeyWriter + 'a>,
     known: &'a Known<'a>,
     /// Every change above it gets an undo row: the horizon, or the lowest pin below it. Compaction
     /// sorts out what lies between the two.
     floor: Revision,
     undo: Vec<Undo<'a>>,
-    /// The body has no row between the last key looked up and this one; `None` for the end.
-    gap_end: Option<Vec<u8>>,
 }
 
 impl<'a> LayerWriter<'a> {
-    fn new(
-        connection: &'a Connection,
-        floor: Revision,
-        known: &'a Known<'a>,
-    ) -> Result<Self, StateError> {
-        let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
-        Ok(Self {
-            rows: RowWriter::new(connection)?,
-            select: prepare(&format!(
-                "SELECT key, {COLUMNS} FROM current WHERE key >= ? ORDER BY key"
-            ))?,
-            delete: prepare("DELETE FROM current WHERE key = ?")?,
-            known,
-            floor,
-            undo: Vec::new(),
-            gap_end: Some(Vec::new()),
-        })
-    }
-
-    /// A key's row in the body. Keys come in ascending order, so one lookup serves a run of new
-    /// ones.
     fn stored(&mut self, key: &Key) -> Result<Option<StoredVersion>, StateError> {
-        if self.gap_end.as_ref().is_none_or(|end| key.as_bytes() < &end[..]) {
-            return Ok(None);
-        }
         match (self.known)(key).and_then(|version| StoredVersion::inline(key, version)) {
             Some(stored) => Ok(Some(stored)),
-            None => self.look_up(key.as_bytes()),
+            None => self.keys.replaced(key.as_bytes()),
         }
-    }
-
-    fn look_up(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
-        let mut rows = self.select.query([key]).map_err(from_sql)?;
-        self.gap_end = match rows.next().map_err(from_sql)? {
-            Some(row) if blob_of(row, 0)? == key => {
-                return StoredVersion::from_row(row, 1).map(Some).map_err(from_sql);
-            }
-            Some(next) => Some(blob_of(next, 0)?.to_vec()),
-            None => None,
-        };
-        Ok(None)
     }
 
     /// Writes a key's newest version, and collects the undo rows of its changes above the floor.
@@ -179,11 +147,12 @@ impl<'a> LayerWriter<'a> {
         match before {
             Some(state) if state.is_deletion() && state.mod_revision <= self.floor => {
                 if existed {
-                    self.delete.execute([bytes]).map_err(from_sql)?;
+                    self.keys.remove(bytes, state.mod_revision)
+                } else {
+                    Ok(())
                 }
-                Ok(())
             }
-            Some(state) => self.rows.current(bytes, &state),
+            Some(state) => self.keys.put(bytes, &state),
             None => Ok(()),
         }
     }

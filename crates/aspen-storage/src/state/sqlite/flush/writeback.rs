@@ -19,7 +19,7 @@ use crate::state::sqlite::checksums::wal;
 const SYNC_EVERY: Duration = Duration::from_millis(5);
 
 /// Fewer changes fit into the writer's cache. Less in unit tests, which write little.
-const LARGE_TRANSACTION_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 512 * 1024 };
+pub(super) const LARGE_TRANSACTION_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 512 * 1024 };
 
 /// How much of the log is written back at a time.
 const STEP_BYTES: usize = 2 * 1024 * 1024;

@@ -16,6 +16,8 @@ use super::block_cache::BlockCache;
 use super::cache::VersionCache;
 use super::deleted_ranges::DeletedRanges;
 use super::limits::MemoryLimits;
+use crate::state::sqlite::body::format::StateFormat;
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::{
     AppliedState, LeaseTerms, Live, LockTable, Session, StateError, Summary, TransactionState,
@@ -234,7 +236,7 @@ pub(crate) struct Head {
     /// Ranges of the body that were read lately.
     pub(crate) blocks: BlockCache,
     pub(crate) deleted: DeletedRanges,
-    /// What the blocks and the layers may take together, in bytes.
+    /// What the blocks, the layers and the cache of the runs may take together, in bytes.
     pub(super) shared_bytes_max: usize,
     /// What readers may see: changes above its revision belong to an entry being applied.
     pub(crate) registers: Registers,
@@ -249,6 +251,7 @@ pub(crate) struct Head {
     loaded: Revision,
     /// The generation of the database file that is the body.
     pub(crate) generation: u64,
+    pub(crate) keys: KeyLayout,
 }
 
 impl Head {
@@ -257,6 +260,7 @@ impl Head {
         registers: Registers,
         locks: LockTable,
         generation: u64,
+        format: StateFormat,
         limits: MemoryLimits,
     ) -> Self {
         Self {
@@ -274,6 +278,7 @@ impl Head {
             registers,
             locks,
             generation,
+            keys: limits.key_layout(format),
         }
     }
 
@@ -360,12 +365,19 @@ impl Head {
 
     /// The bytes of blocks that fit without an eviction.
     pub(crate) fn block_room_bytes(&self) -> usize {
-        self.shared_bytes_max.saturating_sub(self.bytes() + self.blocks.bytes())
+        self.block_bytes_max().saturating_sub(self.blocks.bytes())
     }
 
-    /// Evicts the blocks whose memory the layers need.
+    fn block_bytes_max(&self) -> usize {
+        let runs = self.keys.runs().map_or(0, |runs| runs.cached_bytes());
+        self.shared_bytes_max.saturating_sub(self.bytes() + runs)
+    }
+
+    /// Evicts the blocks whose memory the layers and the runs need.
     pub(crate) fn trim_blocks(&mut self) {
-        self.blocks.shrink_to(self.shared_bytes_max.saturating_sub(self.bytes()));
+        if self.blocks.bytes() > 0 {
+            self.blocks.shrink_to(self.block_bytes_max());
+        }
     }
 
     /// The range around a key from which a block can be read; `None` when it has one, or while the

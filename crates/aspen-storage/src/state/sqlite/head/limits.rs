@@ -3,6 +3,8 @@
 use parking_lot::RwLockWriteGuard;
 
 use crate::state::sqlite::SqliteStateMachine;
+use crate::state::sqlite::body::format::StateFormat;
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::core::StateCore;
 use crate::state::{HEAD_BYTES_MIN, StateOptions};
 
@@ -18,7 +20,7 @@ const EVICTION_STEP_BYTES: usize = 4 * 1024 * 1024;
 #[doc(hidden)]
 pub struct MemoryLimits {
     head_bytes: usize,
-    /// Shared by the layers of the memtable and the block cache.
+    /// Shared by the layers of the memtable, the cache of the runs and the block cache.
     pub(super) shared_bytes: usize,
     pub(super) warm_bytes: usize,
     pub(super) summary_bytes: usize,
@@ -35,6 +37,21 @@ impl MemoryLimits {
             shared_bytes: bytes - warm_bytes - summary_bytes,
             warm_bytes,
             summary_bytes,
+        }
+    }
+
+    pub(crate) fn key_layout(self, format: StateFormat) -> KeyLayout {
+        let keys = KeyLayout::new(format);
+        self.limit_runs(&keys);
+        keys
+    }
+
+    /// The runs may cache what two full layers leave.
+    fn limit_runs(self, keys: &KeyLayout) {
+        if let Some(runs) = keys.runs() {
+            runs.set_cache_bytes(
+                self.shared_bytes.saturating_sub(self.head_bytes.saturating_mul(2)),
+            );
         }
     }
 }
@@ -62,6 +79,8 @@ impl SqliteStateMachine {
     /// that is now too large shrinks with its next flush.
     #[doc(hidden)]
     pub fn set_memory_limits(&self, limits: MemoryLimits) {
+        // Evictions take a while, so they come before the lock. A new generation may come between.
+        limits.limit_runs(&self.core.body().keys);
         let mut head = self.core.head.write();
         while head.blocks.bytes() > limits.shared_bytes.saturating_add(EVICTION_STEP_BYTES) {
             head.shared_bytes_max = head.blocks.bytes() - EVICTION_STEP_BYTES;
@@ -70,6 +89,7 @@ impl SqliteStateMachine {
         }
         *self.core.limits.lock() = limits;
         head.shared_bytes_max = limits.shared_bytes;
+        limits.limit_runs(&head.keys);
         head.trim_blocks();
         let evicted =
             (head.warm.resize(limits.warm_bytes), head.summaries.resize(limits.summary_bytes));

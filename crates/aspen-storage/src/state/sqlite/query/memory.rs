@@ -9,16 +9,17 @@ use aspen_core::{
     SqlReply, SqlRequest, WatchChange, WatchEvent,
 };
 use aspen_sql::ShardedSql;
-use aspen_sql::local::{QueryPermits, StopSignal, answer, store_error};
+use aspen_sql::local::{QueryPermits, StopSignal, answer, configure, store_error};
 use async_trait::async_trait;
 use rusqlite::Connection;
 
 use super::views;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema;
 use crate::state::sqlite::body::sql::from_sql;
-use crate::state::{StateError, Version};
+use crate::state::{StateError, StateFormat, Version};
 
 /// SQL for a [`MemoryStore`], with the tables, functions and limits of a cluster's shard.
 ///
@@ -69,7 +70,8 @@ impl MemorySql {
             let versions = copy()?;
             let revision = versions.revision;
             let connection = body_of(versions).map_err(ReadError::from)?;
-            let views = views::create(&connection).map_err(store_error)?;
+            configure(&connection).map_err(store_error)?;
+            let views = views::create(&connection, &KeyLayout::Table).map_err(store_error)?;
             answer(connection, views, &request, revision, stop)
         };
         self.permits.run_blocking(limit_ms, run).await
@@ -97,11 +99,8 @@ impl Versions {
 
 /// Writes the versions as the body of a state machine holds them.
 fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connection, StateError> {
-    let connection = schema::create(
-        Path::new(":memory:"),
-        GroupId::shard(ShardId::new(0)),
-        schema::Checksums::Off,
-    )?;
+    let connection =
+        schema::create(Path::new(":memory:"), GroupId::shard(ShardId::new(0)), StateFormat::Plain)?;
     Registers { revision, horizon, ..Registers::default() }.store(&connection)?;
     let mut rows = RowWriter::new(&connection)?;
     let mut newest = BTreeMap::<Key, StoredVersion>::new();
@@ -113,9 +112,9 @@ fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connect
             rows.undo(version.mod_revision, key.as_bytes(), is_delete, before.as_ref())?;
         }
     }
-    for (key, version) in &newest {
-        rows.current(key.as_bytes(), version)?;
-    }
+    let mut keys = KeyLayout::Table.writer(&connection, 0)?;
+    newest.iter().try_for_each(|(key, version)| keys.put(key.as_bytes(), version))?;
+    keys.finish(revision)?;
     drop(rows);
     connection.execute_batch("COMMIT").map_err(from_sql)?;
     Ok(connection)

@@ -1,16 +1,14 @@
 //! A query's connection to the body.
 
-use std::path::Path;
-
 use aspen_core::{ReadError, Revision, SqlError, SqlReply, SqlRequest};
-use aspen_sql::local::{StopSignal, Views, answer, store_error};
+use aspen_sql::local::{StopSignal, Views, answer, configure};
 use rusqlite::{Connection, OpenFlags};
 
 use super::views;
 use crate::state::StateError;
 use crate::state::sqlite::body::sql::{from_sql, revision_out};
 use crate::state::sqlite::checksums::vfs;
-use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::core::{BodyFile, StateCore};
 use crate::state::sqlite::read::scan::REPLACED;
 
 /// How many times a query starts again because a snapshot has replaced its file.
@@ -27,9 +25,9 @@ pub(super) fn run(
     let mut replaced = 0;
     loop {
         let _permit = core.connections.permit().map_err(|error| SqlError::Read(error.into()))?;
-        let (generation, path) = core.body();
-        let result = run_once(core, &path, request, wanted, stop);
-        let newer = || core.body().0 != generation;
+        let body = core.body();
+        let result = run_once(core, &body, request, wanted, stop);
+        let newer = || core.generation() != body.generation;
         if !matches!(result, Err(SqlError::Read(_))) || replaced == SQL_REPLACEMENTS_MAX || !newer()
         {
             return result;
@@ -40,7 +38,7 @@ pub(super) fn run(
 
 fn run_once(
     core: &StateCore,
-    path: &Path,
+    body: &BodyFile,
     request: &SqlRequest,
     wanted: Revision,
     stop: &StopSignal,
@@ -48,24 +46,22 @@ fn run_once(
     if stop.is_due() {
         return Err(stop.error());
     }
-    let (connection, views) = core.files.held.checked(|| open(path)).map_err(ReadError::from)?;
-    let revision = begin(&connection).map_err(store_error)?;
+    let open = || {
+        let connection = vfs::connect(&body.path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+        Ok((begin(&connection, body).map_err(from_sql)?, connection))
+    };
+    let ((views, revision), connection) = core.files.held.checked(open).map_err(ReadError::from)?;
     if revision < wanted {
         return Err(ReadError::from(StateError::Stopped(REPLACED.to_owned())).into());
     }
     answer(connection, views, request, revision, stop)
 }
 
-/// A connection that cannot write, with the views and nothing else of its own.
-fn open(path: &Path) -> Result<(Connection, Views), StateError> {
-    let connection = vfs::connect(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-    let views = views::create(&connection).map_err(from_sql)?;
-    Ok((connection, views))
-}
-
-/// Begins the transaction in which the query sees one state; returns its revision.
-fn begin(connection: &Connection) -> rusqlite::Result<Revision> {
+/// Sets a query's limits, begins the transaction in which it sees one state, and adds the views.
+fn begin(connection: &Connection, body: &BodyFile) -> rusqlite::Result<(Views, Revision)> {
+    configure(connection)?;
     connection.execute_batch("BEGIN")?;
     let select = "SELECT revision FROM main.register WHERE one = 1";
-    connection.query_row(select, [], |row| row.get(0)).map(revision_out)
+    let revision = connection.query_row(select, [], |row| row.get(0)).map(revision_out)?;
+    Ok((views::create(connection, &body.keys)?, revision))
 }

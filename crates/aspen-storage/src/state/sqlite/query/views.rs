@@ -1,12 +1,14 @@
 //! The SQL views of the body's tables.
 
-use aspen_sql::local::{Views, configure};
+use aspen_sql::local::Views;
 use rusqlite::Connection;
 
-/// Sets a query's limits, adds the views, and refuses writes.
-pub(super) fn create(connection: &Connection) -> rusqlite::Result<Views> {
-    configure(connection)?;
-    let views = Views::create(connection, DEFINITIONS)?;
+use crate::state::sqlite::body::keys::KeyLayout;
+
+/// Adds the views, and refuses writes.
+pub(super) fn create(connection: &Connection, keys: &KeyLayout) -> rusqlite::Result<Views> {
+    keys.expose(connection)?;
+    let views = Views::create(connection, &DEFINITIONS.replace("$value", &keys.undo_value_sql()))?;
     connection.pragma_update(None, "query_only", true)?;
     Ok(views)
 }
@@ -38,7 +40,7 @@ const DEFINITIONS: &str = "
         FROM (SELECT key, mod_revision, create_revision, version, lease, large, value,
                      CAST(NULL AS INTEGER) AS superseded_at FROM main.current
               UNION ALL
-              SELECT key, mod_revision, create_revision, version, lease, large, value,
+              SELECT key, mod_revision, create_revision, version, lease, large, $value,
                      revision FROM main.undo
               WHERE revision > (SELECT horizon FROM main.register) AND mod_revision > 0) h
         WHERE h.version > 0 OR h.mod_revision > (SELECT horizon FROM main.register);

@@ -147,7 +147,7 @@ fn next_change_of_key(rows: &[UndoRow]) -> Vec<Option<usize>> {
 }
 
 fn live_after(
-    view: &mut BodyView<'_>,
+    view: &BodyView<'_>,
     row: &UndoRow,
     before_next: Option<&StoredVersion>,
 ) -> Result<Option<Live>, StateError> {

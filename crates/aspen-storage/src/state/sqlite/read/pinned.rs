@@ -16,7 +16,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 use super::view::{BodyView, Visit};
 use crate::state::StateError;
 use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
-use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in};
+use crate::state::sqlite::body::sql::{from_sql, revision_in};
 
 /// Whether a revision is pinned in the state that the connection sees.
 pub(crate) fn is_pinned(connection: &Connection, at: Revision) -> Result<bool, StateError> {
@@ -46,36 +46,46 @@ impl BodyView<'_> {
     /// [`BodyView::range`] at a pinned revision: keys that were deleted since are found in
     /// `pinned`.
     pub(crate) fn pinned_range(
-        &mut self,
+        &self,
         range: &KeyRange,
         order: ScanOrder,
         at: Revision,
         with_values: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), StateError> {
-        let connection = self.connection();
-        let sql = keys_sql(range, order);
-        let mut select = connection.prepare_cached(&sql).map_err(from_sql)?;
-        let at_in = revision_in(at);
+        let mut select =
+            self.connection().prepare_cached(&keys_sql(range, order)).map_err(from_sql)?;
         let rows = match &range.end {
-            Some(end) => select.query(params![&range.start[..], at_in, &end[..]]),
-            None => select.query(params![&range.start[..], at_in]),
+            Some(end) => select.query(params![&range.start[..], revision_in(at), &end[..]]),
+            None => select.query(params![&range.start[..], revision_in(at)]),
         };
-        let mut rows = rows.map_err(from_sql)?;
-        while let Some(row) = rows.next().map_err(from_sql)? {
-            let key = blob_of(row, 0)?;
-            let Some(state) = self.state_at(key, at)? else { continue };
-            let version = self.version_of(state, with_values)?;
-            if !visit(key, version)? {
-                break;
+        let mut kept = rows.map_err(from_sql)?.mapped(|row| row.get::<_, Vec<u8>>(0)).peekable();
+        let mut emit = |key: &[u8], newest| match self.state_at(key, newest, at)? {
+            Some(state) => visit(key, self.version_of(state, with_values)?),
+            None => Ok(true),
+        };
+        let mut goes_on = true;
+        self.keys.scan(range, order, with_values, &mut |key, newest| {
+            let comes_first = |kept: &rusqlite::Result<Vec<u8>>| match (kept, order) {
+                (Ok(kept), ScanOrder::Forward) => &kept[..] <= key,
+                (Ok(kept), ScanOrder::Reverse) => &kept[..] >= key,
+                (Err(_), _) => true,
+            };
+            while goes_on && let Some(kept) = kept.next_if(comes_first) {
+                let kept = kept.map_err(from_sql)?;
+                goes_on = kept == key || emit(&kept, None)?;
             }
+            goes_on = goes_on && emit(key, Some(newest))?;
+            Ok(goes_on)
+        })?;
+        while goes_on && let Some(kept) = kept.next() {
+            goes_on = emit(&kept.map_err(from_sql)?, None)?;
         }
         Ok(())
     }
 }
 
-/// The keys that may have existed at revision `?2`. Both tables give them in order, so that they
-/// are merged as they come.
+/// The keys in `pinned` that existed at revision `?2`.
 fn keys_sql(range: &KeyRange, order: ScanOrder) -> String {
     let end = if range.end.is_some() { " AND key < ?3" } else { "" };
     let order = match order {
@@ -83,8 +93,7 @@ fn keys_sql(range: &KeyRange, order: ScanOrder) -> String {
         ScanOrder::Reverse => " DESC",
     };
     format!(
-        "SELECT key FROM current WHERE key >= ?1{end} \
-         UNION SELECT key FROM pinned WHERE key >= ?1{end} AND revision > ?2 \
+        "SELECT DISTINCT key FROM pinned WHERE key >= ?1{end} AND revision > ?2 \
          AND mod_revision <= ?2 ORDER BY key{order}"
     )
 }
@@ -97,13 +106,12 @@ mod tests {
 
     /// With a sort every page would cost as much as the whole range.
     #[test]
-    fn keys_are_merged_and_not_sorted() {
+    fn keys_are_not_sorted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state.db");
         let group = aspen_core::GroupId::META;
         let connection =
-            crate::state::sqlite::body::schema::create(&path, group, crate::state::Checksums::On)
-                .unwrap();
+            crate::state::sqlite::body::schema::create(&path, group, Default::default()).unwrap();
         for order in [ScanOrder::Forward, ScanOrder::Reverse] {
             let sql = keys_sql(&KeyRange::half_open("a", "b"), order);
             let mut explain = connection.prepare(&format!("EXPLAIN QUERY PLAN {sql}")).unwrap();

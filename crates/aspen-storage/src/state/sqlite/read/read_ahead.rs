@@ -5,13 +5,11 @@ use std::num::NonZeroU64;
 use aspen_core::{KeyRange, Projection, Revision, ScanOrder, ScanPage, ScanRequest, runtime};
 use bytes::Bytes;
 use parking_lot::RwLock;
-use rusqlite::types::ValueRef;
-use rusqlite::{OptionalExtension, Row, params_from_iter};
 
 use super::scan::LazyView;
-use super::view::{BodyView, range_sql};
+use super::view::BodyView;
 use crate::state::StateError;
-use crate::state::sqlite::body::sql::{blob_of, from_sql, lease_out, revision_out};
+use crate::state::sqlite::body::key_state::{Content, StoredVersion};
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::block::{Block, BlockBuilder, RowCounters};
 use crate::state::sqlite::head::layers::Head;
@@ -77,8 +75,10 @@ pub(super) fn page(
 /// Caches a block around a key, unless there is one.
 fn cache_block(head: &RwLock<Head>, view: &BodyView<'_>, key: &[u8]) -> Result<(), StateError> {
     let Some(mut range) = head.read().block_gap(key) else { return Ok(()) };
-    if range.start != key
-        && let Some(start) = half_a_block_before(view, &range.start, key)?
+    // Blocks that began at the keys which were missed would leave ever smaller gaps before them.
+    let before = KeyRange::half_open(range.start.clone(), Bytes::copy_from_slice(key));
+    if !before.is_empty()
+        && let Some(start) = view.nth_key(&before, ScanOrder::Reverse, BLOCK_ROWS_MAX / 2)?
     {
         range.start = start;
     }
@@ -89,45 +89,26 @@ fn cache_block(head: &RwLock<Head>, view: &BodyView<'_>, key: &[u8]) -> Result<(
     Ok(())
 }
 
-/// Blocks that began at the keys which were missed would leave ever smaller gaps before them.
-fn half_a_block_before(
-    view: &BodyView<'_>,
-    from: &[u8],
-    key: &[u8],
-) -> Result<Option<Bytes>, StateError> {
-    let sql = format!(
-        "SELECT key FROM current WHERE key >= ? AND key < ? ORDER BY key DESC LIMIT 1 OFFSET {}",
-        BLOCK_ROWS_MAX / 2
-    );
-    let mut select = view.connection().prepare_cached(&sql).map_err(from_sql)?;
-    let found = select.query_row([from, key], |row| row.get::<_, Vec<u8>>(0)).optional();
-    Ok(found.map_err(from_sql)?.map(Bytes::from))
-}
-
 /// The first rows of a range. The block ends before a value that has a row of its own.
 fn read_block(view: &BodyView<'_>, range: &KeyRange) -> Result<Block, StateError> {
-    let sql = range_sql(range, ScanOrder::Forward, true);
-    let mut select = view.connection().prepare_cached(&sql).map_err(from_sql)?;
-    let bounds = [&range.start].into_iter().chain(&range.end).map(|bound| &bound[..]);
-    let mut rows = select.query(params_from_iter(bounds)).map_err(from_sql)?;
-    let (mut block, mut seen) = (BlockBuilder::default(), 0);
-    while let Some(row) = rows.next().map_err(from_sql)? {
-        let (key, counters) = (blob_of(row, 0)?, counters(row).map_err(from_sql)?);
+    let (mut block, mut seen, mut end) = (BlockBuilder::default(), 0, range.end.clone());
+    view.keys.scan(range, ScanOrder::Forward, true, &mut |key, state| {
         seen += 1;
-        match (seen <= BLOCK_ROWS_MAX, counters.version, row.get_ref(6).map_err(from_sql)?) {
-            (true, 0, _) => {}
-            (true, _, ValueRef::Blob(value)) => block.push(key, value, counters),
-            _ => return Ok(block.finish(Some(Bytes::copy_from_slice(key)), view.revision)),
+        match (seen <= BLOCK_ROWS_MAX, &state.content) {
+            (true, _) if state.is_deletion() => {}
+            (true, Content::Inline(value)) => block.push(key, value, counters(&state)),
+            _ => {
+                end = Some(Bytes::copy_from_slice(key));
+                return Ok(false);
+            }
         }
-    }
-    Ok(block.finish(range.end.clone(), view.revision))
+        Ok(true)
+    })?;
+    Ok(block.finish(end, view.revision))
 }
 
-fn counters(row: &Row<'_>) -> rusqlite::Result<RowCounters> {
-    Ok(RowCounters {
-        mod_revision: revision_out(row.get(1)?),
-        create_revision: revision_out(row.get(2)?),
-        version: row.get::<_, i64>(3)?.cast_unsigned(),
-        lease: lease_out(row.get(4)?).and_then(|lease| NonZeroU64::new(lease.get())),
-    })
+fn counters(state: &StoredVersion) -> RowCounters {
+    let StoredVersion { mod_revision, create_revision, version, lease, .. } = *state;
+    let lease = lease.and_then(|lease| NonZeroU64::new(lease.get()));
+    RowCounters { mod_revision, create_revision, version, lease }
 }

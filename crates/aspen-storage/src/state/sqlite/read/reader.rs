@@ -15,7 +15,7 @@ use super::view::BodyView;
 use crate::state::sqlite::body::schema;
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::close::ConnectionPermit;
-use crate::state::sqlite::core::StateCore;
+use crate::state::sqlite::core::{BodyFile, StateCore};
 use crate::state::sqlite::stopped;
 use crate::state::{PageBuilder, StateError, Summary};
 
@@ -47,7 +47,7 @@ pub(super) fn start(
 struct Reader {
     /// Closed before the core is let go, whose own connection decides what becomes of the
     /// write-ahead log.
-    open: Option<(u64, Connection)>,
+    open: Option<(BodyFile, Connection)>,
     permit: Option<ConnectionPermit>,
     core: Arc<StateCore>,
     cache_bytes: usize,
@@ -123,26 +123,31 @@ impl Reader {
         let mut replaced = 0;
         loop {
             let result = self.connect().and_then(|()| match &self.open {
-                Some((_, connection)) => read(&self.core, &mut LazyView::new(connection)),
+                Some((body, connection)) => {
+                    read(&self.core, &mut LazyView::new(connection, body.keys.clone()))
+                }
                 None => Err(StateError::Stopped("no connection".to_owned())),
             });
-            let newer = |it: &Self| it.open.as_ref().map(|open| open.0) != Some(it.core.body().0);
-            if result.is_ok() || replaced == REPLACEMENTS_MAX || !newer(self) {
+            if result.is_ok() || replaced == REPLACEMENTS_MAX || !self.is_outdated() {
                 return result;
             }
             replaced += 1;
         }
     }
 
+    fn is_outdated(&self) -> bool {
+        self.open.as_ref().is_none_or(|(body, _)| body.generation != self.core.generation())
+    }
+
     fn connect(&mut self) -> Result<(), StateError> {
         self.permit.as_ref().ok_or_else(stopped)?;
-        let (generation, path) = self.core.body();
-        if self.open.as_ref().is_none_or(|(open, _)| *open != generation) {
+        if self.is_outdated() {
             self.open = None;
-            let connection = self.core.open_reader(&path)?;
+            let body = self.core.body();
+            let connection = self.core.open_reader(&body.path)?;
             let cache_size = format!("PRAGMA cache_size = -{}", self.cache_bytes / 1024);
             connection.execute_batch(&cache_size).map_err(from_sql)?;
-            self.open = Some((generation, connection));
+            self.open = Some((body, connection));
         }
         Ok(())
     }
@@ -169,7 +174,7 @@ fn fits_a_block(found: &KeyResult) -> bool {
 
 /// Looks up the keys of a job. Once a request has failed, usually at its byte limit, its remaining
 /// keys fail without a lookup.
-fn read_keys(core: &StateCore, view: &mut BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
+fn read_keys(core: &StateCore, view: &BodyView<'_>, job: &KeysJob) -> Vec<KeyResult> {
     let mut requests: Vec<Result<ReadBytes, StateError>> =
         job.found.iter().cloned().map(Ok).collect();
     let read = |it: &KeyLookup| {
@@ -184,7 +189,7 @@ fn read_keys(core: &StateCore, view: &mut BodyView<'_>, job: &KeysJob) -> Vec<Ke
     job.wanted.iter().map(read).collect()
 }
 
-fn read_key(view: &mut BodyView<'_>, wanted: &KeyLookup, bytes: &mut ReadBytes) -> KeyResult {
+fn read_key(view: &BodyView<'_>, wanted: &KeyLookup, bytes: &mut ReadBytes) -> KeyResult {
     let version = view.at(wanted.key.as_bytes(), wanted.at)?;
     let found = version.and_then(|version| version.to_key_value(&wanted.key));
     found.as_ref().map_or(Ok(()), |entry| bytes.charge(entry))?;

@@ -6,6 +6,7 @@ use rusqlite::Connection;
 
 use super::deleted_run::DeletedRun;
 use super::view::{BodyView, stored_key};
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::head::chunk::Chunk;
 use crate::state::sqlite::head::layers::Head;
 use crate::state::{StateError, Version};
@@ -14,25 +15,26 @@ use crate::state::{StateError, Version};
 /// head to the body.
 pub(crate) struct LazyView<'c> {
     connection: &'c Connection,
+    keys: KeyLayout,
     view: Option<BodyView<'c>>,
 }
 
 impl<'c> LazyView<'c> {
-    pub(crate) fn new(connection: &'c Connection) -> Self {
-        Self { connection, view: None }
+    pub(crate) fn new(connection: &'c Connection, keys: KeyLayout) -> Self {
+        Self { connection, keys, view: None }
     }
 
     /// A view that sees at least everything up to `revision`.
     ///
     /// # Errors
     /// `Stopped` when the file never will, because a snapshot replaced it.
-    pub(crate) fn covering(&mut self, revision: Revision) -> Result<&mut BodyView<'c>, StateError> {
+    pub(crate) fn covering(&mut self, revision: Revision) -> Result<&BodyView<'c>, StateError> {
         let stale = self.view.take_if(|view| view.revision < revision);
         drop(stale);
         if self.view.is_none() {
-            self.view = Some(BodyView::begin(self.connection)?);
+            self.view = Some(BodyView::begin(self.connection, &self.keys)?);
         }
-        match &mut self.view {
+        match &self.view {
             Some(view) if view.revision >= revision => Ok(view),
             _ => Err(StateError::Stopped(REPLACED.to_owned())),
         }
@@ -90,7 +92,7 @@ pub(crate) fn scan(
 }
 
 /// The rows of the body that one step of a count passes. They should fit into a reader's cache.
-const COUNT_STEP_ROWS: u32 = if cfg!(any(test, madsim)) { 64 } else { 4_096 };
+const COUNT_STEP_ROWS: usize = if cfg!(any(test, madsim)) { 64 } else { 4_096 };
 
 pub(crate) struct CountStep {
     pub(crate) keys: u64,
@@ -111,7 +113,8 @@ pub(crate) fn count_step(
     let order = ScanOrder::Forward;
     let parts = head.read().deleted.remainder(range, order, at);
     let body = view.covering(Revision::ZERO)?;
-    let split = parts.iter().find_map(|part| body.nth_key(part, COUNT_STEP_ROWS).transpose());
+    let split =
+        parts.iter().find_map(|part| body.nth_key(part, order, COUNT_STEP_ROWS).transpose());
     let (split, mut range) = (split.transpose()?, range.clone());
     let rest = split.map(|start| KeyRange { end: range.end.replace(start.clone()), start });
     let spec = ScanSpec { range, order, at, with_values: false, keys: usize::MAX };
@@ -119,7 +122,7 @@ pub(crate) fn count_step(
 }
 
 /// Counts the existing keys of a scan. Where the head has no keys and nothing in the body is newer
-/// than the scan's revision, SQLite counts them.
+/// than the scan's revision, no merge is needed.
 fn count(head: &RwLock<Head>, view: &mut LazyView<'_>, spec: ScanSpec) -> Result<u64, StateError> {
     let (chunk, parts) = spec.chunk(&head.read(), &spec.range)?;
     let body = view.covering(chunk.body_revision)?;
@@ -138,7 +141,7 @@ fn count(head: &RwLock<Head>, view: &mut LazyView<'_>, spec: ScanSpec) -> Result
 fn merge(
     entries: Vec<(Key, Version)>,
     parts: &[KeyRange],
-    view: &mut BodyView<'_>,
+    view: &BodyView<'_>,
     spec: &ScanSpec,
     run: &mut DeletedRun<'_>,
     visit: &mut dyn FnMut(KeyValue) -> bool,

@@ -2,19 +2,21 @@
 
 use aspen_core::{Key, KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
-use rusqlite::{CachedStatement, Connection, OptionalExtension, params, params_from_iter};
+use rusqlite::{Connection, OptionalExtension, params};
 
 use super::pinned::is_pinned;
-use crate::state::sqlite::body::key_state::{COLUMNS, COLUMNS_BARE, Content, StoredVersion};
-use crate::state::sqlite::body::sql::{
-    blob_of, from_sql, lease_in, lease_out, revision_in, revision_out,
-};
+use crate::state::sqlite::body::key_state::{Content, StoredVersion};
+use crate::state::sqlite::body::keys::{KeyLayout, KeyReader};
+use crate::state::sqlite::body::sql::{blob_of, from_sql, lease_in, revision_in, revision_out};
 use crate::state::{StateError, Summary, Version};
 
 /// A read of an old version alternates between this many steps back and a search forward over this
 /// many rows, which take about as long. Tests have short histories, and must search too.
 const STEPS_PER_SEARCH: u64 = if cfg!(any(test, madsim)) { 2 } else { 32 };
 const ROWS_PER_SEARCH: i64 = if cfg!(any(test, madsim)) { 3 } else { 512 };
+
+const UNDO_ROW: &str = "SELECT mod_revision, create_revision, version, lease, large, value \
+                        FROM undo WHERE revision = ? AND key = ?";
 
 /// The callback of [`BodyView::range`], called with every key and its version; it returns whether
 /// to continue.
@@ -23,68 +25,52 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], Version) -> Result<bool, StateError
 /// One read transaction on the body. It sees one state of it, at `revision`, and can answer for
 /// every revision from the body's horizon on, and for those that are pinned.
 pub(crate) struct BodyView<'c> {
-    connection: &'c Connection,
-    current: CachedStatement<'c>,
-    summary: CachedStatement<'c>,
-    undo: CachedStatement<'c>,
-    large: CachedStatement<'c>,
-    /// A range without rows, so that one lookup serves a run of new keys.
-    gap: Option<KeyRange>,
+    /// The newest versions. It is dropped before the transaction.
+    pub(crate) keys: Box<dyn KeyReader + 'c>,
+    transaction: ReadTransaction<'c>,
     /// The last revision in the body.
     pub(crate) revision: Revision,
     /// The oldest revision from which on the body can answer for all.
     pub(crate) horizon: Revision,
 }
 
-impl Drop for BodyView<'_> {
+struct ReadTransaction<'c>(&'c Connection);
+
+impl Drop for ReadTransaction<'_> {
     fn drop(&mut self) {
         // A failure to end a read transaction loses nothing, and shows at the next begin.
-        let _ = self.connection.prepare_cached("COMMIT").and_then(|mut end| end.execute([]));
+        let _ = self.0.prepare_cached("COMMIT").and_then(|mut end| end.execute([]));
     }
 }
 
 impl<'c> BodyView<'c> {
     /// Begins the transaction.
-    pub(crate) fn begin(connection: &'c Connection) -> Result<Self, StateError> {
+    pub(crate) fn begin(connection: &'c Connection, keys: &KeyLayout) -> Result<Self, StateError> {
         let prepare = |sql: &str| connection.prepare_cached(sql).map_err(from_sql);
         prepare("BEGIN")?.execute([]).map_err(from_sql)?;
-        let mut view = Self {
-            connection,
-            current: prepare(&format!("SELECT {COLUMNS} FROM current WHERE key = ?"))?,
-            summary: prepare(
-                "SELECT mod_revision, create_revision, version, lease, key FROM current \
-                 WHERE key >= ? ORDER BY key",
-            )?,
-            undo: prepare(&format!("SELECT {COLUMNS} FROM undo WHERE revision = ? AND key = ?"))?,
-            large: prepare("SELECT value FROM large_value WHERE id = ?")?,
-            gap: None,
-            revision: Revision::ZERO,
-            horizon: Revision::ZERO,
-        };
-        (view.revision, view.horizon) =
-            prepare("SELECT revision, horizon FROM register WHERE one = 1")?
-                .query_row([], |row| Ok((revision_out(row.get(0)?), revision_out(row.get(1)?))))
-                .map_err(from_sql)?;
-        Ok(view)
+        let transaction = ReadTransaction(connection);
+        let (revision, horizon) = prepare("SELECT revision, horizon FROM register WHERE one = 1")?
+            .query_row([], |row| Ok((revision_out(row.get(0)?), revision_out(row.get(1)?))))
+            .map_err(from_sql)?;
+        Ok(Self { keys: keys.reader(connection)?, transaction, revision, horizon })
     }
 
     pub(crate) fn connection(&self) -> &'c Connection {
-        self.connection
+        self.transaction.0
     }
 
     /// A key's version at a revision.
-    pub(crate) fn at(&mut self, key: &[u8], at: Revision) -> Result<Option<Version>, StateError> {
+    pub(crate) fn at(&self, key: &[u8], at: Revision) -> Result<Option<Version>, StateError> {
         self.check_readable(at)?;
-        match self.state_at(key, at)? {
-            None => Ok(None),
-            Some(state) => self.version(state).map(Some),
-        }
+        let state = self.state_at(key, self.newest(key)?, at)?;
+        state.map(|state| self.version(state)).transpose()
     }
 
-    /// A key's row at a revision that can be read.
+    /// A key's row at a revision that can be read, given its newest one.
     pub(crate) fn state_at(
-        &mut self,
+        &self,
         key: &[u8],
+        newest: Option<StoredVersion>,
         at: Revision,
     ) -> Result<Option<StoredVersion>, StateError> {
         if at < self.horizon
@@ -92,37 +78,21 @@ impl<'c> BodyView<'c> {
         {
             return Ok(Some(kept));
         }
-        let newest = self.newest(key)?;
         self.walk_back(key, newest, at)
     }
 
-    /// A key's row in `current`.
-    pub(crate) fn newest(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
-        let row = self.current.query_row([key], |row| StoredVersion::from_row(row, 0));
-        row.optional().map_err(from_sql)
+    pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
+        self.keys.get(key, true)
     }
 
-    /// A key's row in `current` without its value.
-    pub(crate) fn newest_summary(&mut self, key: &[u8]) -> Result<Option<Summary>, StateError> {
-        if self.gap.as_ref().is_some_and(|gap| gap.contains(key)) {
-            return Ok(None);
-        }
-        let mut rows = self.summary.query([key]).map_err(from_sql)?;
-        let end = match rows.next().map_err(from_sql)? {
-            Some(row) if blob_of(row, 4)? == key => {
-                return summary_of(row).map(Some).map_err(from_sql);
-            }
-            Some(next) => Some(Bytes::copy_from_slice(blob_of(next, 4)?)),
-            None => None,
-        };
-        self.gap = Some(KeyRange { start: Bytes::copy_from_slice(key), end });
-        Ok(None)
+    pub(crate) fn newest_summary(&self, key: &[u8]) -> Result<Option<Summary>, StateError> {
+        Ok(self.keys.get(key, false)?.map(|state| state.summary()))
     }
 
     /// The keys that are attached to a lease in the body's newest state, in order.
-    pub(crate) fn leased(&mut self, lease: LeaseId) -> Result<Vec<Key>, StateError> {
+    pub(crate) fn leased(&self, lease: LeaseId) -> Result<Vec<Key>, StateError> {
         let mut select = self
-            .connection
+            .connection()
             .prepare_cached("SELECT key FROM leased WHERE lease = ? ORDER BY key")
             .map_err(from_sql)?;
         let mut rows = select.query([lease_in(Some(lease))]).map_err(from_sql)?;
@@ -136,7 +106,7 @@ impl<'c> BodyView<'c> {
 
     /// Whether the body can answer for a revision.
     pub(crate) fn check_readable(&self, at: Revision) -> Result<(), StateError> {
-        match at < self.horizon && is_pinned(self.connection, at)? {
+        match at < self.horizon && is_pinned(self.connection(), at)? {
             true => Ok(()),
             false => self.check_history(at),
         }
@@ -152,7 +122,7 @@ impl<'c> BodyView<'c> {
 
     /// What a state was at a revision, by undoing the changes after it.
     fn walk_back(
-        &mut self,
+        &self,
         key: &[u8],
         mut state: Option<StoredVersion>,
         at: Revision,
@@ -165,7 +135,9 @@ impl<'c> BodyView<'c> {
                 changed = self.next_change(key, &mut searched)?.unwrap_or(changed);
             }
             let before = self
-                .undo
+                .connection()
+                .prepare_cached(UNDO_ROW)
+                .map_err(from_sql)?
                 .query_row(params![revision_in(changed), key], |row| {
                     StoredVersion::from_row(row, 0)
                 })
@@ -196,7 +168,7 @@ impl<'c> BodyView<'c> {
         searched: &mut Revision,
     ) -> Result<Option<Revision>, StateError> {
         let first = |sql, params: &[&dyn rusqlite::ToSql]| {
-            let mut select = self.connection.prepare_cached(sql).map_err(from_sql)?;
+            let mut select = self.connection().prepare_cached(sql).map_err(from_sql)?;
             select.query_row(params, |row| row.get::<_, i64>(0)).optional().map_err(from_sql)
         };
         let after = revision_in(*searched);
@@ -211,18 +183,23 @@ impl<'c> BodyView<'c> {
     }
 
     /// A state with its value.
-    pub(crate) fn version(&mut self, state: StoredVersion) -> Result<Version, StateError> {
-        let value = match &state.content {
-            Content::Inline(value) => value.clone(),
-            Content::Nothing => Bytes::new(),
-            Content::Large(id) => self.large_value(*id)?,
-        };
+    pub(crate) fn version(&self, mut state: StoredVersion) -> Result<Version, StateError> {
+        let value = self.value(std::mem::replace(&mut state.content, Content::Nothing))?;
         state.into_version(value)
+    }
+
+    pub(crate) fn value(&self, content: Content) -> Result<Bytes, StateError> {
+        match content {
+            Content::Nothing => Ok(Bytes::new()),
+            Content::Inline(value) => Ok(value),
+            Content::Large(id) => self.large_value(id),
+            Content::InRun(place) => self.keys.value(place),
+        }
     }
 
     /// A state as a version, whose value is left empty unless it is wanted.
     pub(crate) fn version_of(
-        &mut self,
+        &self,
         state: StoredVersion,
         with_value: bool,
     ) -> Result<Version, StateError> {
@@ -233,9 +210,11 @@ impl<'c> BodyView<'c> {
     }
 
     /// A value that has a row of its own.
-    pub(crate) fn large_value(&mut self, id: i64) -> Result<Bytes, StateError> {
+    fn large_value(&self, id: i64) -> Result<Bytes, StateError> {
         let value: Vec<u8> = self
-            .large
+            .connection()
+            .prepare_cached("SELECT value FROM large_value WHERE id = ?")
+            .map_err(from_sql)?
             .query_row([id], |row| row.get(0))
             .optional()
             .map_err(from_sql)?
@@ -246,7 +225,7 @@ impl<'c> BodyView<'c> {
     /// Visits the versions of a range at a revision in order, deletions included, until `visit`
     /// returns `false`. Values are left empty unless asked for.
     pub(crate) fn range(
-        &mut self,
+        &self,
         range: &KeyRange,
         order: ScanOrder,
         at: Revision,
@@ -257,63 +236,37 @@ impl<'c> BodyView<'c> {
         if at < self.horizon {
             return self.pinned_range(range, order, at, with_values, visit);
         }
-        let connection = self.connection;
-        let sql = range_sql(range, order, with_values);
-        let mut select = connection.prepare_cached(&sql).map_err(from_sql)?;
-        let rows = match &range.end {
-            Some(end) => select.query([&range.start[..], &end[..]]),
-            None => select.query([&range.start[..]]),
-        };
-        let mut rows = rows.map_err(from_sql)?;
-        while let Some(row) = rows.next().map_err(from_sql)? {
-            let key = blob_of(row, 0)?;
-            let state = StoredVersion::from_row(row, 1).map_err(from_sql)?;
-            let Some(state) = self.walk_back(key, Some(state), at)? else { continue };
-            let version = self.version_of(state, with_values)?;
-            if !visit(key, version)? {
-                break;
-            }
-        }
-        Ok(())
+        self.keys.scan(range, order, with_values, &mut |key, newest| {
+            let Some(state) = self.walk_back(key, Some(newest), at)? else { return Ok(true) };
+            visit(key, self.version_of(state, with_values)?)
+        })
     }
 
     /// Returns the key that follows the first `rows` rows of a range, deleted keys included.
-    pub(crate) fn nth_key(&self, range: &KeyRange, rows: u32) -> Result<Option<Bytes>, StateError> {
-        let sql = format!("{} LIMIT 1 OFFSET {rows}", range_sql(range, ScanOrder::Forward, false));
-        let mut select = self.connection.prepare_cached(&sql).map_err(from_sql)?;
-        let bounds = [&range.start].into_iter().chain(&range.end).map(|bound| &bound[..]);
-        let key = select.query_row(params_from_iter(bounds), |row| row.get::<_, Vec<u8>>(0));
-        Ok(key.optional().map_err(from_sql)?.map(Bytes::from))
+    pub(crate) fn nth_key(
+        &self,
+        range: &KeyRange,
+        order: ScanOrder,
+        rows: usize,
+    ) -> Result<Option<Bytes>, StateError> {
+        let (mut seen, mut found) = (0, None);
+        self.keys.scan(range, order, false, &mut |key, _| {
+            seen += 1;
+            found = (seen > rows).then(|| Bytes::copy_from_slice(key));
+            Ok(found.is_none())
+        })?;
+        Ok(found)
     }
 
     /// How many keys of a range exist in the body's newest state.
-    pub(crate) fn count(&mut self, range: &KeyRange) -> Result<u64, StateError> {
-        let end = if range.end.is_some() { " AND key < ?" } else { "" };
-        let sql = format!("SELECT count(*) FROM current WHERE version > 0 AND key >= ?{end}");
-        let mut select = self.connection.prepare_cached(&sql).map_err(from_sql)?;
-        let count = |row: &rusqlite::Row<'_>| row.get::<_, i64>(0);
-        let keys = match &range.end {
-            Some(end) => select.query_row([&range.start[..], &end[..]], count),
-            None => select.query_row([&range.start[..]], count),
-        };
-        keys.map(i64::cast_unsigned).map_err(from_sql)
+    pub(crate) fn count(&self, range: &KeyRange) -> Result<u64, StateError> {
+        let mut keys = 0;
+        self.keys.scan(range, ScanOrder::Forward, false, &mut |_, state| {
+            keys += u64::from(!state.is_deletion());
+            Ok(true)
+        })?;
+        Ok(keys)
     }
-}
-
-fn summary_of(row: &rusqlite::Row<'_>) -> rusqlite::Result<Summary> {
-    let version = row.get::<_, i64>(2)?.cast_unsigned();
-    let live = (version > 0).then_some((version, revision_out(row.get(1)?)));
-    Ok(Summary { mod_revision: revision_out(row.get(0)?), live, lease: lease_out(row.get(3)?) })
-}
-
-pub(super) fn range_sql(range: &KeyRange, order: ScanOrder, with_values: bool) -> String {
-    let columns = if with_values { COLUMNS } else { COLUMNS_BARE };
-    let end = if range.end.is_some() { " AND key < ?" } else { "" };
-    let order = match order {
-        ScanOrder::Forward => "",
-        ScanOrder::Reverse => " DESC",
-    };
-    format!("SELECT key, {columns} FROM current WHERE key >= ?{end} ORDER BY key{order}")
 }
 
 fn broken_history(key: &[u8], at: Revision) -> StateError {

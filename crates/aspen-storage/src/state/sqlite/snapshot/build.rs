@@ -1,16 +1,17 @@
 //! The construction of a snapshot from the body, which does not block writers.
 
+use aspen_core::{KeyRange, ScanOrder};
 use bytes::Bytes;
 use rusqlite::{Connection, Row, params};
 
 use super::row::{RowState, SnapshotRow};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::{FORMAT_WITHOUT_PARTS, LostKey, SNAPSHOT_FORMAT};
-use crate::state::sqlite::body::key_state::{COLUMNS, Content, StoredVersion};
+use crate::state::sqlite::body::format::Checksums;
+use crate::state::sqlite::body::key_state::{COLUMNS, StoredVersion};
 use crate::state::sqlite::body::lease_rows::each_lease;
 use crate::state::sqlite::body::part_rows::load_parts;
 use crate::state::sqlite::body::registers::{Registers, each_session};
-use crate::state::sqlite::body::schema::Checksums;
 use crate::state::sqlite::body::sql::{blob_of, from_sql, revision_in, revision_out};
 use crate::state::sqlite::body::transaction_rows::each_transaction;
 use crate::state::sqlite::core::StateCore;
@@ -24,9 +25,9 @@ use crate::state::{
 /// flush.
 pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     let _permit = core.connections.permit()?;
-    let (_, path) = core.body();
-    let connection = core.open_reader(&path)?;
-    let mut view = BodyView::begin(&connection)?;
+    let body = core.body();
+    let connection = core.open_reader(&body.path)?;
+    let view = BodyView::begin(&connection, &body.keys)?;
     let registers = Registers::load(&connection)?;
     let index = registers.applied.position.as_ref().map_or(0, |at| at.index.get());
     let header = SnapshotHeader {
@@ -44,8 +45,8 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     let format = if lists_parts { SNAPSHOT_FORMAT } else { FORMAT_WITHOUT_PARTS };
     let path = core.files.snapshot(index);
     let mut writer = SnapshotWriter::create_in_format(&path, &header, format)?;
-    current_rows(&connection, &mut view, &mut writer)?;
-    undo_rows(&connection, &mut view, &mut writer)?;
+    current_rows(&view, &mut writer)?;
+    undo_rows(&connection, &view, &mut writer)?;
     each_session(&connection, |client, session| {
         let session = Bytes::copy_from_slice(session);
         writer.row(&SnapshotRow::Session { client, session }.encode()?)
@@ -53,7 +54,7 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     each_lease(&connection, |lease, LeaseTerms { grant, ttl_ms }| {
         writer.row(&SnapshotRow::Lease { lease, grant, ttl_ms }.encode()?)
     })?;
-    pin_rows(&connection, &mut view, &registers.pins, &mut writer)?;
+    pin_rows(&connection, &view, &registers.pins, &mut writer)?;
     each_transaction(&connection, |id, state| {
         let state = Bytes::copy_from_slice(state);
         writer.row(&SnapshotRow::Transaction { id, state }.encode()?)
@@ -73,33 +74,21 @@ pub(crate) fn build(core: &StateCore) -> Result<SnapshotFile, StateError> {
     Ok(file)
 }
 
-fn current_rows(
-    connection: &Connection,
-    view: &mut BodyView<'_>,
-    writer: &mut SnapshotWriter,
-) -> Result<(), StateError> {
-    let sql = format!("SELECT key, {COLUMNS} FROM current ORDER BY key");
-    let mut select = connection.prepare_cached(&sql).map_err(from_sql)?;
-    let mut rows = select.query([]).map_err(from_sql)?;
+fn current_rows(view: &BodyView<'_>, writer: &mut SnapshotWriter) -> Result<(), StateError> {
     let mut lost = LostKey::planted();
-    while let Some(row) = rows.next().map_err(from_sql)? {
-        let state = StoredVersion::from_row(row, 1).map_err(from_sql)?;
-        // At or below the horizon, and about to be removed.
-        if state.is_deletion() && state.mod_revision <= view.horizon {
-            continue;
+    view.keys.scan(&KeyRange::all(), ScanOrder::Forward, true, &mut |key, state| {
+        let is_expired = state.is_deletion() && state.mod_revision <= view.horizon;
+        if !is_expired && !lost.is_next() {
+            let (key, state) = (Bytes::copy_from_slice(key), with_value(view, state)?);
+            writer.row(&SnapshotRow::Current { key, state }.encode()?)?;
         }
-        if lost.is_next() {
-            continue;
-        }
-        let state = with_value(view, state)?;
-        writer.row(&SnapshotRow::Current { key: key(row, 0)?, state }.encode()?)?;
-    }
-    Ok(())
+        Ok(true)
+    })
 }
 
 fn undo_rows(
     connection: &Connection,
-    view: &mut BodyView<'_>,
+    view: &BodyView<'_>,
     writer: &mut SnapshotWriter,
 ) -> Result<(), StateError> {
     let sql = format!(
@@ -129,7 +118,7 @@ fn undo_rows(
 /// yet to keep.
 fn pin_rows(
     connection: &Connection,
-    view: &mut BodyView<'_>,
+    view: &BodyView<'_>,
     pins: &PinTable,
     writer: &mut SnapshotWriter,
 ) -> Result<(), StateError> {
@@ -157,13 +146,8 @@ fn pin_rows(
     Ok(())
 }
 
-fn with_value(view: &mut BodyView<'_>, state: StoredVersion) -> Result<RowState, StateError> {
-    let value = match &state.content {
-        Content::Nothing => Bytes::new(),
-        Content::Inline(value) => value.clone(),
-        Content::Large(id) => view.large_value(*id)?,
-    };
-    Ok(RowState::new(&state, value))
+fn with_value(view: &BodyView<'_>, state: StoredVersion) -> Result<RowState, StateError> {
+    Ok(RowState::new(&state, view.value(state.content.clone())?))
 }
 
 fn key(row: &Row<'_>, column: usize) -> Result<Bytes, StateError> {

@@ -13,17 +13,20 @@ use bytes::Bytes;
 use rusqlite::Connection;
 
 use super::row::{RowState, SnapshotRow, malformed};
+use crate::early_writeback::GrowingFile;
 use crate::state::error::{from_io, sync_parent};
 use crate::state::fault_point::FaultPoint;
 use crate::state::snapshot::parts_floor_of;
 use crate::state::sqlite::apply::applier::Applier;
+use crate::state::sqlite::body::format::StateFormat;
 use crate::state::sqlite::body::key_state::{RowWriter, StoredVersion};
+use crate::state::sqlite::body::keys::{KeyLayout, KeyWriter};
 use crate::state::sqlite::body::lease_rows::{load_leases, store_lease};
 use crate::state::sqlite::body::part_rows::{load_parts, store_part};
 use crate::state::sqlite::body::registers::{
     Registers, decode_session, load_sessions, store_session,
 };
-use crate::state::sqlite::body::schema::{self, Checksums, Role};
+use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::body::transaction_rows::{
     decode_transaction, load_transactions, store_transaction,
@@ -36,9 +39,6 @@ use crate::state::{
     AppliedState, GroupState, LeaseTerms, PartTable, SnapshotReader, StateError, TransactionTable,
 };
 
-/// How many bytes of rows are loaded before their pages are sent to the disk.
-const WRITEBACK_BYTES: usize = 512 * 1024;
-
 /// Installs a snapshot; runs on the flush thread, so that no flush is under way.
 pub(crate) fn install(
     core: &StateCore,
@@ -50,10 +50,10 @@ pub(crate) fn install(
         return Err(StateError::Stopped("closed".to_owned()));
     }
     core.files.held.require()?;
-    let old = core.body().0;
+    let old = core.generation();
     let new = old + 1;
     let building = core.files.building(new);
-    let loaded = load(&building, snapshot, core.group, core.checksums())
+    let loaded = load(&building, snapshot, core.group, core.format())
         .and_then(|applied| refuse_new_dispute(core).map(|()| applied))
         .and_then(|applied| core.files.mark_copy().map(|()| applied));
     if loaded.is_err() {
@@ -94,7 +94,7 @@ pub(crate) fn load(
     building: &Path,
     snapshot: &Path,
     group: GroupId,
-    checksums: Checksums,
+    format: StateFormat,
 ) -> Result<AppliedState, StateError> {
     let mut reader = SnapshotReader::open(snapshot)?;
     let header = reader.header().clone();
@@ -106,7 +106,7 @@ pub(crate) fn load(
         )));
     }
     remove(building)?;
-    let connection = schema::create(building, group, checksums)?;
+    let connection = schema::create(building, group, format)?;
     let registers = Registers {
         revision: header.revision,
         horizon: header.horizon,
@@ -116,7 +116,7 @@ pub(crate) fn load(
         parts_floor: parts_floor_of(&header),
         ..Registers::default()
     };
-    let loader = Loader::new(&connection, reader.format(), registers)?;
+    let loader = Loader::new(&connection, &KeyLayout::new(format), reader.format(), registers)?;
     // It outlives the connection, whose locks would end with it.
     let file = File::open(building).map_err(|error| from_io(building, &error))?;
     loader.rows(&mut reader, &file)?.store(&connection)?;
@@ -141,7 +141,7 @@ fn switch(core: &StateCore, writer: &mut Option<Connection>, new: u64) -> Result
         let locks = opened.group.transactions.locks().clone();
         let mut head = core.head.write();
         let limits = *core.limits.lock();
-        *head = Head::new(opened.registers.clone(), locks, new, limits);
+        *head = Head::new(opened.registers.clone(), locks, new, core.format(), limits);
         core.count_prepared(&head);
         drop(head);
         core.note_resize(&opened.group);
@@ -241,6 +241,7 @@ fn keep_file(core: &StateCore, snapshot: &Path, applied: &AppliedState) -> Resul
 struct Loader<'c> {
     connection: &'c Connection,
     rows: RowWriter<'c>,
+    keys: Box<dyn KeyWriter + 'c>,
     /// Whether leases that keys name were granted.
     has_leases: bool,
     section: u8,
@@ -252,25 +253,21 @@ struct Loader<'c> {
 impl<'c> Loader<'c> {
     fn new(
         connection: &'c Connection,
+        keys: &KeyLayout,
         format: u32,
         registers: Registers,
     ) -> Result<Self, StateError> {
-        let rows = RowWriter::new(connection)?;
+        let (rows, keys) = (RowWriter::new(connection)?, keys.writer(connection, 0)?);
         let (has_leases, last_key) = (format > 1, Bytes::new());
         let (section, pins) = (0, Vec::new());
-        Ok(Self { connection, rows, has_leases, section, last_key, pins, registers })
+        Ok(Self { connection, rows, keys, has_leases, section, last_key, pins, registers })
     }
 
     /// Loads every row. What belongs to the registers comes back in them.
     fn rows(mut self, reader: &mut SnapshotReader, file: &File) -> Result<Registers, StateError> {
-        let (mut unwritten, mut written) = (0, 0);
+        let mut file = GrowingFile::new(file);
         while let Some(row) = reader.next_row()? {
-            unwritten += row.len();
-            if unwritten >= WRITEBACK_BYTES {
-                let len = file.metadata().map_or(written, |file| file.len());
-                crate::start_writeback(file, written..len);
-                (unwritten, written) = (0, len);
-            }
+            file.note_written(row.len());
             let row = SnapshotRow::decode(row)?;
             if row.section() < self.section {
                 return Err(malformed("out of order"));
@@ -279,6 +276,7 @@ impl<'c> Loader<'c> {
             self.row(row)?;
             FaultPoint::InstallRow.reach();
         }
+        self.keys.finish(self.registers.revision)?;
         Ok(Registers { pins: self.pins.into_iter().collect(), ..self.registers })
     }
 
@@ -290,7 +288,7 @@ impl<'c> Loader<'c> {
                 }
                 let mut stored = self.store(&key, state)?;
                 stored.lease = stored.lease.filter(|_| self.has_leases);
-                self.rows.current(&key, &stored)?;
+                self.keys.put(&key, &stored)?;
                 self.rows.attach(&key, None, stored.lease)?;
                 self.last_key = key;
                 Ok(())

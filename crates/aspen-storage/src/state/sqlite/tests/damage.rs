@@ -13,8 +13,10 @@ use rand::{RngExt, SeedableRng};
 use super::support::{GROUP, entry, key, open, open_without_checksums, options, put, transaction};
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::seal;
+use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, wal_pages};
 use crate::state::{
-    Checksums, SqliteStateMachine, StateError, StateMachine, StateOptions, StateRebuild, check_dir,
+    Checksums, SqliteStateMachine, StateError, StateFormat, StateMachine, StateOptions,
+    StateRebuild, check_dir,
 };
 
 const DATABASE: &str = "state-1.db";
@@ -49,12 +51,20 @@ impl Image {
         let dir = tempfile::tempdir().unwrap();
         // Full memtables would cause a checkpoint, and leave little log to damage.
         let roomy = StateOptions { head_bytes_max: 1 << 20, ..options() };
-        let machine = SqliteStateMachine::open_with(dir.path(), GROUP, roomy, Checksums::On);
+        let machine =
+            SqliteStateMachine::open_in_format(dir.path(), GROUP, roomy, StateFormat::SortedRuns);
         let machine = machine.unwrap();
         fill(&machine, 200).await;
         // Waits for the maintenance that follows a flush.
         machine.flush().await.unwrap();
         let writer = schema::open(&dir.path().join(DATABASE), Role::Writer, &options()).unwrap();
+        // A checkpoint may just have restarted the log.
+        while wal_pages(&writer).unwrap() < CHECKPOINT_PAGES / 2 {
+            let puts = transaction(vec![put(0, "more")]);
+            machine.apply(vec![entry(machine.revision().get() + 1, vec![puts])]).await.unwrap();
+            machine.flush().await.unwrap();
+            machine.flush().await.unwrap();
+        }
         seal(&writer).unwrap();
         if checkpointed {
             // A passive checkpoint would skip pages while the flush thread's maintenance reads.
@@ -163,10 +173,10 @@ async fn a_state_that_fails_to_open_keeps_its_files() {
     assert!(read(DATABASE) == image.database && read(WAL) == image.wal);
 }
 
-/// Opens a state in which one bit of a value has flipped.
+/// Opens a state in which one bit of each value has flipped.
 async fn with_flipped_bit(dir: &Path) -> Arc<SqliteStateMachine> {
     let mut image = Image { wal: Vec::new(), ..Image::new(true).await };
-    let needle = b"key-00150";
+    let needle = b"balance 3";
     let found = image.database.windows(needle.len()).enumerate().filter(|it| it.1 == needle);
     for at in found.map(|it| it.0).collect::<Vec<_>>() {
         image.database[at] ^= 1;
@@ -181,7 +191,8 @@ async fn every_kind_of_access_notices_damage() {
         let dir = tempfile::tempdir().unwrap();
         let machine = with_flipped_bit(dir.path()).await;
         assert_eq!(machine.damage(), None);
-        let write = || vec![entry(4, vec![transaction(vec![put(150, "new")])])];
+        let write =
+            || vec![entry(machine.revision().get() + 1, vec![transaction(vec![put(150, "new")])])];
         let query =
             SqlRequest { consistency: Consistency::Stale, ..SqlRequest::new("SELECT * FROM kv") };
         let has_failed = match access {

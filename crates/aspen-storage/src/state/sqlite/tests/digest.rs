@@ -46,6 +46,9 @@ async fn flushes_snapshots_and_migrations_do_not_change_the_digest() {
             if number == 100 {
                 lazy.add_checksums().await.unwrap();
             }
+            if number == 170 {
+                lazy.migrate(crate::state::StateFormat::SortedRuns).await.unwrap();
+            }
             if number % 70 == 0 {
                 std::fs::copy(
                     eager.build_snapshot().await.unwrap().path,
@@ -78,7 +81,7 @@ async fn a_digest_begins_while_a_flush_is_stuck() {
     let dir = tempfile::tempdir().unwrap();
     let machine = open(dir.path());
     let write = |index| machine.apply(vec![entry(index, vec![transaction(vec![put(1, "v")])])]);
-    let other_writer = Connection::open(machine.core.body().1).unwrap();
+    let other_writer = Connection::open(machine.core.body().path).unwrap();
     other_writer.execute_batch("BEGIN IMMEDIATE").unwrap();
     write(1).await.unwrap();
     freeze(&machine);

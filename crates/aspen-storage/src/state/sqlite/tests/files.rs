@@ -5,9 +5,12 @@ use std::path::Path;
 use aspen_core::{GroupId, Key, KeyRange, Operation, Revision, runtime};
 use rusqlite::Connection;
 
+use super::support::open_in;
 use super::support::{
     GROUP, compact, entry, key, open, open_without_checksums, options, put, transaction,
 };
+use crate::state::StateFormat;
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::{SqliteStateMachine, StateOptions, check_dir};
 use crate::state::{StateError, StateMachine};
 
@@ -139,8 +142,14 @@ async fn one_directory_has_one_user() {
 
 #[tokio::test]
 async fn what_the_horizon_passed_is_removed() {
+    for format in [StateFormat::Checksummed, StateFormat::SortedRuns] {
+        remove_history(format).await;
+    }
+}
+
+async fn remove_history(format: StateFormat) {
     let dir = tempfile::tempdir().unwrap();
-    let machine = open(dir.path());
+    let machine = open_in(dir.path(), format);
     let large = "x".repeat(5_000);
     for index in 1..=20 {
         let delete = Operation::Delete { key: key(2) };
@@ -155,10 +164,14 @@ async fn what_the_horizon_passed_is_removed() {
     machine.flush().await.unwrap();
     machine.close().await.unwrap();
     let database = Connection::open(dir.path().join("state-1.db")).unwrap();
+    KeyLayout::new(format).expose(&database).unwrap();
     let count = |table: &str| -> i64 {
         database.query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0)).unwrap()
     };
-    assert_eq!((count("current"), count("undo"), count("large_value")), (1, 0, 1));
+    // In runs, a deletion waits for the next merge.
+    let keys =
+        if format == StateFormat::SortedRuns { "current WHERE version > 0" } else { "current" };
+    assert_eq!((count(keys), count("undo"), count("large_value")), (1, 0, 1));
 }
 
 /// If files only grew, a disk full of a store's own data would stay full whatever is deleted, and
@@ -188,11 +201,9 @@ async fn the_room_of_what_was_removed_goes_back_to_the_disk() {
     assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
-/// A test that fails here means that older databases need an upgrade, and a new format number.
-#[tokio::test]
-async fn the_schema_is_pinned() {
+async fn tables(format: StateFormat) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
-    open(dir.path()).close().await.unwrap();
+    open_in(dir.path(), format).close().await.unwrap();
     let database = Connection::open(dir.path().join("state-1.db")).unwrap();
     let pragma = |name| database.pragma_query_value(None, name, |row| row.get::<_, i64>(0));
     let pragmas = ["application_id", "page_size", "auto_vacuum"].map(|name| pragma(name).unwrap());
@@ -203,6 +214,12 @@ async fn the_schema_is_pinned() {
                WHERE it.type = 'table' GROUP BY it.name ORDER BY it.name";
     let mut select = database.prepare(sql).unwrap();
     let tables = select.query_map([], |row| row.get::<_, String>(0)).unwrap();
+    tables.map(Result::unwrap).collect()
+}
+
+/// A test that fails here means that older databases need an upgrade, and a new format number.
+#[tokio::test]
+async fn the_schema_is_pinned() {
     let version = "mod_revision integer, create_revision integer, version integer, lease integer, \
                    large integer, value blob";
     let expected = [
@@ -224,5 +241,15 @@ async fn the_schema_is_pinned() {
         "txn: id blob*, state blob".to_owned(),
         format!("undo: revision integer*, key blob*, deletes integer, {version}"),
     ];
-    assert_eq!(tables.map(Result::unwrap).collect::<Vec<_>>(), expected);
+    assert_eq!(tables(StateFormat::Checksummed).await, expected);
+    let runs = [
+        "block: id integer*, data blob",
+        "kept_run: first_block integer*, end_block integer, bytes integer, until integer",
+        "manifest: one integer*, version integer",
+        "run: first_block integer*, segment blob, bytes integer, records integer, \
+         deletions integer, last_deletion integer, partitions blob",
+    ];
+    let mut expected = [&expected[1..], &runs.map(String::from)].concat();
+    expected.sort_by_key(|table| table.replace(':', " "));
+    assert_eq!(tables(StateFormat::SortedRuns).await, expected);
 }

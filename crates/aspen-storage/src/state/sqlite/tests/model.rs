@@ -2,12 +2,14 @@
 
 use aspen_core::Revision;
 
-use super::support::{Work, apply_model, compare, open, some_revision};
-use crate::state::{MemoryTables, StateMachine, Tables};
+use super::support::{Work, apply_model, compare, open, open_in, some_revision};
+use crate::state::{MemoryTables, StateFormat, StateMachine, Tables};
 
 async fn drive(seed: u64, keys: u32, steps: u32) {
     let dir = tempfile::tempdir().unwrap();
-    let mut machine = open(dir.path());
+    // One in three starts in the older format, and is migrated half way.
+    let format = if seed % 3 == 2 { StateFormat::Checksummed } else { StateFormat::SortedRuns };
+    let mut machine = open_in(dir.path(), format);
     let mut model = MemoryTables::new();
     let mut work = Work::new(seed, keys);
     let mut log = Vec::new();
@@ -25,6 +27,9 @@ async fn drive(seed: u64, keys: u32, steps: u32) {
         if work.number(25) == 0 {
             let flushed = machine.flush().await.unwrap();
             assert_eq!(flushed, machine.applied());
+        }
+        if step == steps / 2 {
+            machine.migrate(StateFormat::SortedRuns).await.unwrap();
         }
         if work.number(120) == 0 {
             machine = reopen(machine, dir.path(), &log).await;

@@ -86,7 +86,7 @@ async fn a_connection_of_the_host_may_outlive_the_state() {
     let dir = tempfile::tempdir().unwrap();
     let machine = with_keys(dir.path(), 3).await;
     let host = Connection::open(dir.path().join("state-1.db")).unwrap();
-    let count = host.query_row("SELECT count(*) FROM current", [], |row| row.get::<_, i64>(0));
+    let count = host.query_row("SELECT count(*) FROM undo", [], |row| row.get::<_, i64>(0));
     assert_eq!(count.unwrap(), 3);
     machine.close().await.unwrap();
     drop(host);

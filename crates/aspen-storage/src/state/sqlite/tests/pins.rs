@@ -8,12 +8,15 @@ use aspen_core::{
 };
 use rusqlite::Connection;
 
-use super::support::{GROUP, compact, entry, key, open, options, put, transaction};
+use super::support::{GROUP, compact, entry, key, open, open_in, options, put, transaction};
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
-use crate::state::sqlite::compaction::history::compact_chunk;
+use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::compaction::history::{compact_chunk, compacted_through, unsynced};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::{StateError, StateMachine};
+use crate::state::sqlite::runs::{Expired, Runs, Urgency};
+use crate::state::{StateError, StateFormat, StateMachine};
 
 const LEASE: LeaseId = LeaseId::new(7);
 
@@ -30,6 +33,9 @@ fn grant_and_pin() -> Vec<Proposal> {
 
 fn rows(dir: &Path, table: &str) -> u64 {
     let database = Connection::open(dir.join("state-1.db")).unwrap();
+    if Runs::new(0).snapshot(&database).is_ok() {
+        KeyLayout::new(StateFormat::SortedRuns).expose(&database).unwrap();
+    }
     let sql = format!("SELECT count(*) FROM {table}");
     database.query_row(&sql, [], |row| row.get::<_, i64>(0)).unwrap().cast_unsigned()
 }
@@ -82,9 +88,15 @@ async fn what_a_pin_holds_is_freed_when_it_ends() {
 /// leads to it, or a pin between the two would not find its key for a while.
 #[tokio::test]
 async fn a_pin_reads_the_same_between_the_chunks_of_compaction() {
+    for format in [StateFormat::Checksummed, StateFormat::SortedRuns] {
+        compact_in_chunks(format).await;
+    }
+}
+
+async fn compact_in_chunks(format: StateFormat) {
     const KEYS: u32 = 2_500;
     let dir = tempfile::tempdir().unwrap();
-    let machine = open(dir.path());
+    let (machine, keys) = (open_in(dir.path(), format), KeyLayout::new(format));
     let puts = |value: &str| transaction((0..KEYS).map(|n| put(n, value)).collect());
     let delete = || transaction(vec![Operation::DeleteRange { range: KeyRange::all() }]);
     let mut proposals = vec![puts("first"), delete(), puts("second")];
@@ -103,22 +115,34 @@ async fn a_pin_reads_the_same_between_the_chunks_of_compaction() {
     let mut chunks = 0;
     loop {
         for order in [ScanOrder::Forward, ScanOrder::Reverse] {
-            assert_eq!(read_at(&connection, Revision::new(3), order), KEYS, "{chunks} chunks");
+            assert_eq!(
+                read_at(&connection, &keys, Revision::new(3), order),
+                KEYS,
+                "{chunks} chunks"
+            );
         }
-        if !compact_chunk(&connection, horizon, &pins).unwrap() {
+        let has_more = compact_chunk(&connection, &keys, horizon, &pins).unwrap();
+        let expired = Expired(compacted_through(&connection, horizon).unwrap().get());
+        let reader = || Some(keys.runs()?.snapshot(&connection).unwrap().reader(&connection));
+        while let Some(reader) = reader()
+            && let Some(merge) = reader.next_merge(Urgency::Idle, expired, u64::MAX).unwrap()
+        {
+            unsynced(&connection, move || merge.run(&reader).map_err(from_sql)).unwrap();
+        }
+        if !has_more {
             break;
         }
         chunks += 1;
     }
     assert!(chunks > 2, "{chunks}");
-    assert_eq!(read_at(&connection, Revision::new(3), ScanOrder::Forward), KEYS);
+    assert_eq!(read_at(&connection, &keys, Revision::new(3), ScanOrder::Forward), KEYS);
     assert_eq!([rows(dir.path(), "current"), rows(dir.path(), "undo")], [0, 0]);
 }
 
 /// How many keys a revision has. A scan must find each with the second value, and so must some
 /// point reads.
-fn read_at(connection: &Connection, at: Revision, order: ScanOrder) -> u32 {
-    let mut view = BodyView::begin(connection).unwrap();
+fn read_at(connection: &Connection, layout: &KeyLayout, at: Revision, order: ScanOrder) -> u32 {
+    let view = BodyView::begin(connection, layout).unwrap();
     let mut keys = Vec::new();
     let mut visit = |key: &[u8], version: crate::state::Version| {
         assert_eq!(version.live.unwrap().value, Value::try_from("second").unwrap());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aspen_core::{KeyRange, Revision, ScanRequest};
 
 use super::support::{GROUP, Work, apply_model, compare, entry, open, put, transaction};
-use crate::state::Checksums;
+use crate::state::StateFormat;
 use crate::state::sqlite::SqliteStateMachine;
 use crate::state::sqlite::body::schema;
 use crate::state::sqlite::snapshot::install;
@@ -116,20 +116,23 @@ async fn an_interrupted_install_leaves_the_old_or_the_new_state() {
     drop(target);
     let building = to.path().join("state-2.db.tmp");
     // While loading: an incomplete database.
-    schema::create(&building, GROUP, Checksums::On).unwrap().execute_batch("COMMIT").unwrap();
+    schema::create(&building, GROUP, StateFormat::SortedRuns)
+        .unwrap()
+        .execute_batch("COMMIT")
+        .unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), old);
     target.close().await.unwrap();
     drop(target);
     // Loaded, not renamed.
-    install::load(&building, &file.path, GROUP, Checksums::On).unwrap();
+    install::load(&building, &file.path, GROUP, StateFormat::SortedRuns).unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), old);
     assert!(!building.exists());
     target.close().await.unwrap();
     drop(target);
     // Renamed; the old files and the incoming one are still there.
-    install::load(&building, &file.path, GROUP, Checksums::On).unwrap();
+    install::load(&building, &file.path, GROUP, StateFormat::SortedRuns).unwrap();
     std::fs::rename(&building, to.path().join("state-2.db")).unwrap();
     let target = open(to.path());
     assert_eq!((target.applied(), target.revision()), (source.applied(), source.revision()));

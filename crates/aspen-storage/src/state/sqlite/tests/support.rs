@@ -14,7 +14,9 @@ use rand::{RngExt, SeedableRng};
 
 use crate::state::apply::apply_batch;
 use crate::state::sqlite::{HEAD_BYTES_MIN, SqliteStateMachine, StateOptions};
-use crate::state::{Checksums, Entry, EntryPayload, MemoryTables, Position, StateMachine, Tables};
+use crate::state::{
+    Entry, EntryPayload, MemoryTables, Position, StateFormat, StateMachine, Tables,
+};
 
 pub(super) const GROUP: GroupId = GroupId::shard(ShardId::new(3));
 
@@ -28,7 +30,11 @@ pub(super) fn options() -> StateOptions {
 }
 
 pub(super) fn open(dir: &Path) -> Arc<SqliteStateMachine> {
-    SqliteStateMachine::open_with(dir, GROUP, options(), Checksums::On).unwrap()
+    open_in(dir, StateFormat::SortedRuns)
+}
+
+pub(super) fn open_in(dir: &Path, format: StateFormat) -> Arc<SqliteStateMachine> {
+    SqliteStateMachine::open_in_format(dir, GROUP, options(), format).unwrap()
 }
 
 /// For tests that change the file with plain SQLite.

@@ -1,17 +1,18 @@
 //! Tests of disk use under writes that never pause.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aspen_core::{Consistency, Revision, SqlRequest, runtime};
+use aspen_core::{Consistency, KeyRange, Operation, Revision, SqlRequest, runtime};
 
 use super::support::{GROUP, compact, entry, options, put, transaction};
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal::{self, FRAME_BYTES};
 use crate::state::sqlite::flush::checkpoint::{CHECKPOINT_PAGES, HELD_WAL_BYTES_MIN};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::{Checksums, HEAD_BYTES_MIN, SqliteStateMachine, StateMachine, StateOptions};
+use crate::state::{HEAD_BYTES_MIN, SqliteStateMachine, StateFormat, StateMachine, StateOptions};
 
 const KEYS: u32 = 4_000;
 
@@ -19,9 +20,17 @@ const KEYS: u32 = 4_000;
 const WAL_BYTES_MAX: u64 = (4 * CHECKPOINT_PAGES * FRAME_BYTES) as u64;
 
 /// Opens a large state whose write-ahead log is empty.
-async fn loaded(dir: &std::path::Path, flush_interval_ms: u64) -> Arc<SqliteStateMachine> {
+async fn loaded(dir: &Path, flush_interval_ms: u64) -> Arc<SqliteStateMachine> {
+    loaded_in(dir, flush_interval_ms, StateFormat::SortedRuns).await
+}
+
+async fn loaded_in(
+    dir: &Path,
+    flush_interval_ms: u64,
+    format: StateFormat,
+) -> Arc<SqliteStateMachine> {
     let options = StateOptions { head_bytes_max: 1 << 20, flush_interval_ms, ..options() };
-    let open = || SqliteStateMachine::open_with(dir, GROUP, options.clone(), Checksums::On);
+    let open = || SqliteStateMachine::open_in_format(dir, GROUP, options.clone(), format);
     let (machine, value) = (open().unwrap(), "v".repeat(500));
     let load = (0..KEYS).map(|number| transaction(vec![put(number, &value)])).collect();
     machine.apply(vec![entry(1, load)]).await.unwrap();
@@ -43,18 +52,18 @@ async fn overwrite(machine: &SqliteStateMachine, indexes: Range<u32>) -> u64 {
 }
 
 fn wal_bytes(machine: &SqliteStateMachine) -> u64 {
-    wal::path_of(&machine.core.body().1).metadata().unwrap().len()
+    wal::path_of(&machine.core.body().path).metadata().unwrap().len()
 }
 
 #[tokio::test]
 async fn the_write_ahead_log_stays_short_while_reads_overlap() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = loaded(dir.path(), 5_000).await;
-    let connect = || schema::open(&machine.core.body().1, Role::Reader, &options()).unwrap();
+    let machine = loaded_in(dir.path(), 5_000, StateFormat::Checksummed).await;
+    let connect = || schema::open(&machine.core.body().path, Role::Reader, &options()).unwrap();
     let (connections, mut view) = ([connect(), connect()], None);
     let read = async {
         for connection in connections.iter().cycle() {
-            view.replace(BodyView::begin(connection).unwrap());
+            view.replace(BodyView::begin(connection, &machine.core.body().keys).unwrap());
             runtime::sleep(Duration::from_millis(2)).await;
         }
     };
@@ -83,11 +92,40 @@ async fn small_memtables_get_short_checkpoints() {
 #[tokio::test]
 async fn compaction_keeps_up_with_a_writer_that_is_faster_than_flushes() {
     let dir = tempfile::tempdir().unwrap();
-    let machine = loaded(dir.path(), 5_000).await;
+    let machine = loaded_in(dir.path(), 5_000, StateFormat::Checksummed).await;
     let before = machine.size().total_bytes;
     overwrite(&machine, 2..1_000).await;
     // Without compaction, the history would be as large as the keys.
     assert!(machine.size().total_bytes < before * 5 / 4, "{:?} after {before}", machine.size());
+}
+
+/// Waits until a state that gets no writes has shrunk to `bytes`.
+async fn shrinks_to(machine: &SqliteStateMachine, bytes: u64) {
+    let shrink = async {
+        while machine.size().used_bytes > bytes {
+            runtime::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let shrunk = runtime::timeout(Duration::from_secs(60), shrink).await;
+    assert!(shrunk.is_ok(), "{:?} instead of {bytes}", machine.size());
+}
+
+#[tokio::test]
+async fn merges_keep_up_with_a_writer_and_return_the_space_afterwards() {
+    let dir = tempfile::tempdir().unwrap();
+    let machine = loaded(dir.path(), 20).await;
+    let before = machine.size().used_bytes;
+    // Each key is written four times.
+    overwrite(&machine, 2..KEYS).await;
+    assert!(machine.size().used_bytes < before * 4, "{:?} after {before}", machine.size());
+    let index = u64::from(KEYS);
+    machine.apply(vec![entry(index, vec![compact(machine.revision())])]).await.unwrap();
+    shrinks_to(&machine, before * 3 / 2).await;
+    let delete = transaction(vec![Operation::DeleteRange { range: KeyRange::all() }]);
+    let proposals = vec![delete, compact(machine.revision().next())];
+    machine.apply(vec![entry(index + 1, proposals)]).await.unwrap();
+    shrinks_to(&machine, before / 20).await;
+    assert_eq!(machine.check_integrity().await.unwrap(), Vec::<String>::new());
 }
 
 #[tokio::test]

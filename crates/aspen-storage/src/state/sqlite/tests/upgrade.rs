@@ -10,7 +10,7 @@ use aspen_core::{
 use rusqlite::Connection;
 
 use super::support::{compact, entry, key, open_without_checksums as open, put, transaction};
-use crate::state::sqlite::body::schema::FORMAT_WITHOUT_CHECKSUMS;
+use crate::state::sqlite::body::upgrade::FORMAT_WITHOUT_CHECKSUMS;
 use crate::state::sqlite::check_dir;
 use crate::state::{SNAPSHOT_FORMAT, StateError, StateMachine};
 

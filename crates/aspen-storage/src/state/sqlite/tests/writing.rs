@@ -7,6 +7,7 @@ use aspen_core::{Revision, Value, runtime};
 use rusqlite::Connection;
 
 use super::support::{GROUP, entry, key, open, options, position, put, transaction};
+use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::body::registers::Registers;
 use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::checksums::wal;
@@ -15,7 +16,8 @@ use crate::state::sqlite::head::layers::{FrozenLayer, Layer};
 use crate::state::sqlite::read::view::BodyView;
 use crate::state::sqlite::snapshot::install::finish;
 use crate::state::{
-    AppliedState, Checksums, Live, SqliteStateMachine, StateError, StateMachine, StateOptions,
+    AppliedState, Checksums, Live, SqliteStateMachine, StateError, StateFormat, StateMachine,
+    StateOptions,
 };
 
 fn frozen(keys: u32) -> FrozenLayer {
@@ -37,41 +39,44 @@ fn frozen(keys: u32) -> FrozenLayer {
 
 fn database(dir: &std::path::Path) -> Connection {
     let path = dir.join("db");
-    finish(schema::create(&path, GROUP, schema::Checksums::On).unwrap(), &path).unwrap();
+    finish(schema::create(&path, GROUP, StateFormat::SortedRuns).unwrap(), &path).unwrap();
     schema::open(&path, Role::Writer, &options()).unwrap()
 }
 
 #[test]
 fn a_flush_that_does_not_fit_changes_nothing_and_succeeds_later() {
     let dir = tempfile::tempdir().unwrap();
-    let connection = database(dir.path());
+    let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
     let full: u32 =
         connection.query_row("PRAGMA max_page_count = 60", [], |row| row.get(0)).unwrap();
     assert_eq!(full, 60);
     let frozen = frozen(2_000);
     for _ in 0..3 {
-        let result = write_frozen(&connection, &frozen, &|_| None);
+        let result = write_frozen(&connection, &keys, &frozen, &|_| None);
         assert!(matches!(result, Err(StateError::DiskFull(_))), "{result:?}");
         assert!(connection.is_autocommit());
         assert_eq!(Registers::load(&connection).unwrap(), Registers::default());
         assert_eq!(
-            BodyView::begin(&connection).unwrap().at(key(7).as_bytes(), Revision::ZERO).unwrap(),
+            BodyView::begin(&connection, &keys)
+                .unwrap()
+                .at(key(7).as_bytes(), Revision::ZERO)
+                .unwrap(),
             None
         );
     }
     connection.query_row("PRAGMA max_page_count = 100000", [], |_| Ok(())).unwrap();
-    write_frozen(&connection, &frozen, &|_| None).unwrap();
+    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
     assert_eq!(Registers::load(&connection).unwrap(), frozen.registers);
 }
 
 #[test]
 fn a_layer_written_twice_is_written_once() {
     let dir = tempfile::tempdir().unwrap();
-    let connection = database(dir.path());
+    let (connection, keys) = (database(dir.path()), KeyLayout::new(StateFormat::SortedRuns));
     let frozen = frozen(10);
-    write_frozen(&connection, &frozen, &|_| None).unwrap();
-    write_frozen(&connection, &frozen, &|_| None).unwrap();
-    let mut view = BodyView::begin(&connection).unwrap();
+    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
+    write_frozen(&connection, &keys, &frozen, &|_| None).unwrap();
+    let view = BodyView::begin(&connection, &keys).unwrap();
     assert_eq!(view.at(key(3).as_bytes(), Revision::ZERO).unwrap(), None);
     assert!(view.at(key(3).as_bytes(), Revision::new(1)).unwrap().is_some());
 }
@@ -109,7 +114,7 @@ async fn the_write_ahead_log_shrinks_after_a_burst_and_is_not_part_of_the_size()
     machine.apply(vec![entry(1, vec![transaction(burst)])]).await.unwrap();
     machine.flush().await.unwrap();
     let shrunk = async {
-        while wal::path_of(&machine.core.body().1).metadata().unwrap().len() > 100_000 {
+        while wal::path_of(&machine.core.body().path).metadata().unwrap().len() > 100_000 {
             runtime::sleep(Duration::from_millis(10)).await;
         }
     };

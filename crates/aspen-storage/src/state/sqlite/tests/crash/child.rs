@@ -21,7 +21,7 @@ use super::power::capture_files;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::SqliteStateMachine;
 use crate::state::sqlite::tests::support::{open, open_without_checksums};
-use crate::state::{AppliedState, StateMachine};
+use crate::state::{AppliedState, StateFormat, StateMachine};
 
 /// The environment variable that names the workspace of a child process.
 const WORKSPACE: &str = "ASPEN_TEST_CRASH_WORKSPACE";
@@ -42,7 +42,7 @@ pub(super) struct ChildPlan {
     pub(super) calls_per_snapshot: u64,
     /// Install this snapshot when half of the entries that it covers are applied.
     pub(super) install: Option<(PathBuf, u64)>,
-    /// Start without checksums, and add them after this many calls; 0 to start with them.
+    /// Start without checksums, and migrate after this many calls; 0 to start with them.
     pub(super) calls_without_checksums: u64,
     pub(super) end: Termination,
 }
@@ -204,7 +204,7 @@ async fn work(dir: &Path, plan: &ChildPlan, history: &History, mut progress: Pro
         machine.apply(history.between(next, upto).to_vec()).await.unwrap();
         (next, calls) = (upto, calls + 1);
         if calls == plan.calls_without_checksums {
-            machine.add_checksums().await.unwrap();
+            machine.migrate(StateFormat::SortedRuns).await.unwrap();
         }
         if is_due(calls, plan.calls_per_flush) {
             progress.report("durable", index(&machine.flush().await.unwrap()));

@@ -81,6 +81,12 @@ async fn killed_while_it_compacts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn killed_while_it_merges() {
+    use FaultPoint::{MergeCommitted, MergeWritten};
+    kill_at(&[MergeWritten, MergeCommitted], &[1, 2, 3], write).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn killed_during_a_checkpoint() {
     use FaultPoint::{CheckpointBegun, CheckpointDone};
     kill_at(&[CheckpointBegun, CheckpointDone], &[1], write).await;
@@ -117,11 +123,11 @@ async fn killed_while_it_goes_over_to_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_while_it_adds_checksums() {
-    use FaultPoint::{FlushCommitted, InstallNamed, InstallSynced, ReplacedRemoved};
+async fn killed_while_it_migrates() {
+    use FaultPoint::{FlushCommitted, InstallNamed, InstallRow, InstallSynced, ReplacedRemoved};
     // Two calls after the last flush are only in memory during the copy.
     let plan = |end| ChildPlan { calls_without_checksums: 12, ..write(end) };
-    kill_at(&[InstallSynced, InstallNamed], &[1], plan).await;
+    kill_at(&[InstallRow, InstallSynced, InstallNamed], &[1], plan).await;
     kill_at(&[ReplacedRemoved], &[4, 5, 6], plan).await;
     kill_at(&[FlushCommitted], &[4], plan).await;
 }

@@ -21,11 +21,13 @@ const SECTOR_BYTES: usize = 512;
 const PAGE_BYTES: usize = 4096;
 
 /// The steps of the flush thread, which alone writes these files.
-const CAPTURED: [FaultPoint; 6] = [
+const CAPTURED: [FaultPoint; 8] = [
     FaultPoint::FlushWritten,
     FaultPoint::FlushCommitted,
     FaultPoint::CompactWritten,
     FaultPoint::CompactCommitted,
+    FaultPoint::MergeWritten,
+    FaultPoint::MergeCommitted,
     FaultPoint::CheckpointBegun,
     FaultPoint::CheckpointDone,
 ];

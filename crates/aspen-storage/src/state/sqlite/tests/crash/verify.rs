@@ -52,7 +52,7 @@ pub(super) async fn verify(
 /// Compares every register, session, key and past revision of a state whose body holds everything.
 async fn same_state(machine: &SqliteStateMachine, model: &MemoryTables) -> Result<(), String> {
     let group = model.group();
-    let connection = schema::open(&machine.core.body().1, Role::Reader, &options());
+    let connection = schema::open(&machine.core.body().path, Role::Reader, &options());
     let connection = connection.map_err(|error| error.to_string())?;
     let registers = Registers::load(&connection).map_err(|error| error.to_string())?;
     let sessions = load_sessions(&connection).map_err(|error| error.to_string())?;

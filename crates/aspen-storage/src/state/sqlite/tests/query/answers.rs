@@ -222,7 +222,7 @@ async fn a_raw_key_is_searched_and_not_scanned_for() {
     let query = "EXPLAIN QUERY PLAN SELECT value FROM kv_raw WHERE key = CAST('k' AS BLOB)";
     let plan = ask(&machine, query).await.unwrap().rows;
     let plan: Vec<String> = plan.iter().map(|row| line(&row.0)).collect();
-    assert!(plan.iter().any(|step| step.contains("USING PRIMARY KEY (key=?)")), "{plan:?}");
+    assert!(plan.iter().any(|step| step.contains("VIRTUAL TABLE INDEX 0:=")), "{plan:?}");
 }
 
 /// A replaced body changes nothing for queries.
@@ -242,4 +242,44 @@ async fn queries_go_on_after_a_snapshot_replaced_the_body() {
     assert_eq!(lines(&machine, "SELECT value, mod_revision FROM kv").await, ["new|2"]);
     machine.close().await.unwrap();
     assert!(ask(&machine, "SELECT 1").await.is_err());
+}
+
+/// The table of the older format is the reference for the virtual table over sorted runs.
+#[tokio::test]
+async fn searches_of_raw_keys_are_equal_in_both_formats() {
+    use super::super::support::{Work, open_in};
+    use crate::state::StateFormat::{Checksummed, SortedRuns};
+
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let machines = [open_in(dirs[0].path(), Checksummed), open_in(dirs[1].path(), SortedRuns)];
+    let mut work = Work::new(1, 80);
+    for number in 0..120 {
+        let entry = work.entry(machines[0].revision());
+        for machine in &machines {
+            machine.apply(vec![entry.clone()]).await.unwrap();
+            if number % 4 == 0 {
+                machine.flush().await.unwrap();
+            }
+        }
+    }
+    let values =
+        ["CAST('key-00020' AS BLOB)", "CAST('key-0004' AS BLOB)", "x''", "'key'", "7", "NULL"];
+    let operators = ["=", "<", "<=", ">", ">=", "IN"];
+    let conditions = operators.map(|it| values.map(|value| format!("key {it} ({value})"))).concat();
+    let mut queries = vec!["SELECT * FROM kv_history ORDER BY key, revision".to_owned()];
+    for (number, first) in conditions.iter().enumerate() {
+        let (second, order) = (&conditions[number * 7 % 25], ["ASC", "DESC"][number % 2]);
+        for filter in
+            [first.clone(), format!("{first} AND {second}"), format!("{first} OR {second}")]
+        {
+            queries.push(format!("SELECT * FROM kv_raw WHERE {filter} ORDER BY key {order}"));
+        }
+    }
+    let mut rows = 0;
+    for query in queries {
+        let expected = ask(&machines[0], &query).await.unwrap().rows;
+        assert_eq!(ask(&machines[1], &query).await.unwrap().rows, expected, "{query}");
+        rows += expected.len();
+    }
+    assert!(rows > 1_000, "{rows}");
 }

@@ -1,0 +1,138 @@
+//! Keys as records of sorted runs: the layout of format 7.
+//!
+//! A record's sequence number is its `mod_revision`. Its attributes are varints: flags, the version,
+//! the `create_revision`, and as the flags say, the lease and the id of a large value.
+
+use aspen_core::{KeyRange, LeaseId, Revision, ScanOrder};
+use bytes::Bytes;
+
+use super::{KeyReader, KeyWriter, VisitStored};
+use crate::state::StateError;
+use crate::state::sqlite::body::key_state::{Content, StoredVersion};
+use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
+use crate::state::sqlite::body::sql::from_sql;
+use crate::state::sqlite::runs::{
+    Cursor, Decoder, Found, Malformed, Reader, Record, VALUE_BYTES_MAX, ValuePlace, Writer,
+    put_varint,
+};
+
+const HAS_LEASE: u64 = 1;
+const IS_LARGE: u64 = 2;
+
+/// A smaller flush copies the values that it replaces, instead of keeping whole runs for them.
+const KEEPING_KEYS_MIN: usize = if cfg!(any(test, madsim)) { 2 } else { 2_000 };
+
+const _: () = assert!(INLINE_BYTES_MAX <= VALUE_BYTES_MAX);
+
+/// Returns a record's version, without reading its value.
+pub(super) fn decode(record: Record<'_>, value: ValuePlace) -> Result<StoredVersion, Malformed> {
+    let mod_revision = Revision::new(record.sequence);
+    let Some(mut rest) = record.attributes.map(Decoder) else {
+        return Ok(StoredVersion::deletion(mod_revision));
+    };
+    let (flags, version, create_revision) = (rest.varint()?, rest.varint()?, rest.varint()?);
+    let mut optional = |flag| (flags & flag != 0).then(|| rest.varint()).transpose();
+    let lease = optional(HAS_LEASE)?.map(LeaseId::new);
+    let content = match optional(IS_LARGE)? {
+        Some(id) => Content::Large(id.cast_signed()),
+        None if value.is_empty() => Content::Inline(Bytes::new()),
+        None => Content::InRun(value),
+    };
+    let create_revision = Revision::new(create_revision);
+    Ok(StoredVersion { mod_revision, create_revision, version, lease, content })
+}
+
+fn encode(version: &StoredVersion, out: &mut Vec<u8>) {
+    let (lease, large) = (version.lease.map(LeaseId::get), version.large().map(i64::cast_unsigned));
+    let flags = lease.map_or(0, |_| HAS_LEASE) | large.map_or(0, |_| IS_LARGE);
+    let numbers = [flags, version.version, version.create_revision.get()];
+    numbers.into_iter().chain(lease).chain(large).for_each(|number| put_varint(out, number));
+}
+
+pub(super) struct RunsReader<'c>(pub(super) Reader<'c>);
+
+impl KeyReader for RunsReader<'_> {
+    fn get(&self, key: &[u8], _: bool) -> Result<Option<StoredVersion>, StateError> {
+        self.0.get(key, |found| Ok(decode(found.record, found.value)?)).map_err(from_sql)
+    }
+
+    fn scan(
+        &self,
+        range: &KeyRange,
+        order: ScanOrder,
+        with_values: bool,
+        visit: &mut VisitStored<'_>,
+    ) -> Result<(), StateError> {
+        let mut cursor = Cursor::open(&self.0, range.clone(), order).map_err(from_sql)?;
+        while let Some(at) = cursor.current() {
+            let record = at.record();
+            let mut version = decode(record, at.place()).map_err(|it| from_sql(it.into()))?;
+            if with_values && matches!(version.content, Content::InRun(_)) {
+                let value = at.value(&self.0).map_err(from_sql)?;
+                version.content = Content::Inline(Bytes::copy_from_slice(value));
+            }
+            if !visit(record.key, version)? {
+                break;
+            }
+            cursor.advance(&self.0).map_err(from_sql)?;
+        }
+        Ok(())
+    }
+
+    fn value(&self, place: ValuePlace) -> Result<Bytes, StateError> {
+        self.0.value(place).map_err(from_sql)
+    }
+}
+
+pub(super) struct RunsWriter<'c> {
+    writer: Writer<'c>,
+    /// Whether undo rows may refer to values, instead of copying them.
+    keeps_runs: bool,
+    attributes: Vec<u8>,
+}
+
+impl<'c> RunsWriter<'c> {
+    pub(super) fn new(writer: Writer<'c>, keys: usize) -> rusqlite::Result<Self> {
+        let keeps_runs = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
+        Ok(Self { writer, keeps_runs, attributes: Vec::new() })
+    }
+}
+
+impl KeyWriter for RunsWriter<'_> {
+    /// Only a base is worth keeping. Newer runs are merged soon, with few of their values replaced.
+    fn replaced(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
+        let read = |found: Found<'_>| Ok((decode(found.record, found.value)?, found.is_in_base));
+        let found = self.writer.reader().get(key, read).map_err(from_sql)?;
+        let Some((mut version, is_in_base)) = found else { return Ok(None) };
+        match version.content {
+            Content::InRun(_) if is_in_base && self.keeps_runs => self.writer.keep(key),
+            Content::InRun(place) => {
+                version.content =
+                    Content::Inline(self.writer.reader().value(place).map_err(from_sql)?);
+            }
+            _ => {}
+        }
+        Ok(Some(version))
+    }
+
+    fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError> {
+        self.attributes.clear();
+        encode(version, &mut self.attributes);
+        let attributes = (!version.is_deletion()).then_some(&self.attributes[..]);
+        let value = match &version.content {
+            Content::Nothing | Content::Large(_) => &[][..],
+            Content::Inline(value) if value.len() <= VALUE_BYTES_MAX => value,
+            _ => return Err(StateError::Corrupt("a row holds an impossible value".to_owned())),
+        };
+        let record = Record { key, sequence: version.mod_revision.get(), attributes };
+        self.writer.push(record, value).map_err(from_sql)
+    }
+
+    fn remove(&mut self, key: &[u8], deleted_at: Revision) -> Result<(), StateError> {
+        self.put(key, &StoredVersion::deletion(deleted_at))
+    }
+
+    fn finish(self: Box<Self>, revision: Revision) -> Result<(), StateError> {
+        self.writer.finish(revision.get()).map_err(from_sql)
+    }
+}

@@ -1,0 +1,240 @@
+//! Scans: of one run, of several that are merged, and of a range of segments.
+//!
+//! A cursor borrows nothing. Each call gets a reader of the snapshot that the cursor was opened on.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use aspen_core::{KeyRange, ScanOrder};
+use bytes::Bytes;
+use rusqlite::Result;
+
+use super::BlockId;
+use super::block::{DecodedHead, Record, ValuePlace, head_of};
+use super::encoding::Malformed;
+use super::index::Index;
+use super::manifest::Run;
+use super::reader::Reader;
+
+/// A position at a record of a run.
+pub(crate) struct RunCursor {
+    run: Arc<Run>,
+    partition: usize,
+    block: BlockId,
+    head: DecodedHead,
+    /// Read when a value is wanted, unless the head had to be read.
+    data: OnceCell<Bytes>,
+    row: usize,
+}
+
+impl RunCursor {
+    /// Moves to the first record of a range in the given order. It may be beyond the range's other
+    /// bound.
+    fn open(
+        reader: &Reader<'_>,
+        run: &Arc<Run>,
+        range: &KeyRange,
+        order: ScanOrder,
+    ) -> Result<Option<Box<Self>>> {
+        if run.last_key() < &range.start[..] {
+            return Ok(None);
+        }
+        let bound = match (order, range.end.as_deref()) {
+            (ScanOrder::Forward, _) => Some(&range.start[..]),
+            (ScanOrder::Reverse, end) => end.filter(|end| *end <= run.last_key()),
+        };
+        let key = bound.unwrap_or(run.last_key());
+        let place = run.partition_of(key);
+        let partition = run.partitions.get(place).ok_or(Malformed)?;
+        let block = Index::parse(&reader.index(partition)?, partition.blocks)?.block_of(key)?;
+        let (head, data) = Default::default();
+        let block = partition.first_block.plus(block);
+        let mut cursor = Self { run: run.clone(), partition: place, block, head, data, row: 0 };
+        cursor.load(reader)?;
+        cursor.row = cursor.head.rank(key);
+        if cursor.row == cursor.head.len() {
+            return Err(Malformed.into());
+        }
+        // The end of a range is exclusive.
+        let is_at_end = order == ScanOrder::Reverse && bound.is_some();
+        Ok((!is_at_end || cursor.step_back(reader)?).then(|| Box::new(cursor)))
+    }
+
+    /// A scan adds no heads to the cache, from which it would evict those that lookups need.
+    fn load(&mut self, reader: &Reader<'_>) -> Result<()> {
+        self.data.take();
+        if let Some(head) = reader.snapshot.runs.cached(self.block) {
+            return Ok(self.head.decode(self.block, &head)?);
+        }
+        let data = reader.block(self.block)?;
+        self.head.decode(self.block, head_of(&data)?)?;
+        self.data = data.into();
+        Ok(())
+    }
+
+    /// Returns whether there is another record.
+    fn step(&mut self, reader: &Reader<'_>) -> Result<bool> {
+        if self.row + 1 < self.head.len() {
+            self.row += 1;
+            return Ok(true);
+        }
+        self.block = self.block.plus(1);
+        if self.block == self.run.partitions[self.partition].index_block() {
+            self.partition += 1;
+            let Some(next) = self.run.partitions.get(self.partition) else { return Ok(false) };
+            self.block = next.first_block;
+        }
+        self.row = 0;
+        self.load(reader).map(|()| true)
+    }
+
+    fn step_back(&mut self, reader: &Reader<'_>) -> Result<bool> {
+        if self.row == 0 {
+            if self.block == self.run.partitions[self.partition].first_block {
+                let Some(previous) = self.partition.checked_sub(1) else { return Ok(false) };
+                self.partition = previous;
+                self.block = self.run.partitions[previous].index_block();
+            }
+            self.block.0 -= 1;
+            self.load(reader)?;
+            self.row = self.head.len();
+        }
+        self.row -= 1;
+        Ok(true)
+    }
+
+    fn key(&self) -> &[u8] {
+        self.head.key(self.row)
+    }
+
+    pub(crate) fn record(&self) -> Record<'_> {
+        self.head.record(self.row)
+    }
+
+    pub(crate) fn place(&self) -> ValuePlace {
+        self.head.value(self.row)
+    }
+
+    pub(crate) fn value(&self, reader: &Reader<'_>) -> Result<&[u8]> {
+        if self.place().is_empty() {
+            return Ok(&[]);
+        }
+        let data = match self.data.get() {
+            Some(data) => data,
+            None => reader.block(self.block).map(|data| self.data.get_or_init(|| data))?,
+        };
+        Ok(data.get(self.place().range()).ok_or(Malformed)?)
+    }
+}
+
+/// The newest record of each key in some runs. After an error, it must not be used.
+pub(super) struct MergingCursor {
+    /// Sorted by their keys in scan order, and the newest run first among equal keys.
+    #[allow(clippy::vec_box, reason = "they are swapped for most records")]
+    cursors: Vec<Box<RunCursor>>,
+    order: ScanOrder,
+}
+
+impl MergingCursor {
+    pub(super) fn open(
+        reader: &Reader<'_>,
+        runs: &[Arc<Run>],
+        range: &KeyRange,
+        order: ScanOrder,
+    ) -> Result<Self> {
+        let mut merged = Self { cursors: Vec::with_capacity(runs.len()), order };
+        for run in runs {
+            if let Some(cursor) = RunCursor::open(reader, run, range, order)? {
+                merged.cursors.insert(0, cursor);
+                merged.sift(0);
+            }
+        }
+        Ok(merged)
+    }
+
+    pub(super) fn current(&self) -> Option<&RunCursor> {
+        self.cursors.first().map(|cursor| &**cursor)
+    }
+
+    pub(super) fn advance(&mut self, reader: &Reader<'_>) -> Result<()> {
+        let Some((first, others)) = self.cursors.split_first() else { return Ok(()) };
+        let shadowed = others.iter().take_while(|other| other.key() == first.key()).count();
+        for place in (0..=shadowed).rev() {
+            let has_more = match self.order {
+                ScanOrder::Forward => self.cursors[place].step(reader)?,
+                ScanOrder::Reverse => self.cursors[place].step_back(reader)?,
+            };
+            if has_more { self.sift(place) } else { drop(self.cursors.remove(place)) }
+        }
+        Ok(())
+    }
+
+    /// Moves a cursor to its place among the sorted ones behind it.
+    fn sift(&mut self, mut place: usize) {
+        while let [this, next, ..] = &self.cursors[place..] {
+            let by_key = match self.order {
+                ScanOrder::Forward => this.key().cmp(next.key()),
+                ScanOrder::Reverse => next.key().cmp(this.key()),
+            };
+            if by_key.then_with(|| next.block.cmp(&this.block)).is_lt() {
+                break;
+            }
+            self.cursors.swap(place, place + 1);
+            place += 1;
+        }
+    }
+}
+
+/// The newest record of each key in a range, deletions included.
+pub(crate) struct Cursor {
+    range: KeyRange,
+    /// The places of the segments that are still to be opened.
+    segments: std::ops::Range<usize>,
+    merged: MergingCursor,
+}
+
+impl Cursor {
+    pub(crate) fn open(reader: &Reader<'_>, range: KeyRange, order: ScanOrder) -> Result<Self> {
+        let manifest = &reader.snapshot.manifest;
+        let end = range.end.as_ref().map_or(usize::MAX, |end| manifest.segment_of(end) + 1);
+        let end = if range.is_empty() { 0 } else { end.min(manifest.segments.len()) };
+        let segments = manifest.segment_of(&range.start)..end;
+        let mut cursor =
+            Self { range, segments, merged: MergingCursor { cursors: Vec::new(), order } };
+        cursor.settle(reader)?;
+        Ok(cursor)
+    }
+
+    /// Returns `None` at the end.
+    pub(crate) fn current(&self) -> Option<&RunCursor> {
+        self.merged.current()
+    }
+
+    pub(crate) fn advance(&mut self, reader: &Reader<'_>) -> Result<()> {
+        self.merged.advance(reader)?;
+        self.settle(reader)
+    }
+
+    /// Continues with the next segment if this one is finished, and ends at the range's bound.
+    fn settle(&mut self, reader: &Reader<'_>) -> Result<()> {
+        let order = self.merged.order;
+        while self.current().is_none() {
+            let next = match order {
+                ScanOrder::Forward => self.segments.next(),
+                ScanOrder::Reverse => self.segments.next_back(),
+            };
+            let Some(next) = next else { return Ok(()) };
+            let runs = &reader.snapshot.manifest.segments[next].runs;
+            self.merged = MergingCursor::open(reader, runs, &self.range, order)?;
+        }
+        let is_beyond = self.current().is_some_and(|at| match order {
+            ScanOrder::Forward => self.range.end.as_deref().is_some_and(|end| at.key() >= end),
+            ScanOrder::Reverse => at.key() < &self.range.start[..],
+        });
+        if is_beyond {
+            self.merged.cursors.clear();
+            self.segments = 0..0;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,101 @@
+//! The writing of a sorted batch, as one new run in each segment that it touches.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use rusqlite::Result;
+
+use super::block::Record;
+use super::kept;
+use super::manifest::{Run, RunSize};
+use super::policy::SEGMENT_BYTES;
+use super::reader::Reader;
+use super::run_writer::RunWriter;
+
+pub(crate) struct Writer<'c> {
+    reader: Reader<'c>,
+    open: Option<OpenRun<'c>>,
+    added: Vec<Run>,
+    /// The places of the segments whose bases are to be kept.
+    kept: BTreeSet<usize>,
+}
+
+struct OpenRun<'c> {
+    writer: RunWriter<'c>,
+    /// The start of the next segment.
+    end: Option<Bytes>,
+    /// The highest key and the bytes of the segment's other runs.
+    last_key: Vec<u8>,
+    bytes: u64,
+}
+
+impl<'c> Writer<'c> {
+    /// `reader` must be of a write transaction, which must be rolled back after an error.
+    pub(crate) fn new(reader: Reader<'c>) -> Self {
+        Self { reader, open: None, added: Vec::new(), kept: BTreeSet::new() }
+    }
+
+    /// Returns a reader of the state before the batch.
+    pub(crate) fn reader(&self) -> &Reader<'c> {
+        &self.reader
+    }
+
+    /// Adds a record. Keys must ascend.
+    pub(crate) fn push(&mut self, record: Record<'_>, value: &[u8]) -> Result<()> {
+        let key = record.key;
+        let mut open = match self.open.take() {
+            Some(open) if open.end.as_deref().is_none_or(|end| key < end) => open,
+            passed => {
+                passed.into_iter().try_for_each(|passed| self.close(passed))?;
+                self.open_segment(key)?
+            }
+        };
+        // Ascending keys fill one segment after the other, and need no merge.
+        if open.bytes + open.writer.bytes() >= SEGMENT_BYTES && key > &open.last_key[..] {
+            let end = open.end.take();
+            self.close(open)?;
+            open = self.new_segment(key, end)?;
+        }
+        self.open.insert(open).writer.push(record, value)
+    }
+
+    /// Keeps the values in the base of a key's segment readable by their places.
+    pub(crate) fn keep(&mut self, key: &[u8]) {
+        self.kept.insert(self.reader.snapshot.manifest.segment_of(key));
+    }
+
+    /// Ends the batch. What it keeps stays until the sequence number `until` has expired.
+    pub(crate) fn finish(mut self, until: u64) -> Result<()> {
+        self.open.take().into_iter().try_for_each(|open| self.close(open))?;
+        for place in self.kept {
+            let base = &self.reader.snapshot.manifest.segments[place].runs[0];
+            kept::keep(self.reader.connection, base, until)?;
+        }
+        if self.added.is_empty() { Ok(()) } else { self.reader.replace_runs(&[], self.added) }
+    }
+
+    fn open_segment(&self, key: &[u8]) -> Result<OpenRun<'c>> {
+        let manifest = &self.reader.snapshot.manifest;
+        let place = manifest.segment_of(key);
+        let Some(segment) = manifest.segments.get(place) else {
+            return self.new_segment(key, None);
+        };
+        let last_key = segment.runs.iter().map(|run| run.last_key()).max().unwrap_or_default();
+        Ok(OpenRun {
+            writer: RunWriter::new(&self.reader, segment.start.clone())?,
+            end: manifest.segments.get(place + 1).map(|next| next.start.clone()),
+            last_key: last_key.to_vec(),
+            bytes: RunSize::total(&segment.runs).bytes,
+        })
+    }
+
+    fn new_segment(&self, start: &[u8], end: Option<Bytes>) -> Result<OpenRun<'c>> {
+        let writer = RunWriter::new(&self.reader, Bytes::copy_from_slice(start))?;
+        Ok(OpenRun { writer, end, last_key: Vec::new(), bytes: 0 })
+    }
+
+    fn close(&mut self, open: OpenRun<'_>) -> Result<()> {
+        self.added.extend(open.writer.finish()?);
+        Ok(())
+    }
+}
