@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use aspen_core::{KeyRange, Revision, ScanOrder};
+use aspen_core::{KeyRange, ScanOrder};
 use rusqlite::Connection;
 
 use super::body::format::{Checksums, StateFormat};
@@ -93,7 +93,7 @@ fn copy_keys(target: &Connection, mut file: GrowingFile<'_>) -> Result<(), State
         FaultPoint::InstallRow.reach();
         runs.put(key, &state).map(|()| true)
     })?;
-    runs.finish(Revision::ZERO)
+    runs.finish()
 }
 
 fn switch(

@@ -17,6 +17,7 @@
 //! run. The run's blocks then outlive its merge (`kept`).
 
 mod block;
+mod cache;
 mod cursor;
 mod encoding;
 mod index;
@@ -36,11 +37,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use parking_lot::Mutex;
-use quick_cache::Weighter;
-use quick_cache::unsync::Cache;
 use rusqlite::{Connection, Result};
 
 pub(crate) use self::block::{Record, VALUE_BYTES_MAX, ValuePlace};
+use self::cache::PartCache;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::encoding::{Decoder, Malformed, put_varint};
 pub(crate) use self::kept::Expired;
@@ -65,9 +65,6 @@ const SCHEMA: &str = "
 /// A transaction that is older than this many manifests loads its own from the database.
 const MANIFESTS_KEPT: usize = 4;
 
-/// What an entry of the cache costs beside its bytes.
-const CACHE_ENTRY_OVERHEAD_BYTES: u64 = 96;
-
 /// The id of a row in `block`. Later blocks have higher ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct BlockId(i64);
@@ -78,19 +75,9 @@ impl BlockId {
     }
 }
 
-#[derive(Clone)]
-struct ByLength;
-
-impl Weighter<BlockId, Arc<[u8]>> for ByLength {
-    fn weight(&self, _: &BlockId, bytes: &Arc<[u8]>) -> u64 {
-        bytes.len() as u64 + CACHE_ENTRY_OVERHEAD_BYTES
-    }
-}
-
 /// What the connections to one database share. One of them writes.
 pub(crate) struct Runs {
-    /// Indexes, and the heads of blocks. With both, a lookup reads nothing but a value.
-    cache: Mutex<Cache<BlockId, Arc<[u8]>, ByLength>>,
+    cache: PartCache,
     manifests: Mutex<VecDeque<Arc<Manifest>>>,
     next_id: AtomicI64,
 }
@@ -101,16 +88,16 @@ impl Runs {
     }
 
     pub(crate) fn new(cache_bytes: usize) -> Arc<Self> {
-        let cache = Cache::with_weighter(cache_bytes as u64, ByLength);
-        Arc::new(Self { cache: cache.into(), manifests: Mutex::default(), next_id: 0.into() })
+        let cache = PartCache::new(cache_bytes);
+        Arc::new(Self { cache, manifests: Mutex::default(), next_id: 0.into() })
     }
 
     pub(crate) fn cached_bytes(&self) -> usize {
-        self.cache.lock().weight() as usize
+        self.cache.bytes()
     }
 
     pub(crate) fn set_cache_bytes(&self, bytes: usize) {
-        self.cache.lock().set_capacity(bytes as u64);
+        self.cache.resize(bytes);
     }
 
     /// Returns the runs that the connection's transaction sees.
@@ -134,16 +121,6 @@ impl Runs {
 
     fn take_id(&self) -> BlockId {
         BlockId(self.next_id.fetch_add(1, Ordering::Relaxed))
-    }
-
-    fn cached(&self, id: BlockId) -> Option<Arc<[u8]>> {
-        self.cache.lock().get(&id).cloned()
-    }
-
-    fn cache(&self, id: BlockId, bytes: &[u8]) -> Arc<[u8]> {
-        let bytes = Arc::<[u8]>::from(bytes);
-        self.cache.lock().insert(id, bytes.clone());
-        bytes
     }
 }
 

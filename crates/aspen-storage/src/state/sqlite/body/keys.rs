@@ -42,16 +42,15 @@ pub(crate) trait KeyReader {
 
 /// Changes keys within one transaction, each at most once and in ascending order.
 pub(crate) trait KeyWriter {
-    /// Returns the version that is about to be replaced, in the form for its undo row.
-    fn replaced(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError>;
+    /// Returns the version that a revision is about to replace, in the form for its undo row.
+    fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError>;
 
     fn put(&mut self, key: &[u8], version: &StoredVersion) -> Result<(), StateError>;
 
     /// Removes a key whose deletion no reader needs to see.
     fn remove(&mut self, key: &[u8], deleted_at: Revision) -> Result<(), StateError>;
 
-    /// `revision` is at least that of all undo rows of the transaction.
-    fn finish(self: Box<Self>, revision: Revision) -> Result<(), StateError>;
+    fn finish(self: Box<Self>) -> Result<(), StateError>;
 }
 
 /// How one database file holds its keys. It must not be used with another file.

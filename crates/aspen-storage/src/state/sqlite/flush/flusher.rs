@@ -328,12 +328,15 @@ impl Flusher {
 /// is taken again before the waiters are awake, and they would wait for the whole layer.
 fn keep_warm(core: &StateCore, frozen: &FrozenLayer) {
     let keys: Vec<_> = frozen.layer.keys.iter().collect();
+    // Keys that a restore or a resize has loaded are no likelier to be read than others.
+    let is_load = frozen.layer.changes() == 0;
+    // Large runs cache their keys themselves, and a key that was written once is rarely hot.
+    let only_hot = core.is_large() && core.format() == StateFormat::SortedRuns;
     for batch in keys.chunks(WARM_BATCH_KEYS) {
         let mut head = core.head.write();
-        match frozen.layer.changes() {
-            // Keys that a restore or a resize has loaded are no likelier to be read than others.
-            0 => head.invalidate(batch),
-            _ => head.absorb(batch),
+        for (key, chain) in batch {
+            let is_cold = only_hot && chain.older.is_empty() && head.warm.get(key).is_none();
+            head.absorb(key, &chain.newest, !is_load && !is_cold);
         }
         RwLockWriteGuard::unlock_fair(head);
     }

@@ -92,7 +92,7 @@ fn write_layer(
         }
     }
     writer.undo()?;
-    writer.keys.finish(*revision)
+    writer.keys.finish()
 }
 
 /// What a key was before a change, waiting to be written in the order of revisions.
@@ -114,17 +114,18 @@ struct LayerWriter<'a> {
 }
 
 impl<'a> LayerWriter<'a> {
-    fn stored(&mut self, key: &Key) -> Result<Option<StoredVersion>, StateError> {
+    fn stored(&mut self, key: &Key, chain: &Chain) -> Result<Option<StoredVersion>, StateError> {
+        let first = chain.older.first().unwrap_or(&chain.newest);
         match (self.known)(key).and_then(|version| StoredVersion::inline(key, version)) {
             Some(stored) => Ok(Some(stored)),
-            None => self.keys.replaced(key.as_bytes()),
+            None => self.keys.replaced(key.as_bytes(), first.mod_revision),
         }
     }
 
     /// Writes a key's newest version, and collects the undo rows of its changes above the floor.
     fn key(&mut self, key: &'a Key, chain: &Chain) -> Result<(), StateError> {
         let bytes = key.as_bytes();
-        let mut before = self.stored(key)?;
+        let mut before = self.stored(key, chain)?;
         let existed = before.is_some();
         let lease_before = before.as_ref().and_then(|state| state.lease);
         let lease_after = chain.newest.live.as_ref().and_then(|live| live.lease);

@@ -8,7 +8,6 @@ use std::collections::{HashMap, hash_map};
 use aspen_core::Key;
 use foldhash::fast::RandomState;
 
-use super::layers::Chain;
 use crate::state::{Summary, Version};
 
 /// What an entry costs beside its bytes: a slot, counters, allocations. Measured roughly.
@@ -21,7 +20,7 @@ const SUMMARY_OVERHEAD_BYTES: usize = 120;
 type Map<K> = HashMap<Key, K, RandomState>;
 
 /// What a cache keeps for a key.
-pub(crate) trait CacheEntry: for<'a> From<&'a Version> {
+pub(crate) trait CacheEntry {
     /// What an entry counts against the limit.
     fn entry_bytes(&self, key_bytes: usize) -> usize;
 }
@@ -122,13 +121,6 @@ impl<K: CacheEntry> VersionCache<K> {
     fn free_evicted(&mut self) {
         if self.evicted.as_mut().is_some_and(|entries| entries.take(2).count() < 2) {
             self.evicted = None;
-        }
-    }
-
-    /// Adds the newest versions of some keys of a layer.
-    pub(crate) fn absorb(&mut self, keys: &[(&Key, &Chain)]) {
-        for (key, chain) in keys {
-            self.insert((*key).clone(), K::from(&chain.newest));
         }
     }
 }

@@ -345,22 +345,18 @@ impl Head {
         keys
     }
 
-    /// Takes over the newest versions of some keys of a layer that has reached the body.
-    pub(crate) fn absorb(&mut self, keys: &[(&Key, &Chain)]) {
-        self.warm.absorb(keys);
-        self.summaries.absorb(keys);
-        keys.iter().for_each(|(key, _)| self.blocks.invalidate(key.as_bytes()));
-        keys.iter().for_each(|(key, chain)| self.deleted.absorb(key, &chain.newest));
-    }
-
-    /// Drops what is cached of some keys of a layer that has reached the body.
-    pub(crate) fn invalidate(&mut self, keys: &[(&Key, &Chain)]) {
-        for (key, chain) in keys {
-            self.deleted.absorb(key, &chain.newest);
+    /// Takes over a key's newest version from a layer that has reached the body, or only drops what
+    /// is cached of the key.
+    pub(crate) fn absorb(&mut self, key: &Key, newest: &Version, is_cached: bool) {
+        if is_cached {
+            self.warm.insert(key.clone(), newest.clone());
+            self.summaries.insert(key.clone(), newest.into());
+        } else {
             self.warm.remove(key);
             self.summaries.remove(key);
-            self.blocks.invalidate(key.as_bytes());
         }
+        self.blocks.invalidate(key.as_bytes());
+        self.deleted.absorb(key, newest);
     }
 
     /// The bytes of blocks that fit without an eviction.

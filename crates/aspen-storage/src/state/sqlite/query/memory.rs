@@ -114,7 +114,7 @@ fn body_of(Versions { revision, horizon, versions }: Versions) -> Result<Connect
     }
     let mut keys = KeyLayout::Table.writer(&connection, 0)?;
     newest.iter().try_for_each(|(key, version)| keys.put(key.as_bytes(), version))?;
-    keys.finish(revision)?;
+    keys.finish()?;
     drop(rows);
     connection.execute_batch("COMMIT").map_err(from_sql)?;
     Ok(connection)

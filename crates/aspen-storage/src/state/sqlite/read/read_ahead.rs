@@ -22,7 +22,7 @@ const BLOCK_ROWS_MAX: usize = 64;
 /// The room with which a block fits the cache without an eviction.
 const BLOCK_ROOM_BYTES_MIN: usize = 64 * 1024;
 
-/// Without that room, one in so many reads of keys adds a block: among far more keys than fit, each
+/// Without that room, one in so many reads adds blocks: among far more keys than fit, each
 /// pays for one that nobody reads again. Fewer follow a change of the load sooner.
 const READS_PER_EVICTION: u64 = 64;
 
@@ -36,26 +36,29 @@ pub(super) fn around_key(
     key: &[u8],
     at: Revision,
 ) -> Result<(), StateError> {
-    let head = &core.head;
+    let is_worth_it = at >= view.revision && should_cache(core);
+    if is_worth_it { cache_block(&core.head, view, key) } else { Ok(()) }
+}
+
+fn should_cache(core: &StateCore) -> bool {
     // Writes to a large body keep making room, by evicting blocks that nobody has read again.
-    let is_churning = core.is_large() && head.read().bytes() > 0;
-    let has_room = !is_churning && head.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
-    let is_worth_it = at >= view.revision
-        && (has_room || runtime::random_u64().is_multiple_of(READS_PER_EVICTION));
-    if is_worth_it { cache_block(head, view, key) } else { Ok(()) }
+    let is_churning = core.is_large() && core.head.read().bytes() > 0;
+    let has_room = !is_churning && core.head.read().block_room_bytes() >= BLOCK_ROOM_BYTES_MIN;
+    has_room || runtime::random_u64().is_multiple_of(READS_PER_EVICTION)
 }
 
 /// Caches what a page lacks, and answers it from memory; `None` when that does not work.
 pub(super) fn page(
-    head: &RwLock<Head>,
+    core: &StateCore,
     view: &mut LazyView<'_>,
     request: &ScanRequest,
     at: Revision,
 ) -> Result<Option<ScanPage>, StateError> {
+    let head = &core.head;
     let first_try = head.read().page(request, at);
     let Err(PageMiss::From(mut from, mut wanted)) = first_try else { return Ok(first_try.ok()) };
     let body_revision = head.read().body_revision;
-    if at < body_revision || request.projection != Projection::Full {
+    if at < body_revision || request.projection != Projection::Full || !should_cache(core) {
         return Ok(None);
     }
     for _ in 0..PAGE_BLOCKS_MAX {

@@ -202,7 +202,7 @@ fn read_page(
     request: &ScanRequest,
     at: Revision,
 ) -> Result<ScanPage, StateError> {
-    if let Some(page) = read_ahead::page(&core.head, view, request, at)? {
+    if let Some(page) = read_ahead::page(core, view, request, at)? {
         return Ok(page);
     }
     let mut page = PageBuilder::new(request);

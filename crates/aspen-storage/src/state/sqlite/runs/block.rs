@@ -202,6 +202,9 @@ impl DecodedHead {
     pub(super) fn decode(&mut self, block: BlockId, head: &[u8]) -> Result<(), Malformed> {
         self.bytes.clear();
         self.rows.clear();
+        // Enough for short keys, so that a new cursor allocates once.
+        self.bytes.reserve(2 * head.len());
+        self.rows.reserve(head.len() / 12);
         let (mut entries, mut key) = (Entries::new(block, head), 0..0);
         while let Some(Entry { shared, suffix, sequence, attributes, value }) = entries.next()? {
             if shared > key.len() {

@@ -11,6 +11,7 @@ use rusqlite::Result;
 
 use super::BlockId;
 use super::block::{DecodedHead, Record, ValuePlace, head_of};
+use super::cache::Part;
 use super::encoding::Malformed;
 use super::index::Index;
 use super::manifest::Run;
@@ -45,7 +46,7 @@ impl RunCursor {
         };
         let key = bound.unwrap_or(run.last_key());
         let place = run.partition_of(key);
-        let partition = run.partitions.get(place).ok_or(Malformed)?;
+        let partition = &run.partitions[place];
         let block = Index::parse(&reader.index(partition)?, partition.blocks)?.block_of(key)?;
         let (head, data) = Default::default();
         let block = partition.first_block.plus(block);
@@ -62,8 +63,10 @@ impl RunCursor {
 
     /// A scan adds no heads to the cache, from which it would evict those that lookups need.
     fn load(&mut self, reader: &Reader<'_>) -> Result<()> {
-        self.data.take();
-        if let Some(head) = reader.snapshot.runs.cached(self.block) {
+        // If the last block's values were wanted, this one will be read in any case.
+        if self.data.take().is_none()
+            && let Some(head) = reader.snapshot.runs.cache.get(Part::Head, self.block)
+        {
             return Ok(self.head.decode(self.block, &head)?);
         }
         let data = reader.block(self.block)?;

@@ -1,7 +1,7 @@
 //! The index of a partition: the last key of each block, and a Bloom filter of all keys.
 //!
-//! It holds the end offset of each of those keys in four bytes, the keys, and the filter. An index
-//! fits a page, so that it can be evicted from memory and read again like any block.
+//! It holds the number of the filter's lines, the filter, the end offset of each of those keys, and
+//! the keys. An index fits a page, so that it can be evicted and read again like any block.
 
 use super::block::BLOCK_BYTES;
 use super::encoding::Malformed;
@@ -75,7 +75,7 @@ impl IndexBuilder {
         for (byte, mask) in self.hashes.iter().flat_map(|hash| hash.bits(lines)) {
             filter[byte] |= mask;
         }
-        [self.ends, self.keys, filter].concat()
+        [&(lines as u32).to_le_bytes()[..], &filter, &self.ends, &self.keys].concat()
     }
 }
 
@@ -87,11 +87,14 @@ pub(super) struct Index<'a> {
 
 impl<'a> Index<'a> {
     pub(super) fn parse(bytes: &'a [u8], blocks: usize) -> Result<Self, Malformed> {
-        let ends = bytes.as_chunks().0.get(..blocks).ok_or(Malformed)?;
-        let keys_bytes = u32::from_le_bytes(*ends.last().ok_or(Malformed)?) as usize;
-        let rest = &bytes[blocks * OFFSET_BYTES..];
-        let (keys, filter) = rest.split_at_checked(keys_bytes).ok_or(Malformed)?;
-        if filter.len() < LINE_BYTES { Err(Malformed) } else { Ok(Self { ends, keys, filter }) }
+        let (lines, rest) = bytes.split_first_chunk().ok_or(Malformed)?;
+        let filter_bytes = (u32::from_le_bytes(*lines) as usize).saturating_mul(LINE_BYTES);
+        let (filter, rest) = rest.split_at_checked(filter_bytes).ok_or(Malformed)?;
+        let ends = rest.as_chunks().0.get(..blocks).ok_or(Malformed)?;
+        if filter.is_empty() || ends.is_empty() {
+            return Err(Malformed);
+        }
+        Ok(Self { ends, keys: &rest[blocks * OFFSET_BYTES..], filter })
     }
 
     pub(super) fn may_contain(&self, hash: KeyHash) -> bool {

@@ -16,7 +16,9 @@ const IS_MERGED: &str = "first_block NOT IN (SELECT first_block FROM run)";
 
 pub(super) fn keep(connection: &Connection, run: &Run, until: u64) -> Result<()> {
     let row = [run.id().0, run.blocks().end.0, run.size.bytes.cast_signed(), until.cast_signed()];
-    connection.prepare_cached("REPLACE INTO kept_run VALUES (?, ?, ?, ?)")?.execute(row).map(drop)
+    let sql = "INSERT INTO kept_run VALUES (?, ?, ?, ?) \
+               ON CONFLICT DO UPDATE SET until = max(until, excluded.until)";
+    connection.prepare_cached(sql)?.execute(row).map(drop)
 }
 
 pub(super) fn ids(connection: &Connection) -> Result<BTreeSet<BlockId>> {

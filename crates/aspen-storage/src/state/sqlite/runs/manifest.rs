@@ -69,9 +69,10 @@ impl Run {
         &self.last_partition().last_key
     }
 
-    /// Returns how many partitions end before `key`.
+    /// Returns the first partition that ends at or after `key`, or else the last one.
     pub(super) fn partition_of(&self, key: &[u8]) -> usize {
-        self.partitions.partition_point(|partition| &partition.last_key[..] < key)
+        let others = &self.partitions[..self.partitions.len() - 1];
+        others.partition_point(|partition| &partition.last_key[..] < key)
     }
 
     fn from_row(row: &Row<'_>) -> Result<Self> {

@@ -85,7 +85,7 @@ impl Reader<'_> {
         let manifest = self.snapshot.manifest.edit(connection, runs.take_id(), removed, added)?;
         for blocks in removed.iter().map(|run| run.blocks()) {
             for id in blocks.start.0..blocks.end.0 {
-                runs.cache.lock().remove(&BlockId(id));
+                runs.cache.remove(BlockId(id));
             }
             kept::discard(connection, blocks)?;
         }

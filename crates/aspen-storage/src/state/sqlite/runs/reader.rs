@@ -8,6 +8,7 @@ use rusqlite::blob::Blob;
 use rusqlite::{Connection, ErrorCode, Result};
 
 use super::block::{self, Record, ValuePlace};
+use super::cache::Part;
 use super::encoding::{Malformed, corrupt};
 use super::index::{Index, KeyHash};
 use super::manifest::{Manifest, Partition, Run};
@@ -78,7 +79,7 @@ impl Reader<'_> {
         key: &[u8],
         hash: KeyHash,
     ) -> Result<Option<BlockId>> {
-        let Some(partition) = run.partitions.get(run.partition_of(key)) else { return Ok(None) };
+        let partition = &run.partitions[run.partition_of(key)];
         let index = self.index(partition)?;
         let index = Index::parse(&index, partition.blocks)?;
         if !index.may_contain(hash) {
@@ -88,13 +89,15 @@ impl Reader<'_> {
     }
 
     pub(super) fn index(&self, partition: &Partition) -> Result<Arc<[u8]>> {
-        let (runs, id) = (&self.snapshot.runs, partition.index_block());
-        runs.cached(id).map_or_else(|| Ok(runs.cache(id, &self.block(id)?)), Ok)
+        let (cache, id) = (&self.snapshot.runs.cache, partition.index_block());
+        let read = || Ok(cache.insert(Part::Index, id, &self.block(id)?));
+        cache.get(Part::Index, id).map_or_else(read, Ok)
     }
 
     fn head(&self, id: BlockId) -> Result<Arc<[u8]>> {
-        let runs = &self.snapshot.runs;
-        runs.cached(id).map_or_else(|| Ok(runs.cache(id, block::head_of(&self.block(id)?)?)), Ok)
+        let cache = &self.snapshot.runs.cache;
+        let read = || Ok(cache.insert(Part::Head, id, block::head_of(&self.block(id)?)?));
+        cache.get(Part::Head, id).map_or_else(read, Ok)
     }
 
     pub(super) fn block(&self, id: BlockId) -> Result<Bytes> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rusqlite::{CachedStatement, Result};
 
 use super::block::{BlockBuilder, Record};
+use super::cache::Part;
 use super::index::IndexBuilder;
 use super::manifest::{Partition, Run};
 use super::reader::Reader;
@@ -27,10 +28,10 @@ struct BlockTable<'c> {
 
 impl BlockTable<'_> {
     /// Caches a part of the block, so that no lookup has to read it back.
-    fn append(&mut self, block: &[u8], cached: &[u8]) -> Result<BlockId> {
+    fn append(&mut self, block: &[u8], part: Part, cached: &[u8]) -> Result<BlockId> {
         let id = self.runs.take_id();
         self.insert.execute((id.0, block))?;
-        self.runs.cache(id, cached);
+        self.runs.cache.insert(part, id, cached);
         self.bytes += block.len() as u64;
         Ok(id)
     }
@@ -83,12 +84,13 @@ impl<'c> RunWriter<'c> {
 
     fn end_block(&mut self) -> Result<()> {
         self.index.add_block(&self.block.last_key);
-        self.block.finish(|block, head| self.table.append(block, head)).map(drop)
+        self.block.finish(|block, head| self.table.append(block, Part::Head, head)).map(drop)
     }
 
     fn end_partition(&mut self) -> Result<()> {
         let (blocks, index) = (self.index.blocks(), std::mem::take(&mut self.index).finish());
-        let first_block = BlockId(self.table.append(&index, &index)?.0 - blocks as i64);
+        let first_block =
+            BlockId(self.table.append(&index, Part::Index, &index)?.0 - blocks as i64);
         debug_assert!(self.run.partitions.is_empty() || self.run.blocks().end == first_block);
         let last_key = self.block.last_key[..].into();
         self.run.partitions.push(Partition { first_block, blocks, last_key });

@@ -53,13 +53,13 @@ impl Store {
             if let (true, Some((place, true))) = (keeps, found) {
                 let value = self.model[key].1.clone().unwrap_or_default();
                 kept.push(KeptValue { until: self.sequence, place, value });
-                writer.keep(key);
+                writer.keep(key, self.sequence);
             }
             let attributes = value.as_deref().map(attributes);
             let record = Record { key, sequence: *sequence, attributes };
             writer.push(record, value.as_deref().unwrap_or_default()).unwrap();
         }
-        writer.finish(self.sequence).unwrap();
+        writer.finish().unwrap();
         kept
     }
 
@@ -255,8 +255,8 @@ fn the_bytes_of_a_run_are_pinned() {
     let text = |sql| store.connection.query_row(sql, [], |row| row.get::<_, String>(0)).unwrap();
     let block = "0500 76616C7565 0002040501 6162 76616C 0101000001 63";
     assert_eq!(text("SELECT hex(data) FROM block WHERE id = 1"), block.replace(' ', ""));
-    let index = "02000000 6163 0100000200000000080000800000020000000000000000000001000002000000 \
-                 0800000008000000000000800000000000000002000000000000000000001000";
+    let index = "01000000 0100000200000000080000800000020000000000000000000001000002000000 \
+                 0800000008000000000000800000000000000002000000000000000000001000 02000000 6163";
     assert_eq!(text("SELECT hex(data) FROM block WHERE id = 2"), index.replace(' ', ""));
     assert_eq!(text("SELECT hex(partitions) FROM run"), "01026163");
     let place = store.reader().get(b"ab", |found| Ok(found.value)).unwrap().unwrap();

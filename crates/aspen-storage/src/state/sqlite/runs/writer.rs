@@ -1,6 +1,6 @@
 //! The writing of a sorted batch, as one new run in each segment that it touches.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rusqlite::Result;
@@ -16,8 +16,8 @@ pub(crate) struct Writer<'c> {
     reader: Reader<'c>,
     open: Option<OpenRun<'c>>,
     added: Vec<Run>,
-    /// The places of the segments whose bases are to be kept.
-    kept: BTreeSet<usize>,
+    /// The places of the segments whose bases are to be kept, and until when.
+    kept: BTreeMap<usize, u64>,
 }
 
 struct OpenRun<'c> {
@@ -32,7 +32,7 @@ struct OpenRun<'c> {
 impl<'c> Writer<'c> {
     /// `reader` must be of a write transaction, which must be rolled back after an error.
     pub(crate) fn new(reader: Reader<'c>) -> Self {
-        Self { reader, open: None, added: Vec::new(), kept: BTreeSet::new() }
+        Self { reader, open: None, added: Vec::new(), kept: BTreeMap::new() }
     }
 
     /// Returns a reader of the state before the batch.
@@ -59,15 +59,16 @@ impl<'c> Writer<'c> {
         self.open.insert(open).writer.push(record, value)
     }
 
-    /// Keeps the values in the base of a key's segment readable by their places.
-    pub(crate) fn keep(&mut self, key: &[u8]) {
-        self.kept.insert(self.reader.snapshot.manifest.segment_of(key));
+    /// Keeps the values in the base of a key's segment readable by their places, until a sequence
+    /// number has expired.
+    pub(crate) fn keep(&mut self, key: &[u8], until: u64) {
+        let kept = self.kept.entry(self.reader.snapshot.manifest.segment_of(key)).or_default();
+        *kept = until.max(*kept);
     }
 
-    /// Ends the batch. What it keeps stays until the sequence number `until` has expired.
-    pub(crate) fn finish(mut self, until: u64) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         self.open.take().into_iter().try_for_each(|open| self.close(open))?;
-        for place in self.kept {
+        for (place, until) in self.kept {
             let base = &self.reader.snapshot.manifest.segments[place].runs[0];
             kept::keep(self.reader.connection, base, until)?;
         }

@@ -276,7 +276,7 @@ impl<'c> Loader<'c> {
             self.row(row)?;
             FaultPoint::InstallRow.reach();
         }
-        self.keys.finish(self.registers.revision)?;
+        self.keys.finish()?;
         Ok(Registers { pins: self.pins.into_iter().collect(), ..self.registers })
     }
 

@@ -60,7 +60,16 @@ async fn neighbours_are_read_ahead_within_a_bound() {
         assert_eq!(machine.scan(ScanRequest::new(range), None).await.unwrap().entries.len(), 100);
         assert!(machine.core.head.read().blocks.bytes() <= 3 * options().head_bytes_max);
     }
-    assert_eq!(machine.read_in_memory(&neighbours, None), None);
+    // A full cache still takes in a range that is read often.
+    let (often, request) =
+        ([key(4_900)], ScanRequest::new(KeyRange::from_key(key(4_900).into_bytes())));
+    for _ in 0..5_000 {
+        if machine.read_in_memory(&often, None).is_some() {
+            return;
+        }
+        machine.scan(request.clone(), None).await.unwrap();
+    }
+    panic!("it is not cached");
 }
 
 #[tokio::test]

@@ -100,12 +100,12 @@ impl<'c> RunsWriter<'c> {
 
 impl KeyWriter for RunsWriter<'_> {
     /// Only a base is worth keeping. Newer runs are merged soon, with few of their values replaced.
-    fn replaced(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
+    fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError> {
         let read = |found: Found<'_>| Ok((decode(found.record, found.value)?, found.is_in_base));
         let found = self.writer.reader().get(key, read).map_err(from_sql)?;
         let Some((mut version, is_in_base)) = found else { return Ok(None) };
         match version.content {
-            Content::InRun(_) if is_in_base && self.keeps_runs => self.writer.keep(key),
+            Content::InRun(_) if is_in_base && self.keeps_runs => self.writer.keep(key, at.get()),
             Content::InRun(place) => {
                 version.content =
                     Content::Inline(self.writer.reader().value(place).map_err(from_sql)?);
@@ -132,7 +132,7 @@ impl KeyWriter for RunsWriter<'_> {
         self.put(key, &StoredVersion::deletion(deleted_at))
     }
 
-    fn finish(self: Box<Self>, revision: Revision) -> Result<(), StateError> {
-        self.writer.finish(revision.get()).map_err(from_sql)
+    fn finish(self: Box<Self>) -> Result<(), StateError> {
+        self.writer.finish().map_err(from_sql)
     }
 }

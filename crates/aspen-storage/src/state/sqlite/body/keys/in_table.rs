@@ -80,7 +80,7 @@ impl KeyReader for KeyTable<'_> {
 }
 
 impl KeyWriter for KeyTable<'_> {
-    fn replaced(&mut self, key: &[u8]) -> Result<Option<StoredVersion>, StateError> {
+    fn replaced(&mut self, key: &[u8], _: Revision) -> Result<Option<StoredVersion>, StateError> {
         self.get(key, true)
     }
 
@@ -103,7 +103,7 @@ impl KeyWriter for KeyTable<'_> {
         delete.and_then(|mut delete| delete.execute([key])).map(drop).map_err(from_sql)
     }
 
-    fn finish(self: Box<Self>, _: Revision) -> Result<(), StateError> {
+    fn finish(self: Box<Self>) -> Result<(), StateError> {
         Ok(())
     }
 }

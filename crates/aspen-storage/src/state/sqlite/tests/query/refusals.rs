@@ -24,7 +24,7 @@ async fn nothing_is_written_attached_or_set() {
         ("CREATE TEMP TABLE t (a)", ""),
         ("CREATE TEMP VIEW kv AS SELECT * FROM main.session", ""),
         ("DROP VIEW temp.kv", ""),
-        ("ALTER TABLE current RENAME TO c", ""),
+        ("ALTER TABLE undo RENAME TO c", ""),
         (&format!("ATTACH '{}' AS other", other.display()), "ATTACH"),
         ("DETACH main", "DETACH"),
         ("VACUUM", ""),
