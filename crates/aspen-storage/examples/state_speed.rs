@@ -4,7 +4,7 @@
 //! cargo run --release -p aspen-storage --example state_speed -- KEYS VALUE_BYTES MEMORY_MIB FORMAT
 //! ```
 //!
-//! It loads the keys, and overwrites half as many in each of four rounds, with one round of history.
+//! It loads the keys, and overwrites half as many in each of four rounds. History lasts one round.
 //! `FORMAT` is 7 for sorted runs, or 6. Times are CPU times, and include flushes and merges. It
 //! needs Linux.
 

@@ -13,8 +13,8 @@
 //! Everything happens in the caller's transactions, so SQLite provides atomicity and isolation. Ids
 //! are never reused, not even after a rollback, so nothing that is cached can become outdated.
 //!
-//! A caller may store a [`ValuePlace`] instead of copying a value, if it [keeps](Writer::keep) the
-//! run. The run's blocks then outlive its merge (`kept`).
+//! A caller may store a [`ValuePlace`] instead of copying a value, if it
+//! [keeps](BatchWriter::keep) the run. The run's blocks then outlive its merge (`kept`).
 
 mod block;
 mod cache;
@@ -39,15 +39,15 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use parking_lot::Mutex;
 use rusqlite::{Connection, Result};
 
-pub(crate) use self::block::{Record, VALUE_BYTES_MAX, ValuePlace};
+pub(crate) use self::block::{RUN_VALUE_BYTES_MAX, Record, ValuePlace};
 use self::cache::PartCache;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::encoding::{Decoder, Malformed, put_varint};
-pub(crate) use self::kept::Expired;
+pub(crate) use self::kept::ExpiredThrough;
 use self::manifest::Manifest;
 pub(crate) use self::policy::{Merge, Urgency};
-pub(crate) use self::reader::{Found, Reader, Snapshot};
-pub(crate) use self::writer::Writer;
+pub(crate) use self::reader::{Found, RunReader, Snapshot};
+pub(crate) use self::writer::BatchWriter;
 
 const SCHEMA: &str = "
     CREATE TABLE block (id INTEGER PRIMARY KEY, data BLOB NOT NULL);

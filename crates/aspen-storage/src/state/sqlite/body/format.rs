@@ -16,7 +16,7 @@ pub enum StateFormat {
     Plain,
     /// Format 6, since Aspen 0.1.2.
     Checksummed,
-    /// Format 7, since Aspen 0.1.5. It has checksums, and is much cheaper to write when it is large.
+    /// Format 7, since Aspen 0.1.5. It has checksums, and is cheaper to write when it is large.
     SortedRuns,
 }
 

@@ -10,13 +10,13 @@ use aspen_core::{KeyRange, Revision, ScanOrder};
 use bytes::Bytes;
 use rusqlite::Connection;
 
-use self::in_runs::{RunsReader, RunsWriter};
+use self::in_runs::{KeysInRuns, KeysIntoRuns};
 use self::in_table::KeyTable;
 use super::format::StateFormat;
 use super::key_state::StoredVersion;
 use super::sql::from_sql;
 use crate::state::StateError;
-use crate::state::sqlite::runs::{Runs, ValuePlace, Writer};
+use crate::state::sqlite::runs::{BatchWriter, Runs, ValuePlace};
 
 /// The cache of a pass over all keys, which needs little more than the indexes that it is at.
 const PASS_CACHE_BYTES: usize = 1024 * 1024;
@@ -89,7 +89,7 @@ impl KeyLayout {
         connection: &'c Connection,
     ) -> Result<Box<dyn KeyReader + 'c>, StateError> {
         let Some(runs) = self.runs() else { return Ok(Box::new(KeyTable::new(connection))) };
-        Ok(Box::new(RunsReader(runs.snapshot(connection).map_err(from_sql)?.reader(connection))))
+        Ok(Box::new(KeysInRuns(runs.snapshot(connection).map_err(from_sql)?.reader(connection))))
     }
 
     /// `keys` is about how many keys will be replaced.
@@ -100,7 +100,7 @@ impl KeyLayout {
     ) -> Result<Box<dyn KeyWriter + 'c>, StateError> {
         let Some(runs) = self.runs() else { return Ok(Box::new(KeyTable::new(connection))) };
         let reader = runs.snapshot(connection).map_err(from_sql)?.reader(connection);
-        Ok(Box::new(RunsWriter::new(Writer::new(reader), keys).map_err(from_sql)?))
+        Ok(Box::new(KeysIntoRuns::new(BatchWriter::new(reader), keys).map_err(from_sql)?))
     }
 
     /// Removes a deletion whose undo row is being removed. In runs, a later merge does that.

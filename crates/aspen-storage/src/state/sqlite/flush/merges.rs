@@ -12,7 +12,7 @@ use crate::state::StateError;
 use crate::state::fault_point::FaultPoint;
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compacted_through, unsynced};
-use crate::state::sqlite::runs::{Expired, Merge, Reader, Runs, Urgency};
+use crate::state::sqlite::runs::{ExpiredThrough, Merge, RunReader, Runs, Urgency};
 
 /// How much one step of the flush thread merges before that is overdue. A state that is dropped
 /// keeps its lock for so long.
@@ -28,7 +28,7 @@ impl Maintenance<'_> {
         is_quiet: bool,
     ) -> Result<bool, StateError> {
         let Some(runs) = self.keys.runs() else { return Ok(false) };
-        let expired = Expired(compacted_through(self.writer, horizon)?.get());
+        let expired = ExpiredThrough(compacted_through(self.writer, horizon)?.get());
         let has_more = self.in_chunks(owed, || {
             let has_work = Runs::can_release(self.writer, expired).map_err(from_sql)?;
             let release = || Runs::release(self.writer, expired).map_err(from_sql);
@@ -51,7 +51,7 @@ impl Maintenance<'_> {
         &self,
         runs: &Arc<Runs>,
         urgency: Urgency,
-        expired: Expired,
+        expired: ExpiredThrough,
     ) -> Result<(), StateError> {
         let mut bytes = 0;
         while self.has_room()? {
@@ -86,7 +86,7 @@ impl Maintenance<'_> {
     }
 
     /// No other connection writes, so this one needs no transaction to see a fixed state.
-    fn reader(&self, runs: &Arc<Runs>) -> Result<Reader<'_>, StateError> {
+    fn reader(&self, runs: &Arc<Runs>) -> Result<RunReader<'_>, StateError> {
         Ok(runs.snapshot(self.writer).map_err(from_sql)?.reader(self.writer))
     }
 }

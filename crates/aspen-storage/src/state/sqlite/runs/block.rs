@@ -18,7 +18,7 @@ const LENGTH_BITS: u32 = 10;
 const OFFSET_BITS: u32 = 12;
 const VALUES_START: usize = 2;
 
-pub(crate) const VALUE_BYTES_MAX: usize = (1 << LENGTH_BITS) - 1;
+pub(crate) const RUN_VALUE_BYTES_MAX: usize = (1 << LENGTH_BITS) - 1;
 
 const _: () = assert!(BLOCK_BYTES < 1 << OFFSET_BITS);
 
@@ -26,7 +26,7 @@ const _: () = assert!(BLOCK_BYTES < 1 << OFFSET_BITS);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record<'a> {
     pub(crate) key: &'a [u8],
-    /// Decides when a deletion [expires](super::Expired).
+    /// Decides when a deletion [expires](super::ExpiredThrough).
     pub(crate) sequence: u64,
     /// What is cached with the key. `None` for a deletion.
     pub(crate) attributes: Option<&'a [u8]>,
@@ -38,7 +38,7 @@ pub(crate) struct ValuePlace(pub(crate) i64);
 
 impl ValuePlace {
     fn new(block: BlockId, offset: usize, length: usize) -> Result<Self, Malformed> {
-        if offset >> OFFSET_BITS > 0 || length > VALUE_BYTES_MAX {
+        if offset >> OFFSET_BITS > 0 || length > RUN_VALUE_BYTES_MAX {
             return Err(Malformed);
         }
         Ok(Self((block.0 << OFFSET_BITS | offset as i64) << LENGTH_BITS | length as i64))
@@ -50,7 +50,7 @@ impl ValuePlace {
 
     pub(super) fn range(self) -> Range<usize> {
         let offset = (self.0 >> LENGTH_BITS) as usize % (1 << OFFSET_BITS);
-        offset..offset + (self.0 as usize & VALUE_BYTES_MAX)
+        offset..offset + (self.0 as usize & RUN_VALUE_BYTES_MAX)
     }
 
     pub(crate) fn is_empty(self) -> bool {
@@ -61,7 +61,7 @@ impl ValuePlace {
     pub(crate) fn value_sql(column: &str) -> String {
         let offset = format!("({column} >> {LENGTH_BITS}) % {}", 1 << OFFSET_BITS);
         format!(
-            "(SELECT substr(data, {offset} + 1, {column} & {VALUE_BYTES_MAX}) FROM main.block \
+            "(SELECT substr(data, {offset} + 1, {column} & {RUN_VALUE_BYTES_MAX}) FROM main.block \
              WHERE id = {column} >> {})",
             OFFSET_BITS + LENGTH_BITS
         )
@@ -69,14 +69,14 @@ impl ValuePlace {
 }
 
 /// Collects the records of a block in ascending order.
-pub(super) struct BlockBuilder {
+pub(super) struct BlockEncoder {
     data: Vec<u8>,
     head: Vec<u8>,
     /// Outlasts the block.
     pub(super) last_key: Vec<u8>,
 }
 
-impl BlockBuilder {
+impl BlockEncoder {
     pub(super) fn new() -> Self {
         Self { data: vec![0; VALUES_START], head: Vec::new(), last_key: Vec::new() }
     }
@@ -87,7 +87,7 @@ impl BlockBuilder {
 
     /// Adds a record if it fits. The first one always does.
     pub(super) fn try_push(&mut self, record: Record<'_>, value: &[u8]) -> bool {
-        debug_assert!(value.len() <= VALUE_BYTES_MAX);
+        debug_assert!(value.len() <= RUN_VALUE_BYTES_MAX);
         let before = self.head.len();
         let shared = if before == 0 { 0 } else { shared_bytes(&self.last_key, record.key) };
         let (suffix, attributes) = (&record.key[shared..], record.attributes);
@@ -128,7 +128,7 @@ pub(super) fn head_of(block: &[u8]) -> Result<&[u8], Malformed> {
 }
 
 /// A record as a head has it.
-struct Entry<'a> {
+struct HeadEntry<'a> {
     shared: usize,
     suffix: &'a [u8],
     sequence: u64,
@@ -148,7 +148,7 @@ impl<'a> Entries<'a> {
     }
 
     #[inline]
-    fn next(&mut self) -> Result<Option<Entry<'a>>, Malformed> {
+    fn next(&mut self) -> Result<Option<HeadEntry<'a>>, Malformed> {
         let rest = &mut self.rest;
         if rest.0.is_empty() {
             return Ok(None);
@@ -159,7 +159,7 @@ impl<'a> Entries<'a> {
         let attributes = attributes.checked_sub(1).map(|length| rest.bytes(length)).transpose()?;
         let value = ValuePlace::new(self.block, self.value_offset, value_bytes)?;
         self.value_offset += value_bytes;
-        Ok(Some(Entry { shared, suffix, sequence, attributes, value }))
+        Ok(Some(HeadEntry { shared, suffix, sequence, attributes, value }))
     }
 }
 
@@ -171,7 +171,7 @@ pub(super) fn find<'a>(
 ) -> Result<Option<(Record<'a>, ValuePlace)>, Malformed> {
     // The bytes that `key` shares with the previous key, which was smaller.
     let (mut entries, mut matched) = (Entries::new(block, head), 0);
-    while let Some(Entry { shared, suffix, sequence, attributes, value }) = entries.next()? {
+    while let Some(HeadEntry { shared, suffix, sequence, attributes, value }) = entries.next()? {
         match shared.cmp(&matched).reverse().then_with(|| suffix.cmp(&key[matched..])) {
             Ordering::Less if shared == matched => matched += shared_bytes(suffix, &key[matched..]),
             Ordering::Less => {}
@@ -206,7 +206,9 @@ impl DecodedHead {
         self.bytes.reserve(2 * head.len());
         self.rows.reserve(head.len() / 12);
         let (mut entries, mut key) = (Entries::new(block, head), 0..0);
-        while let Some(Entry { shared, suffix, sequence, attributes, value }) = entries.next()? {
+        while let Some(HeadEntry { shared, suffix, sequence, attributes, value }) =
+            entries.next()?
+        {
             if shared > key.len() {
                 return Err(Malformed);
             }

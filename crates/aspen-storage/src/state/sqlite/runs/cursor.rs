@@ -15,7 +15,7 @@ use super::cache::Part;
 use super::encoding::Malformed;
 use super::index::Index;
 use super::manifest::Run;
-use super::reader::Reader;
+use super::reader::RunReader;
 
 /// A position at a record of a run.
 pub(crate) struct RunCursor {
@@ -32,7 +32,7 @@ impl RunCursor {
     /// Moves to the first record of a range in the given order. It may be beyond the range's other
     /// bound.
     fn open(
-        reader: &Reader<'_>,
+        reader: &RunReader<'_>,
         run: &Arc<Run>,
         range: &KeyRange,
         order: ScanOrder,
@@ -62,7 +62,7 @@ impl RunCursor {
     }
 
     /// A scan adds no heads to the cache, from which it would evict those that lookups need.
-    fn load(&mut self, reader: &Reader<'_>) -> Result<()> {
+    fn load(&mut self, reader: &RunReader<'_>) -> Result<()> {
         // If the last block's values were wanted, this one will be read in any case.
         if self.data.take().is_none()
             && let Some(head) = reader.snapshot.runs.cache.get(Part::Head, self.block)
@@ -76,7 +76,7 @@ impl RunCursor {
     }
 
     /// Returns whether there is another record.
-    fn step(&mut self, reader: &Reader<'_>) -> Result<bool> {
+    fn step(&mut self, reader: &RunReader<'_>) -> Result<bool> {
         if self.row + 1 < self.head.len() {
             self.row += 1;
             return Ok(true);
@@ -91,7 +91,7 @@ impl RunCursor {
         self.load(reader).map(|()| true)
     }
 
-    fn step_back(&mut self, reader: &Reader<'_>) -> Result<bool> {
+    fn step_back(&mut self, reader: &RunReader<'_>) -> Result<bool> {
         if self.row == 0 {
             if self.block == self.run.partitions[self.partition].first_block {
                 let Some(previous) = self.partition.checked_sub(1) else { return Ok(false) };
@@ -118,7 +118,7 @@ impl RunCursor {
         self.head.value(self.row)
     }
 
-    pub(crate) fn value(&self, reader: &Reader<'_>) -> Result<&[u8]> {
+    pub(crate) fn value(&self, reader: &RunReader<'_>) -> Result<&[u8]> {
         if self.place().is_empty() {
             return Ok(&[]);
         }
@@ -140,7 +140,7 @@ pub(super) struct MergingCursor {
 
 impl MergingCursor {
     pub(super) fn open(
-        reader: &Reader<'_>,
+        reader: &RunReader<'_>,
         runs: &[Arc<Run>],
         range: &KeyRange,
         order: ScanOrder,
@@ -159,7 +159,7 @@ impl MergingCursor {
         self.cursors.first().map(|cursor| &**cursor)
     }
 
-    pub(super) fn advance(&mut self, reader: &Reader<'_>) -> Result<()> {
+    pub(super) fn advance(&mut self, reader: &RunReader<'_>) -> Result<()> {
         let Some((first, others)) = self.cursors.split_first() else { return Ok(()) };
         let shadowed = others.iter().take_while(|other| other.key() == first.key()).count();
         for place in (0..=shadowed).rev() {
@@ -197,7 +197,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    pub(crate) fn open(reader: &Reader<'_>, range: KeyRange, order: ScanOrder) -> Result<Self> {
+    pub(crate) fn open(reader: &RunReader<'_>, range: KeyRange, order: ScanOrder) -> Result<Self> {
         let manifest = &reader.snapshot.manifest;
         let end = range.end.as_ref().map_or(usize::MAX, |end| manifest.segment_of(end) + 1);
         let end = if range.is_empty() { 0 } else { end.min(manifest.segments.len()) };
@@ -213,13 +213,13 @@ impl Cursor {
         self.merged.current()
     }
 
-    pub(crate) fn advance(&mut self, reader: &Reader<'_>) -> Result<()> {
+    pub(crate) fn advance(&mut self, reader: &RunReader<'_>) -> Result<()> {
         self.merged.advance(reader)?;
         self.settle(reader)
     }
 
     /// Continues with the next segment if this one is finished, and ends at the range's bound.
-    fn settle(&mut self, reader: &Reader<'_>) -> Result<()> {
+    fn settle(&mut self, reader: &RunReader<'_>) -> Result<()> {
         let order = self.merged.order;
         while self.current().is_none() {
             let next = match order {

@@ -10,7 +10,7 @@ use super::{BlockId, Runs};
 
 /// The sequence number up to which the caller needs neither deletions nor kept runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Expired(pub(crate) u64);
+pub(crate) struct ExpiredThrough(pub(crate) u64);
 
 const IS_MERGED: &str = "first_block NOT IN (SELECT first_block FROM run)";
 
@@ -45,13 +45,13 @@ pub(super) fn discard(connection: &Connection, blocks: Range<BlockId>) -> Result
 
 impl Runs {
     /// Returns whether [`Runs::release`] has work.
-    pub(crate) fn can_release(connection: &Connection, expired: Expired) -> Result<bool> {
+    pub(crate) fn can_release(connection: &Connection, expired: ExpiredThrough) -> Result<bool> {
         let mut select = connection.prepare_cached("SELECT 1 FROM kept_run WHERE until <= ?")?;
         select.exists([expired.0.cast_signed()])
     }
 
     /// Stops keeping runs that have expired, and deletes at most one that was merged.
-    pub(crate) fn release(connection: &Connection, expired: Expired) -> Result<()> {
+    pub(crate) fn release(connection: &Connection, expired: ExpiredThrough) -> Result<()> {
         let expired = [expired.0.cast_signed()];
         let sql = format!("DELETE FROM kept_run WHERE until <= ? AND NOT ({IS_MERGED})");
         connection.prepare_cached(&sql)?.execute(expired)?;

@@ -11,7 +11,7 @@ use super::cursor::MergingCursor;
 use super::kept;
 use super::manifest::Run;
 use super::policy::{Merge, SEGMENT_BYTES};
-use super::reader::Reader;
+use super::reader::RunReader;
 use super::run_writer::RunWriter;
 
 /// A whole merge makes a segment of each part of its input of at most this size. A segment of the
@@ -20,7 +20,7 @@ const SPLIT_BYTES: u64 = SEGMENT_BYTES * 5 / 2;
 
 impl Merge {
     /// `reader` must be of a write transaction that sees the runs which the merge was chosen from.
-    pub(crate) fn run(&self, reader: &Reader<'_>) -> Result<()> {
+    pub(crate) fn run(&self, reader: &RunReader<'_>) -> Result<()> {
         let mut input =
             MergingCursor::open(reader, &self.runs, &KeyRange::all(), ScanOrder::Forward)?;
         let mut added = Vec::new();
@@ -33,7 +33,7 @@ impl Merge {
     /// Writes the input up to `last_key`. Returns `None` if nothing remains of it.
     fn write_run(
         &self,
-        reader: &Reader<'_>,
+        reader: &RunReader<'_>,
         input: &mut MergingCursor,
         last_key: Option<&[u8]>,
     ) -> Result<Option<Run>> {
@@ -78,7 +78,7 @@ impl Merge {
     }
 }
 
-impl Reader<'_> {
+impl RunReader<'_> {
     /// Stores the next manifest. This reader must not be used afterwards.
     pub(super) fn replace_runs(&self, removed: &[Arc<Run>], added: Vec<Run>) -> Result<()> {
         let (runs, connection) = (&self.snapshot.runs, self.connection);

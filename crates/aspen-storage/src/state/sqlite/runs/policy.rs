@@ -11,9 +11,9 @@ use rusqlite::Result;
 
 use super::BlockId;
 use super::block::BLOCK_BYTES;
-use super::kept::{self, Expired};
+use super::kept::{self, ExpiredThrough};
 use super::manifest::{Run, RunSize, Segment};
-use super::reader::Reader;
+use super::reader::RunReader;
 
 /// The usual size of a base. Larger ones make merges longer, and smaller ones make more and shorter
 /// runs. Smaller in unit tests and simulated nodes, which write little.
@@ -55,7 +55,7 @@ pub(crate) struct Merge {
     pub(super) runs: Vec<Arc<Run>>,
     /// Whether these are all the runs of their segments.
     pub(super) is_whole: bool,
-    pub(super) expired: Expired,
+    pub(super) expired: ExpiredThrough,
     /// How far its segment is past the threshold.
     score: f64,
 }
@@ -74,12 +74,12 @@ impl Merge {
     }
 }
 
-impl Reader<'_> {
+impl RunReader<'_> {
     /// Returns the most urgent merge that is expected to write at most `room_bytes`.
     pub(crate) fn next_merge(
         &self,
         urgency: Urgency,
-        expired: Expired,
+        expired: ExpiredThrough,
         room_bytes: u64,
     ) -> Result<Option<Merge>> {
         let kept = if urgency == Urgency::Idle { kept::ids(self.connection)? } else { [].into() };
@@ -103,7 +103,7 @@ impl Reader<'_> {
 
 struct Policy {
     urgency: Urgency,
-    expired: Expired,
+    expired: ExpiredThrough,
     kept: BTreeSet<BlockId>,
 }
 
@@ -141,7 +141,7 @@ impl Policy {
 /// Estimates what a whole merge would gain, as a share of the base. Deletions are small, but slow
 /// scans down, so they count by their number. They are due at half of the base, and expired ones
 /// within the base at a quarter.
-fn garbage(segment: &Segment, expired: Expired) -> f64 {
+fn garbage(segment: &Segment, expired: ExpiredThrough) -> f64 {
     let (base, newer) = (segment.runs[0].size, RunSize::total(&segment.runs[1..]));
     let expired = if base.last_deletion <= expired.0 { base.deletions } else { 0 };
     let deletions = 2 * newer.deletions + 4 * expired;

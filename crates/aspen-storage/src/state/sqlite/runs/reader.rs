@@ -23,8 +23,8 @@ pub(crate) struct Snapshot {
 
 impl Snapshot {
     /// `connection` must still be in the transaction that the snapshot was taken in.
-    pub(crate) fn reader(self, connection: &Connection) -> Reader<'_> {
-        Reader { snapshot: self, connection, blob: RefCell::default(), last: RefCell::default() }
+    pub(crate) fn reader(self, connection: &Connection) -> RunReader<'_> {
+        RunReader { snapshot: self, connection, blob: RefCell::default(), last: RefCell::default() }
     }
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Found<'a> {
     pub(crate) is_in_base: bool,
 }
 
-pub(crate) struct Reader<'c> {
+pub(crate) struct RunReader<'c> {
     pub(super) snapshot: Snapshot,
     pub(super) connection: &'c Connection,
     /// Faster than a statement, and not subject to the connection's authorizer.
@@ -45,7 +45,7 @@ pub(crate) struct Reader<'c> {
     last: RefCell<Option<(BlockId, Bytes)>>,
 }
 
-impl Reader<'_> {
+impl RunReader<'_> {
     /// Passes a key's newest record, which may be a deletion, to `read`.
     pub(crate) fn get<T>(
         &self,

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rusqlite::{CachedStatement, Result};
 
-use super::block::{BlockBuilder, Record};
+use super::block::{BlockEncoder, Record};
 use super::cache::Part;
 use super::index::IndexBuilder;
 use super::manifest::{Partition, Run};
-use super::reader::Reader;
+use super::reader::RunReader;
 use super::{BlockId, Runs};
 
 /// Takes consecutive ids, so only one may be writing at a time.
 pub(super) struct RunWriter<'c> {
     table: BlockTable<'c>,
-    block: BlockBuilder,
+    block: BlockEncoder,
     index: IndexBuilder,
     run: Run,
 }
@@ -38,11 +38,11 @@ impl BlockTable<'_> {
 }
 
 impl<'c> RunWriter<'c> {
-    pub(super) fn new(reader: &Reader<'c>, segment: Bytes) -> Result<Self> {
+    pub(super) fn new(reader: &RunReader<'c>, segment: Bytes) -> Result<Self> {
         let insert = reader.connection.prepare_cached("INSERT INTO block VALUES (?, ?)")?;
         Ok(Self {
             table: BlockTable { runs: reader.snapshot.runs.clone(), insert, bytes: 0 },
-            block: BlockBuilder::new(),
+            block: BlockEncoder::new(),
             index: IndexBuilder::default(),
             run: Run { segment, partitions: Vec::new(), size: Default::default() },
         })

@@ -41,13 +41,13 @@ impl Store {
         Self { connection, runs: Runs::new(1 << 20), model, kept, sequence: 0, expired: 0 }
     }
 
-    fn reader(&self) -> Reader<'_> {
+    fn reader(&self) -> RunReader<'_> {
         self.runs.snapshot(&self.connection).unwrap().reader(&self.connection)
     }
 
     /// Writes a batch, and returns the replaced values that it keeps.
     fn write(&self, batch: &Model, keeps: bool) -> Vec<KeptValue> {
-        let (mut writer, mut kept) = (Writer::new(self.reader()), Vec::new());
+        let (mut writer, mut kept) = (BatchWriter::new(self.reader()), Vec::new());
         for (key, (sequence, value)) in batch {
             let found = writer.reader().get(key, |it| Ok((it.value, it.is_in_base))).unwrap();
             if let (true, Some((place, true))) = (keeps, found) {
@@ -73,7 +73,7 @@ impl Store {
 
     /// Does all the work that is due, and returns the bytes that were merged.
     fn maintain(&self, urgency: Urgency) -> u64 {
-        let (expired, mut bytes) = (Expired(self.expired), 0);
+        let (expired, mut bytes) = (ExpiredThrough(self.expired), 0);
         while Runs::can_release(&self.connection, expired).unwrap() {
             Runs::release(&self.connection, expired).unwrap();
         }
@@ -135,7 +135,7 @@ fn random_batch(random: &mut StdRng, keys: u32) -> Vec<(Vec<u8>, Option<Vec<u8>>
     let (count, deleted) =
         (1 << random.random_range(0..9), [0.0, 0.2, 0.9][random.random_range(0..3)]);
     let entry = |_| {
-        let bytes = [0, 5, 40, 40, 40, VALUE_BYTES_MAX][random.random_range(0..6)];
+        let bytes = [0, 5, 40, 40, 40, RUN_VALUE_BYTES_MAX][random.random_range(0..6)];
         let value = (!random.random_bool(deleted)).then(|| vec![random.random(); bytes]);
         (random_key(random, keys), value)
     };
@@ -220,7 +220,7 @@ fn random_writes_are_rewritten_a_few_times_and_bound_runs_and_segments() {
 fn a_merge_that_does_not_fit_waits() {
     let mut store = Store::new();
     (0..3).for_each(|_| store.commit((0..20).map(numbered), false));
-    let next = |room| store.reader().next_merge(Urgency::Due, Expired(0), room).unwrap();
+    let next = |room| store.reader().next_merge(Urgency::Due, ExpiredThrough(0), room).unwrap();
     assert!(next(100).is_none() && next(100_000).is_some());
 }
 

@@ -9,9 +9,9 @@ use super::cursor::MergingCursor;
 use super::index::KeyHash;
 use super::kept;
 use super::manifest::Run;
-use super::reader::Reader;
+use super::reader::RunReader;
 
-impl Reader<'_> {
+impl RunReader<'_> {
     /// Reads every run, and returns the first fault.
     pub(crate) fn verify(&self) -> Result<Option<String>> {
         let manifest = &self.snapshot.manifest;

@@ -9,11 +9,11 @@ use super::block::Record;
 use super::kept;
 use super::manifest::{Run, RunSize};
 use super::policy::SEGMENT_BYTES;
-use super::reader::Reader;
+use super::reader::RunReader;
 use super::run_writer::RunWriter;
 
-pub(crate) struct Writer<'c> {
-    reader: Reader<'c>,
+pub(crate) struct BatchWriter<'c> {
+    reader: RunReader<'c>,
     open: Option<OpenRun<'c>>,
     added: Vec<Run>,
     /// The places of the segments whose bases are to be kept, and until when.
@@ -29,14 +29,14 @@ struct OpenRun<'c> {
     bytes: u64,
 }
 
-impl<'c> Writer<'c> {
+impl<'c> BatchWriter<'c> {
     /// `reader` must be of a write transaction, which must be rolled back after an error.
-    pub(crate) fn new(reader: Reader<'c>) -> Self {
+    pub(crate) fn new(reader: RunReader<'c>) -> Self {
         Self { reader, open: None, added: Vec::new(), kept: BTreeMap::new() }
     }
 
     /// Returns a reader of the state before the batch.
-    pub(crate) fn reader(&self) -> &Reader<'c> {
+    pub(crate) fn reader(&self) -> &RunReader<'c> {
         &self.reader
     }
 

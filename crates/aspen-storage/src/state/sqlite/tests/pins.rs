@@ -15,7 +15,7 @@ use crate::state::sqlite::body::schema::{self, Role};
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::compaction::history::{compact_chunk, compacted_through, unsynced};
 use crate::state::sqlite::read::view::BodyView;
-use crate::state::sqlite::runs::{Expired, Runs, Urgency};
+use crate::state::sqlite::runs::{ExpiredThrough, Runs, Urgency};
 use crate::state::{StateError, StateFormat, StateMachine};
 
 const LEASE: LeaseId = LeaseId::new(7);
@@ -122,7 +122,7 @@ async fn compact_in_chunks(format: StateFormat) {
             );
         }
         let has_more = compact_chunk(&connection, &keys, horizon, &pins).unwrap();
-        let expired = Expired(compacted_through(&connection, horizon).unwrap().get());
+        let expired = ExpiredThrough(compacted_through(&connection, horizon).unwrap().get());
         let reader = || Some(keys.runs()?.snapshot(&connection).unwrap().reader(&connection));
         while let Some(reader) = reader()
             && let Some(merge) = reader.next_merge(Urgency::Idle, expired, u64::MAX).unwrap()

@@ -1,7 +1,7 @@
 //! Keys as records of sorted runs: the layout of format 7.
 //!
-//! A record's sequence number is its `mod_revision`. Its attributes are varints: flags, the version,
-//! the `create_revision`, and as the flags say, the lease and the id of a large value.
+//! A record's sequence number is its `mod_revision`. Its attributes are varints: flags, the
+//! version, the `create_revision`, and as the flags say, the lease and the id of a large value.
 
 use aspen_core::{KeyRange, LeaseId, Revision, ScanOrder};
 use bytes::Bytes;
@@ -12,8 +12,8 @@ use crate::state::sqlite::body::key_state::{Content, StoredVersion};
 use crate::state::sqlite::body::schema::INLINE_BYTES_MAX;
 use crate::state::sqlite::body::sql::from_sql;
 use crate::state::sqlite::runs::{
-    Cursor, Decoder, Found, Malformed, Reader, Record, VALUE_BYTES_MAX, ValuePlace, Writer,
-    put_varint,
+    BatchWriter, Cursor, Decoder, Found, Malformed, RUN_VALUE_BYTES_MAX, Record, RunReader,
+    ValuePlace, put_varint,
 };
 
 const HAS_LEASE: u64 = 1;
@@ -22,7 +22,7 @@ const IS_LARGE: u64 = 2;
 /// A smaller flush copies the values that it replaces, instead of keeping whole runs for them.
 const KEEPING_KEYS_MIN: usize = if cfg!(any(test, madsim)) { 2 } else { 2_000 };
 
-const _: () = assert!(INLINE_BYTES_MAX <= VALUE_BYTES_MAX);
+const _: () = assert!(INLINE_BYTES_MAX <= RUN_VALUE_BYTES_MAX);
 
 /// Returns a record's version, without reading its value.
 pub(super) fn decode(record: Record<'_>, value: ValuePlace) -> Result<StoredVersion, Malformed> {
@@ -49,9 +49,9 @@ fn encode(version: &StoredVersion, out: &mut Vec<u8>) {
     numbers.into_iter().chain(lease).chain(large).for_each(|number| put_varint(out, number));
 }
 
-pub(super) struct RunsReader<'c>(pub(super) Reader<'c>);
+pub(super) struct KeysInRuns<'c>(pub(super) RunReader<'c>);
 
-impl KeyReader for RunsReader<'_> {
+impl KeyReader for KeysInRuns<'_> {
     fn get(&self, key: &[u8], _: bool) -> Result<Option<StoredVersion>, StateError> {
         self.0.get(key, |found| Ok(decode(found.record, found.value)?)).map_err(from_sql)
     }
@@ -84,21 +84,21 @@ impl KeyReader for RunsReader<'_> {
     }
 }
 
-pub(super) struct RunsWriter<'c> {
-    writer: Writer<'c>,
+pub(super) struct KeysIntoRuns<'c> {
+    writer: BatchWriter<'c>,
     /// Whether undo rows may refer to values, instead of copying them.
     keeps_runs: bool,
     attributes: Vec<u8>,
 }
 
-impl<'c> RunsWriter<'c> {
-    pub(super) fn new(writer: Writer<'c>, keys: usize) -> rusqlite::Result<Self> {
+impl<'c> KeysIntoRuns<'c> {
+    pub(super) fn new(writer: BatchWriter<'c>, keys: usize) -> rusqlite::Result<Self> {
         let keeps_runs = keys >= KEEPING_KEYS_MIN && writer.reader().may_keep_more()?;
         Ok(Self { writer, keeps_runs, attributes: Vec::new() })
     }
 }
 
-impl KeyWriter for RunsWriter<'_> {
+impl KeyWriter for KeysIntoRuns<'_> {
     /// Only a base is worth keeping. Newer runs are merged soon, with few of their values replaced.
     fn replaced(&mut self, key: &[u8], at: Revision) -> Result<Option<StoredVersion>, StateError> {
         let read = |found: Found<'_>| Ok((decode(found.record, found.value)?, found.is_in_base));
@@ -121,7 +121,7 @@ impl KeyWriter for RunsWriter<'_> {
         let attributes = (!version.is_deletion()).then_some(&self.attributes[..]);
         let value = match &version.content {
             Content::Nothing | Content::Large(_) => &[][..],
-            Content::Inline(value) if value.len() <= VALUE_BYTES_MAX => value,
+            Content::Inline(value) if value.len() <= RUN_VALUE_BYTES_MAX => value,
             _ => return Err(StateError::Corrupt("a row holds an impossible value".to_owned())),
         };
         let record = Record { key, sequence: version.mod_revision.get(), attributes };
