@@ -22,6 +22,10 @@ pub(super) const SEGMENT_BYTES: u64 = if cfg!(any(test, madsim)) { 2 << 10 } els
 /// Neighbours that are smaller than this together become one segment.
 const JOIN_BYTES: u64 = SEGMENT_BYTES / 4;
 
+/// A merge that frees nothing yet must leave this much room. On a disk that is nearly full, deletes
+/// would otherwise take the last of it.
+const SPARE_BYTES: u64 = 128 << 20;
+
 /// How urgent a merge must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Urgency {
@@ -75,17 +79,17 @@ impl Merge {
 }
 
 impl RunReader<'_> {
-    /// Returns the most urgent merge that is expected to write at most `room_bytes`.
+    /// Returns the most urgent merge that is expected to fit into `room_bytes`.
     pub(crate) fn next_merge(
         &self,
         urgency: Urgency,
         expired: ExpiredThrough,
         room_bytes: u64,
     ) -> Result<Option<Merge>> {
-        let kept = if urgency == Urgency::Idle { kept::ids(self.connection)? } else { [].into() };
+        let kept = kept::ids(self.connection)?;
         let (policy, segments) =
             (Policy { urgency, expired, kept }, &self.snapshot.manifest.segments);
-        let fits = |merge: &Merge| merge.output_bytes() <= room_bytes;
+        let fits = |merge: &Merge| policy.room_needed(merge) <= room_bytes;
         let within = |segment: &Arc<Segment>| {
             policy.whole(segment).filter(fits).or_else(|| policy.newest(segment).filter(fits))
         };
@@ -108,10 +112,16 @@ struct Policy {
 }
 
 impl Policy {
+    fn room_needed(&self, merge: &Merge) -> u64 {
+        let is_kept = merge.runs.iter().any(|run| self.kept.contains(&run.id()));
+        merge.output_bytes() + if is_kept { SPARE_BYTES } else { 0 }
+    }
+
     fn whole(&self, segment: &Segment) -> Option<Merge> {
         // The merge of a kept base frees nothing yet.
         let is_kept = self.kept.contains(&segment.runs[0].id());
-        let urgency = if is_kept { Urgency::Due } else { self.urgency };
+        let is_idle = self.urgency == Urgency::Idle;
+        let urgency = if is_kept && is_idle { Urgency::Due } else { self.urgency };
         let score = garbage(segment, self.expired) / (urgency.garbage_max() * jitter(segment));
         (score >= 1.0).then(|| self.merge(segment.runs.clone(), true, score))
     }

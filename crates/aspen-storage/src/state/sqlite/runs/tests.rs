@@ -225,6 +225,18 @@ fn a_merge_that_does_not_fit_waits() {
 }
 
 #[test]
+fn on_a_full_disk_deletions_are_merged_once_that_frees_space() {
+    let mut store = Store::new();
+    store.commit((0..20).map(numbered), false);
+    store.commit((0..20).map(|number| (numbered(number).0, None)), true);
+    let expired = ExpiredThrough(store.sequence);
+    let next = || store.reader().next_merge(Urgency::Due, expired, 0).unwrap();
+    assert!(next().is_none());
+    Runs::release(&store.connection, expired).unwrap();
+    assert!(next().is_some());
+}
+
+#[test]
 fn damage_is_an_error_or_a_fault() {
     for damage in [
         "DELETE FROM block WHERE id = 2",
