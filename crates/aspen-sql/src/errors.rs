@@ -57,7 +57,10 @@ pub(super) fn query_error(error: Error, refused: &Refused, stop: &StopSignal) ->
         Some(ErrorCode::ReadOnly) => SqlError::NotAllowed("writing; SQL is read-only".to_owned()),
         Some(code) if !is_of_the_store(code) => SqlError::InvalidSql(words(&error)),
         None => match error {
-            Error::Empty => SqlError::InvalidSql("expected a SELECT statement".to_owned()),
+            // Older versions of rusqlite lack this variant, and return a statement without columns.
+            empty if format!("{empty:?}") == "Empty" => {
+                SqlError::InvalidSql("expected a SELECT statement".to_owned())
+            }
             Error::MultipleStatement => SqlError::InvalidSql("more than one statement".to_owned()),
             // Not from SQLite, so it says nothing about the file.
             other => SqlError::InvalidSql(words(&other)),

@@ -67,7 +67,7 @@ pub(super) fn with_rows<T>(
     let mut statement = connection.prepare(query).map_err(failed)?;
     let names = column_names(&statement)?;
     for (number, value) in (1_usize..).zip(bound_values(&statement, parameters)?) {
-        statement.raw_bind_parameter(number, value_ref(value)).map_err(failed)?;
+        bind(&mut statement, number, value).map_err(failed)?;
     }
     let columns = names.len();
     let mut found = statement.raw_query();
@@ -182,6 +182,16 @@ fn bound_values<'a>(
         })
     };
     (1..=wanted).map(value).collect()
+}
+
+fn bind(statement: &mut Statement<'_>, number: usize, value: &SqlValue) -> rusqlite::Result<()> {
+    match value {
+        SqlValue::Null => statement.raw_bind_parameter(number, rusqlite::types::Null),
+        SqlValue::Integer(integer) => statement.raw_bind_parameter(number, integer),
+        SqlValue::Real(real) => statement.raw_bind_parameter(number, real),
+        SqlValue::Text(text) => statement.raw_bind_parameter(number, text.as_str()),
+        SqlValue::Blob(bytes) => statement.raw_bind_parameter(number, &bytes[..]),
+    }
 }
 
 fn values(row: &Row<'_>, columns: usize) -> rusqlite::Result<SqlRow> {

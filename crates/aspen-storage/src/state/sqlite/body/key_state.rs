@@ -3,7 +3,7 @@
 use aspen_core::{Key, LeaseId, Revision, Value};
 use bytes::Bytes;
 use rusqlite::types::ValueRef;
-use rusqlite::{CachedStatement, Connection, Row, params};
+use rusqlite::{CachedStatement, Connection, Row, ToSql, params};
 
 use super::schema::INLINE_BYTES_MAX;
 use super::sql::{from_sql, lease_in, lease_out, revision_in, revision_out};
@@ -35,11 +35,11 @@ pub(crate) enum Content {
 
 impl Content {
     /// Returns what the column `value` holds.
-    pub(crate) fn column(&self) -> ValueRef<'_> {
+    pub(crate) fn column(&self) -> Option<Box<dyn ToSql + '_>> {
         match self {
-            Self::Nothing | Self::Large(_) => ValueRef::Null,
-            Self::Inline(value) => ValueRef::Blob(value),
-            Self::InRun(place) => ValueRef::Integer(place.0),
+            Self::Nothing | Self::Large(_) => None,
+            Self::Inline(value) => Some(Box::new(&value[..])),
+            Self::InRun(place) => Some(Box::new(place.0)),
         }
     }
 }
@@ -202,7 +202,7 @@ impl<'c> RowWriter<'c> {
                 before.map_or(0, |state| state.version.cast_signed()),
                 before.and_then(|state| lease_in(state.lease)),
                 before.and_then(StoredVersion::large),
-                before.map_or(ValueRef::Null, |state| state.content.column()),
+                before.and_then(|state| state.content.column()),
             ])
             .map_err(from_sql)?;
         Ok(())

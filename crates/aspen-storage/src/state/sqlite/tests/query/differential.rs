@@ -93,8 +93,12 @@ impl Stores {
         reference.execute_batch(REFERENCE).unwrap();
         for table in ["kv", "kv_raw", "kv_history"] {
             for row in ask(&one, &format!("SELECT * FROM {table}")).await.unwrap().rows {
-                let values = row.0.iter().map(|value| parameter(value, table == "kv_raw"));
-                let places = vec!["?"; row.0.len()].join(", ");
+                let values = row.0.iter().map(parameter);
+                // Text that is not UTF-8 comes back as a blob.
+                let is_text = |value: &_| table != "kv_raw" && matches!(value, SqlValue::Blob(_));
+                let places =
+                    row.0.iter().map(|it| if is_text(it) { "CAST(? AS TEXT)" } else { "?" });
+                let places = places.collect::<Vec<_>>().join(", ");
                 let insert = format!("INSERT INTO {table} VALUES ({places})");
                 reference.execute(&insert, rusqlite::params_from_iter(values)).unwrap();
             }
@@ -139,14 +143,13 @@ impl Stores {
     }
 }
 
-fn parameter(value: &SqlValue, is_raw: bool) -> ValueRef<'_> {
+fn parameter(value: &SqlValue) -> Box<dyn rusqlite::ToSql + '_> {
     match value {
-        SqlValue::Null => ValueRef::Null,
-        SqlValue::Integer(integer) => ValueRef::Integer(*integer),
-        SqlValue::Real(real) => ValueRef::Real(*real),
-        SqlValue::Text(text) => ValueRef::Text(text.as_bytes()),
-        SqlValue::Blob(bytes) if is_raw => ValueRef::Blob(bytes),
-        SqlValue::Blob(invalid_utf8) => ValueRef::Text(invalid_utf8),
+        SqlValue::Null => Box::new(rusqlite::types::Null),
+        SqlValue::Integer(integer) => Box::new(integer),
+        SqlValue::Real(real) => Box::new(real),
+        SqlValue::Text(text) => Box::new(text.as_str()),
+        SqlValue::Blob(bytes) => Box::new(&bytes[..]),
     }
 }
 
