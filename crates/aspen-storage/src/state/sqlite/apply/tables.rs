@@ -11,7 +11,7 @@ use super::range_conflicts;
 use crate::state::sqlite::core::StateCore;
 use crate::state::sqlite::head::layers::Head;
 use crate::state::sqlite::read::disk_waits::DiskWaits;
-use crate::state::sqlite::read::scan::{LazyView, ScanSpec, scan};
+use crate::state::sqlite::read::scan::{LazyView, ScanSpec, detached, scan};
 use crate::state::{GroupState, Live, StateError, Summary, Tables, Version};
 
 /// Above every revision: changes of the entry being applied are seen too.
@@ -79,7 +79,8 @@ impl<'a> HeadTables<'a> {
             keys: limit,
         };
         scan(self.head, &mut self.view.borrow_mut(), spec, &mut |entry| {
-            entries.push(entry);
+            // The memtable and the sessions keep these, and would keep whole blocks with them.
+            entries.push(detached(entry));
             entries.len() < limit
         })?;
         Ok(entries)

@@ -1,11 +1,12 @@
 //! Scans over head and body as one ordered map.
 
-use aspen_core::{Key, KeyRange, KeyValue, Revision, ScanOrder};
+use aspen_core::{Key, KeyRange, KeyValue, Revision, ScanOrder, Value};
+use bytes::BytesMut;
 use parking_lot::RwLock;
 use rusqlite::Connection;
 
 use super::deleted_run::DeletedRun;
-use super::view::{BodyView, stored_key};
+use super::view::BodyView;
 use crate::state::sqlite::body::keys::KeyLayout;
 use crate::state::sqlite::head::chunk::Chunk;
 use crate::state::sqlite::head::layers::Head;
@@ -148,7 +149,7 @@ fn merge(
 ) -> Result<bool, StateError> {
     let mut entries = entries.into_iter().peekable();
     let mut emit = |key: &Key, version: &Version| version.to_key_value(key).is_none_or(&mut *visit);
-    let mut goes_on = true;
+    let (mut goes_on, mut keys) = (true, KeyArena::default());
     let mut parts = parts.iter();
     while goes_on && let Some(part) = parts.next() {
         view.range(part, spec.order, spec.at, spec.with_values, &mut |key, version| {
@@ -163,7 +164,7 @@ fn merge(
             if goes_on {
                 goes_on = match entries.next_if(|entry| entry.0.as_bytes() == key) {
                     Some((key, newer)) => emit(&key, &newer),
-                    None => version.live.is_none() || emit(&stored_key(key)?, &version),
+                    None => version.live.is_none() || emit(&keys.copy(key)?, &version),
                 };
             }
             Ok(goes_on)
@@ -173,4 +174,27 @@ fn merge(
         goes_on = emit(&key, &newer);
     }
     Ok(goes_on)
+}
+
+/// Copies keys into shared buffers, which spares an allocation for each.
+#[derive(Default)]
+struct KeyArena(BytesMut);
+
+impl KeyArena {
+    const BUFFER_BYTES: usize = 2_048;
+
+    fn copy(&mut self, key: &[u8]) -> Result<Key, StateError> {
+        if self.0.capacity() < key.len() {
+            self.0 = BytesMut::with_capacity(key.len().max(Self::BUFFER_BYTES));
+        }
+        self.0.extend_from_slice(key);
+        Key::new(self.0.split()).map_err(|error| StateError::Corrupt(error.to_string()))
+    }
+}
+
+/// Returns a copy of a scan's entry that shares no buffer with others.
+pub(crate) fn detached(entry: KeyValue) -> KeyValue {
+    let key = Key::new(entry.key.as_bytes().to_vec()).unwrap_or(entry.key);
+    let value = Value::stored(entry.value.as_bytes().to_vec()).unwrap_or(entry.value);
+    KeyValue { key, value, ..entry }
 }

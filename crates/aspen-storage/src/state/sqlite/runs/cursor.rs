@@ -122,11 +122,19 @@ impl RunCursor {
         if self.place().is_empty() {
             return Ok(&[]);
         }
-        let data = match self.data.get() {
-            Some(data) => data,
-            None => reader.block(self.block).map(|data| self.data.get_or_init(|| data))?,
-        };
-        Ok(data.get(self.place().range()).ok_or(Malformed)?)
+        Ok(self.data(reader)?.get(self.place().range()).ok_or(Malformed)?)
+    }
+
+    /// Returns the value without copying it. It keeps its block in memory.
+    pub(crate) fn shared_value(&self, reader: &RunReader<'_>) -> Result<Bytes> {
+        Ok(self.data(reader)?.slice_ref(self.value(reader)?))
+    }
+
+    fn data(&self, reader: &RunReader<'_>) -> Result<&Bytes> {
+        match self.data.get() {
+            Some(data) => Ok(data),
+            None => reader.block(self.block).map(|data| self.data.get_or_init(|| data)),
+        }
     }
 }
 

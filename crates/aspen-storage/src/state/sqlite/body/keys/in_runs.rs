@@ -68,8 +68,7 @@ impl KeyReader for KeysInRuns<'_> {
             let record = at.record();
             let mut version = decode(record, at.place()).map_err(|it| from_sql(it.into()))?;
             if with_values && matches!(version.content, Content::InRun(_)) {
-                let value = at.value(&self.0).map_err(from_sql)?;
-                version.content = Content::Inline(Bytes::copy_from_slice(value));
+                version.content = Content::Inline(at.shared_value(&self.0).map_err(from_sql)?);
             }
             if !visit(record.key, version)? {
                 break;
